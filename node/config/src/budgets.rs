@@ -3,6 +3,10 @@
 //!
 //! A budget that is no longer configured is first *retired*: it matches no request, but keeps its spend. It is deleted
 //! once its spend no longer matters, or when its place is needed.
+//!
+//! A *pass* compares the configured budgets with the quota state, and proposes the differences. The cluster's *data
+//! format* is a version number that rises once all nodes support it. It determines which kinds of budgets may be
+//! stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,7 +67,8 @@ impl RecentChanges {
 struct Supported {
     /// Whether a budget may have overrides (data format 7).
     overrides: bool,
-    /// Whether capacity budgets and budgets with an idle timeout are allowed (data format 8).
+    /// Whether the budgets that limit open sessions are allowed: capacity budgets, and budgets with an idle timeout
+    /// (data format 8).
     sessions: bool,
 }
 
@@ -77,12 +82,12 @@ impl Supported {
 struct Reconciler {
     term: u64,
     supported: Supported,
-    /// The quota state may have the budgets of this revision of the store, so an older configuration must not be
-    /// applied.
+    /// The store's revision when this node became the leader. The previous leader may have applied the budgets of that
+    /// revision, so applying an older configuration would undo changes.
     min_revision: u64,
     /// The last pass, if it succeeded.
     last: Option<Pass>,
-    /// The budgets that the last pass retired. They may be deleted at once.
+    /// The budgets that the last pass retired. The next pass checks them again, because they may be ready for deletion.
     retired: Vec<String>,
 }
 
@@ -140,7 +145,8 @@ impl Reconciler {
             .replica()
             .with_state(|state| (state.quota().budget_count(), state.quota().max_budgets()));
 
-        // By default all budgets are checked. Soon after such a pass, the changed ones are enough.
+        // `changed` is `None` for a full pass, which checks all budgets. Within `RESYNC_INTERVAL` of a full pass, it is
+        // enough to check the names that have changed.
         let mut changed = None;
         let mut resynced_at = Instant::now();
         if let Some(last) = &self.last
@@ -151,7 +157,8 @@ impl Reconciler {
             if names.is_empty() {
                 return;
             }
-            // Near the limit, a full pass is needed, in which retired budgets make room.
+            // If the changes might exceed the max number of budgets, make a full pass, which can delete any retired
+            // budget to make room.
             if count + names.len() <= max {
                 names.extend(self.retired.drain(..));
                 changed = Some(names);
@@ -168,7 +175,7 @@ impl Reconciler {
             None => names_in_quota_state(member),
         };
         obsolete.retain(|name| wanted.get(name).is_none());
-        // Budgets get their IDs, by which they are listed, in the order of the files.
+        // Budgets are listed by ID, and get their IDs in order of creation. So create them in the order of the files.
         desired.sort_by(|one, other| one.cmp_position(other));
 
         // The number of obsolete budgets that must be deleted now, so that all wanted ones fit within the limit.
@@ -178,13 +185,14 @@ impl Reconciler {
         self.last = is_done.then(|| Pass { budgets: wanted.clone(), resynced_at });
     }
 
-    /// Retires or deletes budgets. `surplus` is the number by which the limit would be exceeded. Returns `None` if a
-    /// write failed.
+    /// Retires or deletes budgets. `surplus` of them are deleted even if their spend still matters, to stay within the
+    /// max number of budgets. Returns `None` if a write failed.
     async fn remove(&mut self, names: &[String], mut surplus: usize, member: &Member) -> Option<()> {
         for chunk in names.chunks(CHUNK_BUDGETS) {
             let commands: Vec<Command> = member.node.replica().with_state(|state| {
                 chunk.iter().filter_map(|name| state.quota().reconcile_obsolete(name, &mut surplus)).collect()
             });
+            // For an obsolete budget, `SetBudget` is the command that retires it.
             let retired = commands.iter().filter(|command| matches!(command, Command::SetBudget(_)));
             self.retired.extend(retired.filter_map(budget_name).map(str::to_owned));
             self.write(commands, member).await?;
@@ -212,6 +220,7 @@ impl Reconciler {
                     } else if !self.supported.overrides && !compiled.overrides.is_empty() {
                         tracing::warn!("the overrides of {} need data format 7", compiled.resource);
                     }
+                    // `None` leaves the budget's overrides as they are.
                     let overrides = self.supported.overrides.then_some(&*compiled.overrides);
                     quota_state.reconcile_desired(budget, overrides, calendars.now, &mut commands);
                     if state.supports_regions() {
@@ -228,6 +237,7 @@ impl Reconciler {
     /// Proposes commands as the leader. Returns `None` if they may not have been applied.
     async fn write(&self, commands: Vec<Command>, member: &Member) -> Option<()> {
         if commands.is_empty() {
+            // Without a write, a pass over many chunks would never yield to other tasks.
             tokio::task::yield_now().await;
             return Some(());
         }
@@ -260,7 +270,8 @@ impl Calendars {
     fn complete(&mut self, budget: &Budget) -> Option<Budget> {
         let mut budget = budget.clone();
         if let Window::Fixed(Fixed { every, zone, boundaries }) = &mut budget.window {
-            // Each budget stores its boundaries, and gets more a week before they run out.
+            // The number of future boundaries to store. A budget gets more a week before they run out, so each count
+            // covers well over a week: for example, 64 days or 14 weeks.
             let count = match every {
                 Period::Second | Period::Minute | Period::Hour => 400,
                 Period::Day => 64,
@@ -311,7 +322,8 @@ pub async fn wait_until_reconciled(config: &Config, member: &Member) {
     }
 }
 
-/// Whether this node's replica has the configured limit for each of these budgets, and lacks the deleted ones.
+/// Whether this node's replica has the configured limit for each of these budgets. A budget that is no longer
+/// configured must be retired or absent.
 fn are_reconciled(names: &[String], active: &ActiveConfig, member: &Member) -> bool {
     member.node.replica().with_state(|state| {
         names.iter().all(|name| {

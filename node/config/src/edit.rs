@@ -1,4 +1,8 @@
 //! Turns an admin API request into an atomic set of store changes. This module does no I/O.
+//!
+//! A *provider copy* is a stored copy of the resources that a node generates from an API key in its environment. It is
+//! stored while a route refers to that provider, for the nodes that lack the key. `revise` compiles a set of resources,
+//! and reports their problems.
 
 use std::collections::{BTreeMap, HashSet, btree_map};
 use std::sync::Arc;
@@ -31,7 +35,8 @@ pub enum EditScope {
 }
 
 impl ApplyRequest {
-    /// Keeps the stored value of each secret that the request has as `tollgate get` shows it.
+    /// Replaces each redacted secret in the request with its stored value, so that the output of `tollgate get` can be
+    /// edited and applied again.
     pub fn restore_secrets(&mut self, resources: &ResourceMap) {
         for loaded in &mut self.loaded {
             let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
@@ -41,6 +46,7 @@ impl ApplyRequest {
                         *loaded = restored;
                     }
                 }
+                // The resource has no redacted value.
                 Ok(None) => {}
                 Err(problem) => self.problems.push(*problem),
             }
@@ -112,10 +118,12 @@ pub fn apply(
             problems.push(item.problem("metadata.name", item.name.to_string(), "each resource only once"));
             continue;
         };
+        // A request may replace a provider copy, whatever its source.
         if let Some(other) = stored.filter(|stored| !scope.covers(stored) && !is_provider_copy(stored)) {
             let problem = name_conflict(&item, other);
             problems.push(Problem { expected: problem.expected.clone() + EditScope::hint(other), ..problem });
         } else if entry.encode().len() > MAX_ENTRY_BYTES {
+            // The problem concerns the whole resource, so it names no field and no value.
             problems.push(item.problem("", "", format!("at most {MAX_ENTRY_BYTES} bytes")));
         } else if stored.is_some_and(|stored| {
             stored.entry.written == entry.written && stored.entry.source == entry.source
@@ -127,7 +135,7 @@ pub fn apply(
             let parsed = if is_clean {
                 StoredResource::with_parsed(entry.clone(), Arc::new(item))
             } else {
-                StoredResource::parse(0, entry.clone())
+                StoredResource::parse(0, entry.clone()) // Revision 0 means that it is not stored yet.
             };
             after.insert(key.clone(), Arc::new(parsed));
             edits.changes.push(Change { key, expects, entry: Some(entry) });
@@ -139,6 +147,7 @@ pub fn apply(
     let before = revise(resources, context);
     let next = revise(&after, context);
     problems.extend(next.too_many_budgets(&before, context));
+    // Ignore the problems that other resources had before the request.
     let known: HashSet<&Problem> = before.problems.iter().collect();
     problems.extend(
         next.problems
@@ -206,11 +215,14 @@ pub fn delete(
                 let location = format!("{source} ({}:{})", written.file, written.line);
                 problems.push(problem(format!("{message}, {location}{}", EditScope::hint(stored))));
             }
-            Some(stored) if edits.actions.insert(name_of(key), EditAction::Deleted).is_none() => {
-                let expects = Expected::Revision(stored.revision);
-                edits.changes.push(Change { key: key.clone(), expects, entry: None });
+            Some(stored) => {
+                // A key may be named twice, but is deleted only once.
+                let is_first = edits.actions.insert(name_of(key), EditAction::Deleted).is_none();
+                if is_first {
+                    let expects = Expected::Revision(stored.revision);
+                    edits.changes.push(Change { key: key.clone(), expects, entry: None });
+                }
             }
-            Some(_named_twice) => {}
         }
     }
     if !problems.is_empty() {

@@ -2,6 +2,9 @@
 //!
 //! Entries are encrypted, and the ciphertext is bound to the resource's key. Earlier releases encrypted only some
 //! kinds.
+//!
+//! A Consumer's entry also has an *identity*: a number that tells it apart from earlier Consumers with the same name.
+//! The identity 0 means none.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -58,7 +61,7 @@ pub struct Entry {
 #[derive(Serialize, Deserialize)]
 struct Versioned<E> {
     format: u32,
-    /// See [`crate::identities`].
+    /// A Consumer's identity. See [`crate::identities`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     identity: Option<u64>,
     #[serde(flatten)]
@@ -71,9 +74,7 @@ pub struct StoredResource {
     /// The entry's revision in the store, or 0 if it is not stored.
     pub revision: u64,
     pub entry: Entry,
-    /// See [`crate::identities`].
-    ///
-    /// It tells a Consumer apart from earlier ones with the same name, and is 0 if there is none.
+    /// A Consumer's identity, or 0. See [`crate::identities`].
     pub(crate) identity: u64,
     /// `entry.written`, parsed. `None` if it cannot be parsed.
     pub written: Option<Arc<Loaded>>,
@@ -81,14 +82,16 @@ pub struct StoredResource {
     pub good: Option<Arc<Loaded>>,
     /// Problems of this resource alone, independent of other resources.
     pub problems: Vec<Problem>,
-    /// The default providers that a route may refer to. Every change of any resource asks each route for them.
+    /// For a route, the names of the providers from the environment that it may refer to. They are cached, because they
+    /// are needed again after every change of any resource.
     pub(crate) providers: OnceLock<Box<[String]>>,
 }
 
-/// Resources by key. A clone is cheap, and shares what later changes leave alone. See [`crate::resource_map`].
+/// Resources by key. A clone is cheap, because it shares all unchanged resources. See [`crate::resource_map`].
 pub type ResourceMap = imbl::OrdMap<ResourceKey, Arc<StoredResource>>;
 
-/// A resource equals only itself, so that comparing two maps skips what they share.
+/// Compares by address. Two maps share their unchanged resources, so this finds their differences without comparing any
+/// contents.
 impl PartialEq for StoredResource {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
@@ -127,6 +130,7 @@ impl Entry {
 
     /// Returns the entry and its identity.
     fn decode(bytes: &[u8]) -> Result<(Self, u64), DecodeError> {
+        // Read only the format first, because a newer entry may not parse at all.
         #[derive(Deserialize)]
         struct Header {
             format: u32,
@@ -146,16 +150,17 @@ impl StoredResource {
         Self::with_identity(revision, entry, 0)
     }
 
+    /// Like `parse`, with a Consumer's identity.
     pub(crate) fn with_identity(revision: u64, entry: Entry, identity: u64) -> Self {
-        let share = |mut loaded: Loaded| {
+        let wrap = |mut loaded: Loaded| {
             loaded.stored_identity = identity;
             Arc::new(loaded)
         };
         let (written, problems) = entry.written.load();
-        let good = entry.load_good().map(share);
+        let good = entry.load_good().map(wrap);
         Self {
             revision,
-            written: written.map(share),
+            written: written.map(wrap),
             good,
             problems,
             entry,
@@ -225,12 +230,14 @@ impl EntryCodec {
     pub(crate) fn encode(&self, key: &ResourceKey, entry: &Entry, identity: u64) -> Manifest {
         let bytes = entry.encode_with(identity);
 
-        let bound = (&bytes[..], &*key.to_string());
-        Manifest::Encrypted(Ciphertext(self.secret.encrypt_named(self.cluster, Purpose::Resources, bound)))
+        // The key is authenticated too, so the ciphertext cannot be moved to another resource.
+        let name = key.to_string();
+        let encrypted = self.secret.encrypt_named(self.cluster, Purpose::Resources, (&bytes[..], &*name));
+        Manifest::Encrypted(Ciphertext(encrypted))
     }
 
-    /// Encrypts an entry that an earlier release stored in the clear. Returns `None` unless it has a secret, which is
-    /// any value that redaction changes.
+    /// Encrypts an entry that an earlier release stored in the clear. Returns `None` if the entry is already encrypted,
+    /// or has no secret. A version has a secret if redacting it changes anything.
     pub(crate) fn encrypt_old(&self, key: &ResourceKey, manifest: &Manifest) -> Option<Manifest> {
         let Manifest::Plain(bytes) = manifest else { return None };
         let (entry, identity) = Entry::decode(bytes).ok()?;
@@ -254,7 +261,8 @@ impl EntryCodec {
 
 /// Returns the store key of a resource.
 pub fn key_of(loaded: &Loaded) -> ResourceKey {
-    // A policy without a name must still be stored, because it protects its namespace.
+    // The store needs a name. A policy without one is invalid, but it must still be stored: an invalid policy blocks
+    // the requests that it might have covered.
     let name = if loaded.name.name.is_empty() { "-" } else { &loaded.name.name };
     ResourceKey {
         group: loaded.group().to_owned(),

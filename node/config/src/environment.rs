@@ -57,7 +57,9 @@ struct ApiKey {
 /// A provider whose variables are set.
 struct Provider {
     name: &'static str,
+    /// The API format, as an AIServiceBackend's `schema.name`.
     schema: &'static str,
+    /// The API version. Only Azure has one.
     version: Option<String>,
     key: ApiKey,
     base: BaseUrl,
@@ -69,15 +71,16 @@ struct BaseUrl {
     https: bool,
     host: String,
     port: u16,
+    /// The URL's path, without a trailing slash.
     prefix: String,
 }
 
 /// Generates routes and backends for the providers in the environment, and for the demo model served at `demo`.
-pub fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<GeneratedConfig, EnvironmentError> {
-    let openai = openai(variable)?;
-    let azure = azure(variable)?;
-    let anthropic = anthropic(variable)?;
-    let gemini = gemini(variable)?;
+pub fn manifests(env: EnvLookup<'_>, demo: SocketAddr) -> Result<GeneratedConfig, EnvironmentError> {
+    let openai = openai(env)?;
+    let azure = azure(env)?;
+    let anthropic = anthropic(env)?;
+    let gemini = gemini(env)?;
 
     let mut text = String::from(GATEWAY);
     let mut rules = rule(&exact(DEMO_MODEL), &["demo"]);
@@ -88,17 +91,17 @@ pub fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<GeneratedC
 
     // Claude and Gemini models go to their vendors, if configured. Other models go to OpenAI, with failover to Azure.
     // If neither OpenAI nor Azure is configured, the other models go to the first configured vendor.
-    let mut others: Vec<&str> =
+    let mut default_backends: Vec<&str> =
         [&openai, &azure].into_iter().flatten().map(|provider| provider.name).collect();
     for (vendor, models) in [(&anthropic, "claude-.*"), (&gemini, "gemini-.*")] {
         let Some(vendor) = vendor else { continue };
         rules.push_str(&rule(&matching(models), &[vendor.name]));
-        if others.is_empty() {
-            others.push(vendor.name);
+        if default_backends.is_empty() {
+            default_backends.push(vendor.name);
         }
     }
-    if !others.is_empty() {
-        rules.push_str(&rule(&matching(".+"), &others));
+    if !default_backends.is_empty() {
+        rules.push_str(&rule(&matching(".+"), &default_backends));
     }
 
     let mut providers = Vec::new();
@@ -113,9 +116,9 @@ pub fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<GeneratedC
 
 /// Generates the default resources: a Gateway, and a backend for each provider whose API key is set. A provider with
 /// missing or invalid variables is logged and skipped.
-pub(crate) fn default_manifests(variable: EnvLookup<'_>) -> String {
+pub(crate) fn default_manifests(env: EnvLookup<'_>) -> String {
     let mut text = String::from(GATEWAY);
-    for provider in [openai(variable), azure(variable), anthropic(variable), gemini(variable)] {
+    for provider in [openai(env), azure(env), anthropic(env), gemini(env)] {
         match provider {
             Ok(provider) => text.extend(provider.iter().map(Provider::manifests)),
             Err(reason) => tracing::warn!("cannot create a backend from environment variables: {reason}"),
@@ -136,59 +139,62 @@ impl Provider {
     }
 }
 
-fn openai(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
-    if non_empty(variable, "OPENAI_API_KEY").is_none() {
+fn openai(env: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
+    if non_empty(env, "OPENAI_API_KEY").is_none() {
         return Ok(None);
     }
     let mut headers = vec![("OpenAI-Organization", "OPENAI_ORG_ID"), ("OpenAI-Project", "OPENAI_PROJECT_ID")];
-    headers.retain(|(_, name)| non_empty(variable, name).is_some());
-    let base = base_url(variable, "OPENAI_BASE_URL", "https://api.openai.com/v1")?;
+    headers.retain(|(_, name)| non_empty(env, name).is_some());
+    let base = base_url(env, "OPENAI_BASE_URL", "https://api.openai.com/v1")?;
     let key = ApiKey { kind: "APIKey", field: "apiKey", variable: "OPENAI_API_KEY" };
     Ok(Some(Provider { headers, ..Provider::new("openai", "OpenAI", key, base) }))
 }
 
-fn azure(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
+fn azure(env: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
     let missing: Vec<&str> =
-        AZURE_VARIABLES.into_iter().filter(|name| non_empty(variable, name).is_none()).collect();
+        AZURE_VARIABLES.into_iter().filter(|name| non_empty(env, name).is_none()).collect();
+    // `OPENAI_API_VERSION` alone does not ask for Azure.
     if missing.contains(&"AZURE_OPENAI_API_KEY") && missing.contains(&"AZURE_OPENAI_ENDPOINT") {
         return Ok(None);
     }
     if !missing.is_empty() {
         return Err(EnvironmentError::IncompleteAzure { missing });
     }
-    let base = base_url(variable, "AZURE_OPENAI_ENDPOINT", "")?;
-    let version = non_empty(variable, "OPENAI_API_VERSION").map(|_| "${OPENAI_API_VERSION}".to_owned());
+    // The endpoint is known to be set, so it needs no default.
+    let base = base_url(env, "AZURE_OPENAI_ENDPOINT", "")?;
+    let version = non_empty(env, "OPENAI_API_VERSION").map(|_| "${OPENAI_API_VERSION}".to_owned());
     let key = ApiKey { kind: "AzureAPIKey", field: "azureAPIKey", variable: "AZURE_OPENAI_API_KEY" };
     Ok(Some(Provider { version, ..Provider::new("azure-openai", "AzureOpenAI", key, base) }))
 }
 
-fn anthropic(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
-    if non_empty(variable, "ANTHROPIC_API_KEY").is_none() {
+fn anthropic(env: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
+    if non_empty(env, "ANTHROPIC_API_KEY").is_none() {
         return Ok(None);
     }
-    let mut base = base_url(variable, "ANTHROPIC_BASE_URL", "https://api.anthropic.com")?;
+    let mut base = base_url(env, "ANTHROPIC_BASE_URL", "https://api.anthropic.com")?;
     base.prefix.push_str("/v1"); // Anthropic's base URLs do not include the version.
     let key = ApiKey { kind: "AnthropicAPIKey", field: "anthropicAPIKey", variable: "ANTHROPIC_API_KEY" };
     Ok(Some(Provider::new("anthropic", "Anthropic", key, base)))
 }
 
 /// The Gemini API, configured by the same variables as Google's SDKs.
-fn gemini(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
-    if non_empty(variable, "GEMINI_API_KEY").is_none() {
+fn gemini(env: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
+    if non_empty(env, "GEMINI_API_KEY").is_none() {
         return Ok(None);
     }
-    let mut base = base_url(variable, "GOOGLE_GEMINI_BASE_URL", "https://generativelanguage.googleapis.com")?;
+    let mut base = base_url(env, "GOOGLE_GEMINI_BASE_URL", "https://generativelanguage.googleapis.com")?;
     base.prefix.push_str("/v1beta"); // Google's base URLs do not include the version.
     let key = ApiKey { kind: "APIKey", field: "apiKey", variable: "GEMINI_API_KEY" };
     Ok(Some(Provider::new("gemini", "GCPVertexAI", key, base)))
 }
 
-fn non_empty(variable: EnvLookup<'_>, name: &str) -> Option<String> {
-    variable(name).filter(|value| !value.is_empty())
+fn non_empty(env: EnvLookup<'_>, name: &str) -> Option<String> {
+    env(name).filter(|value| !value.is_empty())
 }
 
-fn base_url(variable: EnvLookup<'_>, name: &'static str, default: &str) -> Result<BaseUrl, EnvironmentError> {
-    let text = non_empty(variable, name).unwrap_or_else(|| default.to_owned());
+/// Parses the URL in the variable `name`, or `default` if it is not set.
+fn base_url(env: EnvLookup<'_>, name: &'static str, default: &str) -> Result<BaseUrl, EnvironmentError> {
+    let text = non_empty(env, name).unwrap_or_else(|| default.to_owned());
     let invalid = |source| EnvironmentError::InvalidUrl { variable: name, url: text.clone(), source };
     let uri: Uri = text.parse().map_err(|error| invalid(UrlError::Syntax(error)))?;
     let https = match uri.scheme_str() {
@@ -196,6 +202,7 @@ fn base_url(variable: EnvLookup<'_>, name: &'static str, default: &str) -> Resul
         Some("http") => false,
         Some(_) | None => return Err(invalid(UrlError::Scheme)),
     };
+    // An IPv6 address loses its brackets.
     let host = uri.host().ok_or_else(|| invalid(UrlError::NoHost))?.trim_matches(['[', ']']).to_owned();
     let port = uri.port_u16().unwrap_or(if https { 443 } else { 80 });
     let prefix = uri.path().trim_end_matches('/').to_owned();
@@ -227,10 +234,12 @@ spec:
   rules:
 ";
 
+/// Formats a header match for one model. The header `x-ai-eg-model` holds the request's model name.
 fn exact(model: &str) -> String {
     format!("{{type: Exact, name: x-ai-eg-model, value: {model}}}")
 }
 
+/// Formats a header match for the models that match a regular expression.
 fn matching(pattern: &str) -> String {
     format!("{{type: RegularExpression, name: x-ai-eg-model, value: \"{pattern}\"}}")
 }
@@ -280,7 +289,7 @@ spec:
     text
 }
 
-/// Formats an AIServiceBackend.
+/// Formats an AIServiceBackend. Its annotation makes it use the HTTP proxy that the environment specifies, if any.
 fn service(
     name: &str,
     schema: &str,

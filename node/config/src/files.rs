@@ -1,4 +1,7 @@
 //! Reads the files and directories given with `-f`, in a stable order.
+//!
+//! A file has either Kubernetes-style manifests, or an `mcpServers` list in the format that MCP clients use. The
+//! servers of all such lists are converted to manifests, with one MCP route for all of them.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -62,6 +65,7 @@ impl Eq for FileError {}
 pub fn read(paths: &[PathBuf]) -> Vec<File> {
     let mut files = read_as_is(paths);
     let mut converter = Converter::default();
+    // The `mcpServers` files. `parse` returns `None` for any other file.
     let mut lists = Vec::new();
     for file in &mut files {
         let Some(parsed) = file.text.as_ref().ok().and_then(|text| mcp_servers::parse(&file.path, text))
@@ -81,7 +85,8 @@ pub fn read(paths: &[PathBuf]) -> Vec<File> {
         }
         lists.push(file);
     }
-    // The files share one route, so all keep their last valid version if one is invalid.
+    // The lists share one route, which would lose servers if one list is invalid. So mark all of them as unreadable,
+    // which keeps their last valid version active.
     if let Some(invalid) = lists.iter().find(|file| file.text.is_err()).map(|file| file.path.clone()) {
         for file in lists.into_iter().filter(|file| file.text.is_ok()) {
             file.text = Err(FileError::IncompleteMcpRoute { other: invalid.clone() });
@@ -148,6 +153,7 @@ struct Stat {
 pub(crate) fn fingerprints(paths: &[PathBuf]) -> Option<Vec<Fingerprint>> {
     let fingerprint = |path: PathBuf| {
         let Ok(file) = fs::metadata(&path) else { return Some(Fingerprint { path, stat: None }) };
+        // A modification time that is unknown or in the future is not reliable either.
         let age = file.modified().ok()?.elapsed().ok()?;
         if age <= MIN_STABLE_AGE {
             return None;
@@ -187,6 +193,7 @@ fn manifest_entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
+/// Reads a file as text. Fails if it is too large, or is neither UTF-8 nor UTF-16.
 pub(super) fn read_text(path: &Path) -> Result<String, FileError> {
     let length = fs::metadata(path)?.len();
     if length > MAX_FILE_BYTES {
@@ -208,8 +215,10 @@ fn decode(bytes: Vec<u8>) -> Result<String, FileError> {
         String::from_utf16(&units).map_err(|_| FileError::InvalidUtf16)
     };
     match bytes[..] {
+        // A byte order mark.
         [0xFF, 0xFE, ref rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xFE, 0xFF, ref rest @ ..] => utf16(rest, u16::from_be_bytes),
+        // An ASCII character in UTF-16, which has one zero byte.
         [1..=0x7F, 0, ..] => utf16(&bytes, u16::from_le_bytes),
         [0, 1..=0x7F, ..] => utf16(&bytes, u16::from_be_bytes),
         _ => String::from_utf8(bytes).map_err(|error| {

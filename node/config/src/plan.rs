@@ -2,34 +2,29 @@
 //!
 //! A resource that came from a file is deleted when no file defines it any more, unless its file is unreadable.
 //! Failing to read is never a deletion, even if the path that failed is not the one that the resource came from.
+//!
+//! Terms:
+//! - A stored resource keeps its *last valid version*, which stays active while its latest version is invalid.
+//! - A *provider copy* is a stored copy of the resources that a node generates from an API key in its environment. It
+//!   is stored while a route refers to that provider, for the nodes that lack the key.
+//! - `revise` compiles a set of resources, which shows which of them are invalid.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, btree_map};
+mod desired;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
-use tollgate_crds::{Loaded, Problem, SourceLocation};
+use tollgate_crds::{Loaded, Problem};
 
-use super::defaults::{is_provider_copy, referenced_providers};
-use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
-use super::fail_closed::{AUTH_KINDS, CONSUMER, keyless_consumer};
+use self::desired::DesiredState;
+use super::defaults::is_provider_copy;
+use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, name_of};
+use super::fail_closed::CONSUMER;
 use super::files::FileError;
-use super::parallel::map_in_parallel;
-use super::resource_map::{Item, differences, infrastructure};
+use super::resource_map::{Item, differences};
 use super::revision::{CompileContext, Revision, rejected, revise};
-
-/// Name of the keyless Consumer that stands in for any Consumers in an unreadable file.
-const UNREADABLE_PLACEHOLDER: &str = "unread";
-
-/// Unchanged documents whose line has changed are stored again, for the locations in messages. One new line may move
-/// very many, so each reload stores at most this number.
-const MAX_MOVED: usize = 1_000;
-
-/// The Kubernetes kinds that any application's manifests may have.
-const CORE_KINDS: [&str; 6] = ["ConfigMap", "EndpointSlice", "Namespace", "Pod", "Secret", "Service"];
-
-/// How many resources a message names.
-const MAX_NAMED: usize = 5;
 
 /// A file's name, and its contents or read error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,23 +78,6 @@ pub type Variable<'a> = &'a (dyn Fn(&str) -> Option<String> + Sync);
 /// Parsed documents by file and text.
 type KnownDocuments<'a> = HashMap<(&'a str, &'a str), &'a Arc<Loaded>>;
 
-/// The resources that the files define, and the parts of the files that could not be parsed.
-#[derive(Default)]
-struct DesiredState {
-    resources: BTreeMap<ResourceKey, Arc<Loaded>>,
-    /// How many unchanged documents were parsed again because they have moved.
-    moved: usize,
-    problems: Vec<Problem>,
-    conflicts: usize,
-    /// Files that could not be fully parsed, or that an unreadable path may stand for. Their stored resources are not
-    /// deleted.
-    unreadable_files: BTreeSet<String>,
-    /// Resources whose definition was rejected. They are not deleted either.
-    rejected_resources: BTreeSet<String>,
-    /// The providers that routes refer to.
-    referenced: BTreeSet<String>,
-}
-
 /// Computes the changes that make the store match the files.
 pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
     let mut desired = DesiredState::default();
@@ -112,7 +90,7 @@ pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
     compare(resources, resources.iter(), DesiredState { referenced, ..desired }, files)
 }
 
-/// Like [`plan`], if the files equal the store except that they have `added`, and lack `removed`.
+/// Like [`plan`], for files that are known to differ from the store only by the resources `added` and `removed`.
 pub(crate) fn plan_difference(
     resources: &ResourceMap,
     added: BTreeMap<ResourceKey, Arc<Loaded>>,
@@ -132,21 +110,25 @@ fn compare<'a>(
 ) -> Plan {
     let current = revise(resources, files.context);
     let mut plan = Plan::default();
+    // By file, the Consumers that are no longer defined but stay stored, because the file has a mistake.
     let mut kept = BTreeMap::<_, Vec<_>>::new();
     let mut after = resources.clone();
     // Without problems, parsed resources are reused. Otherwise each is parsed again, to get its own problems.
     let is_clean = desired.problems.is_empty();
 
+    // First, delete the resources that no file defines any more.
     for (key, stored) in deletable.filter(|(_, stored)| stored.entry.source == Source::Files) {
         // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
         // read all routes.
         let keeps_copy = || desired.referenced.contains(&key.name) || desired.may_be_incomplete(files.texts);
-        if desired.resources.contains_key(key) || is_provider_copy(stored) && keeps_copy() {
+        if desired.resources.contains_key(key) || (is_provider_copy(stored) && keeps_copy()) {
             continue;
         }
         if desired.retains(key, stored, files.texts) {
-            // An invalid resource is left out of this count, because `revise` accounts for it.
-            plan.retained += usize::from(!current.invalid.contains(&name_of(key)));
+            // An invalid resource is left out, because `revise` already counts it as using its last valid version.
+            if !current.invalid.contains(&name_of(key)) {
+                plan.retained += 1;
+            }
             if key.kind == CONSUMER {
                 kept.entry(&*stored.entry.written.file).or_default().push(name_of(key));
             }
@@ -157,6 +139,7 @@ fn compare<'a>(
     }
     desired.report_kept(kept, files.texts);
 
+    // Second, put the new and changed resources into `after`.
     for (key, loaded) in &desired.resources {
         let stored = resources.get(key);
         if stored.is_some_and(|stored| stored.entry.written == *loaded.source()) {
@@ -176,11 +159,12 @@ fn compare<'a>(
         let stored = if is_clean {
             StoredResource::with_parsed(entry, Arc::clone(loaded))
         } else {
-            StoredResource::parse(0, entry)
+            StoredResource::parse(0, entry) // Revision 0 means that it is not stored yet.
         };
         after.insert(key.clone(), Arc::new(stored));
     }
 
+    // Finally, compile the result and list the writes. Nothing is written if there would be too many budgets.
     let next = revise(&after, files.context);
     plan.changes.extend(changes(resources, &after, &next, |source| *source == Source::Files));
     if let Some(problem) = next.too_many_budgets(&current, files.context) {
@@ -190,8 +174,8 @@ fn compare<'a>(
     plan.conflicts = desired.conflicts;
     let is_valid = rejected(&desired.problems).is_empty();
     // Leave out the problems that the stored resources will report by themselves.
-    let stored: HashSet<&Problem> = next.problems.iter().collect();
-    desired.problems.retain(|problem| !stored.contains(problem));
+    let reported: HashSet<&Problem> = next.problems.iter().collect();
+    desired.problems.retain(|problem| !reported.contains(problem));
     let is_complete = is_valid && desired.problems.is_empty() && desired.unreadable_files.is_empty();
     Plan { is_complete, problems: desired.problems, after, ..plan }
 }
@@ -203,6 +187,7 @@ fn known_documents(resources: &ResourceMap) -> KnownDocuments<'_> {
         let is_sound =
             stored.entry.source == Source::Files && stored.problems.is_empty() && stored.is_valid();
         if is_sound
+            // A document that uses environment variables may load differently, so it is always parsed.
             && let Some(text) = stored.entry.written.constant_document()
             && let Some(loaded) = &stored.written
         {
@@ -219,6 +204,7 @@ pub fn changes<'a>(
     next: &'a Revision,
     ours: fn(&Source) -> bool,
 ) -> impl Iterator<Item = Change> + 'a {
+    // An unchanged resource may also need a write. `irregular` includes all that have a saved last valid version.
     let keys: BTreeSet<&ResourceKey> =
         differences(before, after).map(|change| change.key).chain(next.irregular.keys()).collect();
     keys.into_iter().filter_map(move |key| {
@@ -246,231 +232,6 @@ pub fn precondition(stored: Option<&Arc<StoredResource>>) -> Expected {
     stored.map_or(Expected::Absent, |stored| Expected::Revision(stored.revision))
 }
 
-impl DesiredState {
-    /// Adds the resources and the problems of one file.
-    fn read(
-        &mut self,
-        file: &FileText,
-        resources: &ResourceMap,
-        known: &KnownDocuments<'_>,
-        variable: Variable<'_>,
-    ) {
-        let (mut loaded, mut found) = match &file.text {
-            Ok(text) => self.parse(&file.name, text, known, variable),
-            Err(reason) => (Vec::new(), vec![unreadable(file, &reason.to_string())]),
-        };
-
-        let is_from_file = |stored: &Arc<StoredResource>| stored.entry.written.file == file.name;
-        // A Budget or Guardrail without a readable name would refuse all requests. If the file has loaded before, skip
-        // it, so that the file's last valid version stays active.
-        let is_unnamed = |resource: &Arc<Loaded>| {
-            ["Budget", "Guardrail"].contains(&resource.kind) && resource.name.name.is_empty()
-        };
-        if loaded.iter().any(is_unnamed) && resources.values().any(is_from_file) {
-            loaded.retain(|resource| !is_unnamed(resource));
-        }
-        // A file that had Consumers and is now empty may be half written, so it counts as unreadable.
-        let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
-        if is_empty
-            && resources.iter().any(|(key, stored)| AUTH_KINDS.contains(&&*key.kind) && is_from_file(stored))
-        {
-            found.push(unreadable(file, "an empty file"));
-        }
-
-        let rejected = rejected(&found);
-        if !rejected.is_empty() {
-            let stored =
-                resources.iter().filter(|(_, stored)| is_from_file(stored)).map(|(key, _)| name_of(key));
-            let known: BTreeSet<String> =
-                stored.chain(loaded.iter().map(|resource| name_of(&key_of(resource)))).collect();
-            // A problem that names no known resource may belong to any resource of the file.
-            if !rejected.is_subset(&known) {
-                self.unreadable_files.insert(file.name.clone());
-            }
-        }
-        self.rejected_resources.extend(rejected);
-        self.problems.extend(found.into_iter().chain(file.server_list.iter().flatten().cloned()));
-        for resource in loaded {
-            self.add(resource, resources);
-        }
-    }
-
-    /// Keeps the resources of files that are no longer given, if a path that failed to load may be meant for them.
-    fn allow_for_unread_files(&mut self, resources: &ResourceMap, files: &PlanInput<'_>) {
-        let from_files = || {
-            resources.iter().filter(|(key, stored)| {
-                let is_placeholder = key.kind == CONSUMER && key.name == UNREADABLE_PLACEHOLDER;
-                stored.entry.source == Source::Files && !is_placeholder && !is_provider_copy(stored)
-            })
-        };
-        let has_loaded = |file: &FileText| from_files().any(|(_, stored)| is_from(stored, file));
-        // A path that cannot be read and has never loaded may be a mistyped name of a file that has.
-        let unknown_path = files.texts.iter().find(|file| file.text.is_err() && !has_loaded(file));
-        let is_partly_parsed =
-            |file: &FileText| file.text.is_ok() && self.unreadable_files.contains(&file.name);
-        let are_all_read = !files.texts.is_empty() && files.texts.iter().all(|file| file.text.is_ok());
-        // An empty file, or the manifests of a Deployment, are more likely a wrong path than a wish to delete
-        // everything.
-        let is_unrelated = are_all_read && self.resources.keys().all(|key| CORE_KINDS.contains(&&*key.kind));
-        if unknown_path.is_none() && !is_unrelated && !files.texts.iter().any(is_partly_parsed) {
-            return;
-        }
-
-        // Find the files that stored resources came from, and that are neither given now nor deleted from a directory.
-        let missing = from_files().filter(|(key, _)| !self.resources.contains_key(*key));
-        let mut former_files: BTreeSet<&str> =
-            missing.map(|(_, stored)| &*stored.entry.written.file).collect();
-        former_files.retain(|former| {
-            let is_given = files.texts.iter().any(|file| Path::new(former).starts_with(&file.name));
-            !is_given && !is_in_directory(former, files.directories)
-        });
-        // A path that replaces no file has no earlier state to keep, and it may define Consumers.
-        if let Some(file) = unknown_path
-            && former_files.is_empty()
-        {
-            self.add(Arc::new(keyless_consumer(&file.name, UNREADABLE_PLACEHOLDER)), resources);
-        }
-        self.unreadable_files.extend(former_files.into_iter().map(str::to_owned));
-    }
-
-    /// Parses the documents of a file. Those that are stored unchanged and have no problems are not parsed again.
-    fn parse(
-        &mut self,
-        file: &str,
-        text: &str,
-        known: &KnownDocuments<'_>,
-        variable: Variable<'_>,
-    ) -> (Vec<Arc<Loaded>>, Vec<Problem>) {
-        let documents = tollgate_crds::documents(file, text).map(|document| {
-            let known = known.get(&(file, document.text)).copied();
-            let has_moved = known.is_some_and(|known| !document.is_at(known.source()));
-            self.moved += usize::from(has_moved);
-            let needs_new_line = has_moved && self.moved <= MAX_MOVED;
-            (document, if needs_new_line { None } else { known })
-        });
-        let parsed = map_in_parallel(&documents.collect::<Vec<_>>(), |(document, known)| {
-            if let Some(known) = known {
-                return (vec![Arc::clone(known)], Vec::new());
-            }
-            let (loaded, problems) = document.parse(variable);
-            (loaded.into_iter().map(Arc::new).collect(), problems)
-        });
-        let (loaded, problems): (Vec<_>, Vec<_>) = parsed.into_iter().unzip();
-        (loaded.concat(), problems.concat())
-    }
-
-    /// Adds a resource, unless another source or an earlier document has its name.
-    fn add(&mut self, resource: Arc<Loaded>, resources: &ResourceMap) {
-        let key = key_of(&resource);
-        let other = resources
-            .get(&key)
-            .filter(|stored| stored.entry.source != Source::Files && !is_provider_copy(stored));
-        if let Some(other) = other {
-            self.conflicts += 1;
-            self.problems.push(name_conflict(&resource, other));
-            return;
-        }
-        match self.resources.entry(key) {
-            btree_map::Entry::Occupied(_) => {
-                let expected = "a name that is unique for this kind (the first resource is used)";
-                self.problems.push(resource.problem("metadata.name", resource.name.to_string(), expected));
-                // The duplicate may be a stored resource whose name was edited by mistake.
-                self.unreadable_files.insert(resource.source().file.clone());
-                if let Some(blocker) = blocker_for(&resource) {
-                    self.resources.insert(key_of(&blocker), Arc::new(blocker));
-                }
-            }
-            btree_map::Entry::Vacant(slot) => _ = slot.insert(resource),
-        }
-    }
-
-    /// Adds copies of the referenced providers that this node has. Returns the names of all referenced providers.
-    fn copy_providers(&mut self, resources: &ResourceMap, defaults: &ResourceMap) -> BTreeSet<String> {
-        let others = infrastructure(resources).filter(|(key, stored)| {
-            // Routes from Kubernetes cannot use default providers.
-            let is_relevant = key.kind != "AIGatewayRoute" || stored.entry.source == Source::Api;
-            stored.entry.source != Source::Files && !is_provider_copy(stored) && is_relevant
-        });
-        let others = others.filter_map(|(key, stored)| Some((key, stored.written.as_ref()?.json())));
-        // Only AIGatewayRoutes and AIServiceBackends refer to providers or define them.
-        let own = self.resources.iter().filter(|(key, _)| key.kind.starts_with("AI"));
-        let referenced =
-            referenced_providers(others.chain(own.map(|(key, resource)| (key, resource.json()))));
-        for (key, stored) in defaults.iter().filter(|(key, _)| referenced.contains(&key.name)) {
-            let is_free = resources
-                .get(key)
-                .is_none_or(|stored| stored.entry.source == Source::Files || is_provider_copy(stored));
-            if is_free
-                && let btree_map::Entry::Vacant(slot) = self.resources.entry(key.clone())
-                && let (Some(copy), _problems) = stored.entry.written.load()
-            {
-                slot.insert(Arc::new(copy));
-            }
-        }
-        referenced
-    }
-
-    /// Warns if more Consumers are missing from a file than it has problems. Some were then removed on purpose, but
-    /// their keys still work. `kept` has the names of the missing Consumers by file.
-    fn report_kept(&mut self, kept: BTreeMap<&str, Vec<String>>, texts: &[FileText]) {
-        for (file, names) in kept {
-            let is_in_file = |problem: &&Problem| problem.location.as_ref().is_some_and(|at| at.file == file);
-            let is_readable = texts.iter().any(|text| text.name == file && text.text.is_ok());
-            if is_readable && names.len() > self.problems.iter().filter(is_in_file).count() {
-                let expected = format!(
-                    "a file without mistakes before anything is removed from it: {} missing Consumers still work ({}). \
-                     `tollgate key delete` revokes a key now",
-                    names.len(),
-                    names[..names.len().min(MAX_NAMED)].join(", ")
-                );
-                let location = Some(SourceLocation { file: file.to_owned(), line: 1 });
-                self.problems.push(Problem { location, ..rejection(file.to_owned(), expected) });
-            }
-        }
-    }
-
-    /// Whether the files may define resources that could not be read.
-    fn may_be_incomplete(&self, texts: &[FileText]) -> bool {
-        !self.unreadable_files.is_empty()
-            || !self.rejected_resources.is_empty()
-            || texts.iter().any(|text| text.text.is_err())
-    }
-
-    /// Whether a stored resource that no file defines must be kept, because its definition may be unreadable.
-    fn retains(&self, key: &ResourceKey, stored: &StoredResource, texts: &[FileText]) -> bool {
-        let file = &stored.entry.written.file;
-        // The resource came from a directory that is now unreadable.
-        let in_unreadable_dir = |text: &FileText| {
-            let is_listed = || texts.iter().any(|text| text.name == *file);
-            text.text.is_err() && is_from(stored, text) && !is_listed()
-        };
-        self.unreadable_files.contains(file)
-            || self.rejected_resources.contains(&name_of(key))
-            || texts.iter().any(in_unreadable_dir)
-    }
-}
-
-/// Returns a rejected placeholder route that claims the models of `duplicate`. The store cannot hold two routes with
-/// the same name, and without the placeholder, a broader rule would serve these models.
-fn blocker_for(duplicate: &Loaded) -> Option<Loaded> {
-    let models: Vec<&str> = duplicate.model_names().collect();
-    if models.is_empty() {
-        return None;
-    }
-    let route = serde_json::json!({
-        "kind": duplicate.kind,
-        "metadata": {"namespace": duplicate.name.namespace, "name": format!("{}_duplicate", duplicate.name.name)},
-        "spec": {"rules": [{"models": models}]},
-    });
-    let (mut loaded, _) = tollgate_crds::parse(&duplicate.source().file, &route.to_string(), &|_| None);
-    loaded.pop()
-}
-
-/// Whether the resource came from this file, or from a file in this directory.
-fn is_from(stored: &StoredResource, file: &FileText) -> bool {
-    Path::new(&stored.entry.written.file).starts_with(&file.name)
-}
-
 /// Whether the file is directly in one of the directories.
 pub(crate) fn is_in_directory(file: &str, directories: &[PathBuf]) -> bool {
     directories.iter().any(|directory| Path::new(file).parent() == Some(directory))
@@ -484,11 +245,4 @@ pub fn name_conflict(resource: &Loaded, other: &StoredResource) -> Problem {
         written.file, written.line
     );
     resource.problem("metadata.name", resource.name.to_string(), expected)
-}
-
-fn unreadable(file: &FileText, reason: &str) -> Problem {
-    Problem {
-        location: Some(SourceLocation { file: file.name.clone(), line: 1 }),
-        ..rejection(file.name.clone(), format!("a readable file ({reason})"))
-    }
 }

@@ -1,4 +1,11 @@
 //! Compiles the stored resources into the next configuration revision, publishes it and logs its problems.
+//!
+//! Two sets of resources come from this node's environment variables. The *generated* ones include routes, and are used
+//! while nothing stored defines routing. Otherwise the *default* ones are added as needed: a Gateway, and the providers
+//! that routes refer to.
+//!
+//! A budget is *deferred* if it conflicts with an earlier budget of its name that the quota state still has. It is left
+//! out, and compiled again until the conflict ends.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -93,6 +100,7 @@ impl Publisher {
             return is_complete;
         }
 
+        // Make the state durable before it takes effect, so that a crash cannot bring back a deleted key.
         self.store.persist();
         // Add the default resources or, if nothing stored defines routing, the generated ones. `None` adds nothing.
         let resources = if self.generated.is_empty() || defines_routing(&view) {
@@ -104,15 +112,18 @@ impl Publisher {
             }
             Some(resources)
         };
-        let serving =
-            resources.map_or_else(|| Arc::clone(&view), |resources| Arc::new(view.with_resources(resources)));
+        let serving = match resources {
+            Some(resources) => Arc::new(view.with_resources(resources)),
+            None => Arc::clone(&view),
+        };
 
         let mut revision = self.store.with_context(&view, |context| revise(&serving.resources, context));
         self.revoke(&mut revision.snapshot.consumers, &view, &revocations);
         let has_deferred_budget = revision.has_deferred_budget;
         // With unchanged inputs, this compilation only retried a deferred budget. If that is still deferred, there is
         // nothing new to publish.
-        if !(is_published && has_deferred_budget) {
+        let is_failed_retry = is_published && has_deferred_budget;
+        if !is_failed_retry {
             self.publish(revision, &serving, file_status);
             self.published = Some(Published { view, file_status: file_status.clone(), revocations });
             self.has_deferred_budget = has_deferred_budget;
@@ -127,6 +138,7 @@ impl Publisher {
             last.revocations == local && !changed.any(|change| revoked_keys::is_revocation(change.key))
         });
         if is_unchanged {
+            // Copy the revoked keys from the active configuration.
             return consumers.revoke_like(&self.config.latest().snapshot.consumers);
         }
         for hash in local
@@ -156,6 +168,7 @@ impl Publisher {
         }
 
         let problems = [file_status.problems.clone(), view.unreadable.clone(), found].concat();
+        // Reuse the resolved backends if the routes are unchanged. Revision 0 is the empty initial configuration.
         let upstreams = if previous.revision > 0 && Arc::ptr_eq(&previous.snapshot.routes, &snapshot.routes) {
             Arc::clone(&previous.upstreams)
         } else {
@@ -168,6 +181,7 @@ impl Publisher {
         };
 
         log_new_problems(&problems, &previous.problems);
+        // Count the resources that run on an older version, because the latest is invalid or cannot be read.
         let fallbacks = fallbacks + file_status.retained;
         if fallbacks > 0 {
             tracing::error!(
@@ -203,6 +217,7 @@ impl Publisher {
             problems = problems.len(),
             "configuration loaded"
         );
+        // The time of the last change, ignoring Consumers, Budgets and Secrets. Generated resources have the time 0.
         let written = infrastructure(&view.resources)
             .map(|(_, stored)| stored.entry.written_at_s)
             .filter(|at| *at > 0)
@@ -229,7 +244,8 @@ fn log_new_problems(problems: &[Problem], known: &[Problem]) {
             Severity::Ignored => tracing::warn!("{problem}"),
         }
     }
-    if let more @ 1.. = new.count() {
+    let more = new.count();
+    if more > 0 {
         tracing::error!("the configuration has {more} more new problems; `tollgate get` lists them");
     }
 }
@@ -248,21 +264,23 @@ fn defines_routing(view: &StoreView) -> bool {
             .any(|kind| of_kind(&view.resources, kind).next().is_some())
 }
 
-/// Whether the files contain only `NON_ROUTING_KINDS`, so that routes are generated from the environment as if there
-/// were no files. An unreadable file counts as defining routes.
+/// Whether the files have resources, and all of them are of `NON_ROUTING_KINDS`. Routes are then generated from the
+/// environment as if there were no files. An unreadable file counts as defining routes.
 pub fn omits_routing(files: &[PathBuf]) -> bool {
     let mut count = 0;
     let no_routing = read_files(files).into_iter().all(|file| {
         let Ok(text) = file.text else { return false };
-        let any = |_name: &str| Some("0".to_owned()); // Only the kinds matter, not the values.
+        // Only the kinds matter, so every environment variable gets a dummy value.
+        let dummy_variable = |_name: &str| Some("0".to_owned());
         tollgate_crds::documents(&file.path.display().to_string(), &text).all(|document| {
-            // These may be very many, and parsing is slow.
+            // There may be very many Consumers and Budgets, so recognize them without parsing.
             if document.text.lines().any(|line| matches!(line, "kind: Consumer" | "kind: Budget")) {
                 count += 1;
                 return true;
             }
-            let (resources, problems) = document.parse(&any);
+            let (resources, problems) = document.parse(&dummy_variable);
             count += resources.len();
+            // An invalid resource counts too. Its problem names it as `Kind namespace/name`.
             let named = problems.iter().map(|problem| problem.resource.split(' ').next().unwrap_or_default());
             let mut kinds = resources.iter().map(|resource| resource.kind).chain(named);
             kinds.all(|kind| NON_ROUTING_KINDS.contains(&kind))
@@ -302,6 +320,7 @@ pub fn add_defaults(loaded: Vec<Loaded>) -> Vec<Arc<Loaded>> {
         let stored = StoredResource::with_parsed(entry, Arc::clone(resource));
         (key_of(resource), Arc::new(stored))
     };
+    // Consumers and Budgets need no defaults, and there may be very many.
     let stored: ResourceMap =
         loaded.iter().filter(|one| !["Consumer", "Budget"].contains(&one.kind)).map(stored).collect();
     let complete = with_defaults(&stored, &default_resources()).unwrap_or_default();

@@ -6,6 +6,9 @@
 //! ```
 //!
 //! The threads are separate so that stored changes still take effect while a write waits for a leader.
+//!
+//! To *plan* is to compute the changes that make the store match the files. To *revise* is to compile the stored
+//! resources.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,7 +29,7 @@ use super::file_edit::Synced;
 use super::file_history::FileHistory;
 use super::plan::{FileText, Plan, PlanInput, is_in_directory, plan};
 use super::publisher::{FileStatus, Publisher, parse_generated};
-use super::store::{Store, StoreWriteError};
+use super::store::{Store, StoreView, StoreWriteError};
 use super::watch::{DEBOUNCE_INTERVAL, Watcher};
 use super::{Config, files};
 use crate::revocation::Revocation;
@@ -44,7 +47,8 @@ const MAX_RELOAD_PAUSE: Duration = Duration::from_millis(250);
 /// Interval between retries while the published configuration may be incomplete.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Smaller files are planned in full, which also renews the line numbers of documents that have moved.
+/// From this total size of the files, a reload plans only the edited documents. Smaller files are planned in full,
+/// which also updates the stored line numbers of documents that have moved.
 const MIN_LARGE_BYTES: usize = 1 << 20;
 
 /// This node's local configuration sources.
@@ -69,6 +73,7 @@ pub struct Setup {
 /// Watches the files and the store until it is dropped.
 pub struct Reloader {
     _files: Option<Watcher>,
+    /// The config thread ends when this channel closes.
     _file_status: watch::Sender<FileStatus>,
 }
 
@@ -147,6 +152,7 @@ fn run_publisher(
     }
 
     let mut changes = store.changes();
+    // The first load below covers all changes so far.
     changes.mark_unchanged();
     let mut revocations = publisher.config.revocations.subscribe();
     let mut is_complete = publisher.load(&status_rx.borrow_and_update().clone());
@@ -174,7 +180,8 @@ fn wait_for_change(
     is_complete: bool,
 ) -> bool {
     store.runtime().block_on(async {
-        // A change interrupts the retry, which takes its full timeout during a partition.
+        // The retry is one branch of the `select`, so a change need not wait for it. During a partition, it takes its
+        // full timeout.
         let retry = async {
             sleep(RETRY_INTERVAL).await;
             let _retried_on_failure = store.catch_up(RPC_TIMEOUT).await;
@@ -196,8 +203,10 @@ pub(super) struct FileSource {
     status: watch::Sender<FileStatus>,
     /// The contents last passed to `apply`.
     pub(super) loaded: Vec<FileText>,
+    /// Remembers across restarts whether this node has ever had files.
     history: FileHistory,
-    /// Set while the store is known to have had exactly the resources of `loaded`.
+    /// The store's state right after `loaded` was written completely, if it was. The next plan can then look only at
+    /// the edited documents.
     synced: Option<Synced>,
     /// Whether some of the loaded resources are not in the store yet.
     pub(super) needs_retry: bool,
@@ -232,6 +241,7 @@ impl FileSource {
         let mut debouncer = Debouncer::default();
         // There are no fingerprints while a file has been modified very recently.
         while self.fingerprints().is_none() {
+            // Nothing is loaded yet, so compare with an empty list. `Unchanged` then means that there are no files.
             match debouncer.poll(&[], self.read()) {
                 PollResult::Pending => std::thread::sleep(DEBOUNCE_INTERVAL),
                 PollResult::Stable(texts) => return texts,
@@ -282,7 +292,7 @@ impl FileSource {
         self.needs_retry = true;
     }
 
-    /// Stores the changes atomically, unless they are too large for that.
+    /// Stores the changes in one atomic write, or in several if they are too large for one.
     fn write(&self, plan: &Plan) -> Result<(), StoreWriteError> {
         let author = self.store.files_author();
         let batches = split_changes(&plan.changes, &plan.after);
@@ -300,7 +310,7 @@ impl FileSource {
     /// faster plan.
     fn plan(&self, earlier: Option<(&Synced, &[FileText])>) -> Plan {
         let view = self.store.view();
-        // A path that is a file, or that could not be read, has an entry of its own in `loaded`.
+        // Find the paths that are readable directories. Any other path appears in `loaded` under its own name.
         let mut directories = self.paths.clone();
         directories.retain(|path| self.loaded.iter().all(|file| *path != file.name));
         let mut plan = self.store.with_context(&view, |context| {
@@ -312,17 +322,24 @@ impl FileSource {
             edit.unwrap_or_else(|| plan(&view.resources, &input))
         });
 
-        // Limit the deletions in two cases. First, every node that runs stdio servers needs their `mcpServers` file. A
-        // node that has only such files may delete only the resources that came from them.
+        self.limit_deletions(&mut plan, &view, &directories);
+        plan
+    }
+
+    /// Removes from `plan` the deletions that this node must not make, because other nodes may have other files. A
+    /// change without an `entry` is a deletion.
+    fn limit_deletions(&self, plan: &mut Plan, view: &StoreView, directories: &[PathBuf]) {
+        // Every node that runs stdio MCP servers needs their `mcpServers` file, even if it has no other configuration.
+        // A node that has only such files may delete only the resources that came from them.
         let is_server_list =
             |path: &PathBuf| self.loaded.iter().any(|file| file.server_list.is_some() && *path == file.name);
-        // Second, a node deletes nothing if it has never had files, or if its directory is empty and no stored resource
-        // came from it. That directory may be a mistyped one, which container runtimes create.
+        // A node deletes nothing if it has never had files, or if its directory is empty and no stored resource came
+        // from it. The path may be mistyped: container runtimes create a missing mount as an empty directory.
         let is_wrong_directory = self.loaded.is_empty()
             && !view
                 .resources
                 .values()
-                .any(|stored| is_in_directory(&stored.entry.written.file, &directories));
+                .any(|stored| is_in_directory(&stored.entry.written.file, directories));
         let may_delete = self.history.has_had_files() && !is_wrong_directory;
         if self.paths.iter().all(is_server_list) {
             let is_own =
@@ -340,7 +357,6 @@ impl FileSource {
             );
             plan.changes.retain(|change| change.entry.is_some());
         }
-        plan
     }
 
     /// Passes the outcome of a write to the publisher, and decides whether to retry.
@@ -349,6 +365,7 @@ impl FileSource {
         if let Some(reason) = error {
             tracing::error!("cannot store the configuration files, will retry: {reason}");
         }
+        // `conflicts` counts names that another source uses. They may become free later.
         self.needs_retry = error.is_some() || conflicts > 0;
         let is_stored = error.is_none();
         self.status.send_if_modified(|status| {

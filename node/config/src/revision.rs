@@ -2,6 +2,10 @@
 //!
 //! The time depends on the difference from a [`Baseline`] and on the number of problems, not on the number of
 //! resources. This module does no I/O.
+//!
+//! A resource *falls back* when its last valid version is compiled instead of its latest one. That happens if the
+//! latest version is invalid on its own, or conflicts with other resources. A *tenant* is a Kubernetes namespace that
+//! does not belong to the platform's operators.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, LazyLock};
@@ -29,7 +33,7 @@ pub struct CompileContext<'a> {
     /// The default resources: see `defaults`.
     pub defaults: &'a ResourceMap,
     pub settings: &'a CompileSettings,
-    /// Does not affect the result.
+    /// An earlier compilation to start from. It only saves time, and does not affect the result.
     pub(crate) baseline: &'a Baseline,
 }
 
@@ -59,7 +63,8 @@ pub struct Revision {
     pub(crate) irregular: ResourceMap,
 }
 
-/// Some resources, compiled in their latest versions that are valid on their own. A clone is cheap.
+/// A compiled set of resources, from which a similar set can be compiled quickly. Each resource is compiled in the
+/// version that `first_choice` selects. A clone is cheap.
 #[derive(Clone, Default)]
 pub(crate) struct Baseline {
     resources: ResourceMap,
@@ -96,7 +101,9 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
     for (key, stored) in &irregular {
         problems.extend(stored.problems.iter().cloned());
         if !stored.is_valid() {
-            fallbacks += usize::from(stored.good.is_some());
+            if stored.good.is_some() {
+                fallbacks += 1;
+            }
             invalid.insert(name_of(key));
         }
         if stored.good.is_some()
@@ -107,7 +114,7 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
     }
 
     // Resources that conflict with others fall back too. First come the takeovers, which are tenants' edits that take
-    // something from another namespace. The rest follows one dependency layer at a time.
+    // something from another namespace. `found` always has the problems of the current `attempt`.
     let mut found = attempt.problems();
     let mut references = attempt.compilation.snapshot().references;
     let takeovers = takeovers(&attempt, &selected, &found, context);
@@ -124,6 +131,8 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
     swap(&rejected(&takeovers), &mut found);
     invalid.extend(rejected(&takeovers));
     problems.extend(takeovers.into_iter().chain(found.iter().cloned()));
+    // Then the rest falls back, one dependency layer at a time. For example, restoring a Backend may make the routes to
+    // it valid again.
     for layer in 0..LAYERS {
         let of_layer = found.iter().filter(|problem| layer_of_resource(&problem.resource) == layer);
         let of_layer = rejected(of_layer);
@@ -184,8 +193,9 @@ fn is_irregular(stored: &StoredResource) -> bool {
     stored.entry.good.is_some() || !stored.problems.is_empty() || !stored.is_valid()
 }
 
-/// The version of a resource to compile first. Without a last valid version, that is the rejected one, so that an
-/// invalid policy still protects its targets.
+/// The version of a resource to compile first: the latest, unless it is invalid on its own and a last valid version
+/// exists. An invalid version without one is still compiled, so that an invalid policy blocks requests to its targets
+/// instead of leaving them unprotected.
 fn first_choice(stored: &StoredResource) -> Option<Arc<Loaded>> {
     if stored.good.is_some() && !stored.is_valid() { stored.good.clone() } else { stored.written.clone() }
 }
@@ -215,8 +225,9 @@ impl Attempt {
     }
 }
 
-/// Returns a problem for each edit by a tenant that takes a model, path, key or port from another namespace. The
-/// compiler gives these to the older object, even if the newer one had them first.
+/// Returns a problem for each edit by a tenant that takes a model, path, key or port from another namespace. If two
+/// objects claim the same thing, the compiler prefers the one that was created first. A tenant could otherwise edit an
+/// old object to take what a newer one already has.
 fn takeovers(
     attempt: &Attempt,
     selected: &[SelectedVersion<'_>],
@@ -250,9 +261,12 @@ fn lost_to(problem: &Problem, owner: &Loaded) -> bool {
     // A resource is written `Kind namespace/name`. The winner appears as `namespace/name` in the problem's text.
     let (kind, name) = problem.resource.split_once(' ').unwrap_or_default();
     let is_owner = |word: &str| word.split('/').take(2).eq([&*owner.name.namespace, &*owner.name.name]);
+    // In another layer, the problem would be about a reference to `owner`, and not a conflict with it.
+    let is_same_layer = layer_of(kind) == layer_of(owner.kind);
+    let is_other_namespace = name.split('/').next() != Some(&owner.name.namespace);
     problem.severity == Severity::Rejected
-        && layer_of(kind) == layer_of(owner.kind)
-        && name.split('/').next() != Some(&owner.name.namespace)
+        && is_same_layer
+        && is_other_namespace
         && problem.expected.split([' ', ')']).any(is_owner)
 }
 
@@ -260,6 +274,7 @@ fn lost_to(problem: &Problem, owner: &Loaded) -> bool {
 /// dependents valid.
 const LAYERS: usize = 5;
 
+/// The layer of a resource that is written as `Kind namespace/name`.
 fn layer_of_resource(resource: &str) -> usize {
     layer_of(resource.split(' ').next().unwrap_or_default())
 }

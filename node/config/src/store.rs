@@ -2,6 +2,11 @@
 //!
 //! The *registry* is a special entry that lists the Kubernetes clusters and the node that watches each; see
 //! [`crate::clusters`].
+//!
+//! An *entry* is the stored, usually encrypted form of a resource. A cluster's *watcher* is the node that copies that
+//! Kubernetes cluster's objects into the store. *Local* objects, such as Services, are stored once for each Kubernetes
+//! cluster, and a node serves one of the copies. A *baseline* is an earlier compilation, from which the next one
+//! starts.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -35,8 +40,9 @@ const KUBERNETES_AUTHOR: &str = "Kubernetes";
 
 /// The data format from which every node encrypts all entries.
 const ENCRYPTION_FORMAT: u32 = 8;
+/// The interval, and the timeout, of the writes that encrypt old entries.
 const ENCRYPTION_INTERVAL: Duration = Duration::from_secs(5);
-/// This many of the largest entries fit into one write.
+/// The max number of entries that one write encrypts. They fit even if each has the max size.
 const MAX_ENCRYPTIONS: usize = 10;
 
 /// A node's handle to the resource store.
@@ -72,7 +78,8 @@ pub struct StoreView {
     registry_entry: Option<Arc<Resource>>,
     /// The entries that this view was decoded from.
     entries: Resources,
-    /// The resources of all Kubernetes clusters, by scope.
+    /// All stored resources, including each Kubernetes cluster's copy of the local objects. `resources` is selected
+    /// from these.
     pub scoped: ScopedResources,
     /// One problem for each entry that this node cannot decode.
     pub unreadable: Vec<Problem>,
@@ -155,12 +162,13 @@ impl Store {
                     view.unreadable.push(rejection(name_of(key), reason.to_string()));
                     None
                 }
-                None => None,
+                None => None, // The entry was deleted.
             };
             view.scoped.set(key, stored);
         }
 
         let node = &self.member.node;
+        // Of each local object, serve the copy from the Kubernetes cluster that this node prefers.
         view.resources = view.scoped.select(&view.registry.preference(node.id(), &node.member().region));
         *cache = Arc::new(view);
         Arc::clone(&cache)
@@ -171,7 +179,8 @@ impl Store {
         Ok(Arc::new(StoredResource::with_identity(resource.revision, entry, identity)))
     }
 
-    /// Calls `compile` with what compiling the resources of `view`, or similar ones, needs.
+    /// Calls `compile` with the context for compiling the resources of `view`, or an edited copy of them. First
+    /// advances the shared baseline if `view` is newer.
     pub fn with_context<T>(&self, view: &StoreView, compile: impl FnOnce(CompileContext<'_>) -> T) -> T {
         let context = CompileContext {
             check_budget: &|budget| self.check_budget(budget),
@@ -203,6 +212,7 @@ impl Store {
         if let Rejected::Invalid { field, expected } = refused {
             return Some((field, expected));
         }
+        // No particular field is at fault, so the field name is empty.
         Some((String::new(), format!("a budget that the cluster can store ({refused})")))
     }
 
@@ -298,8 +308,8 @@ impl Store {
         self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
     }
 
-    /// Encrypts the entries that an earlier release has stored in the clear although they have a secret. It waits until
-    /// no node of such a release is left, and ends when there are none.
+    /// Encrypts the entries with secrets that an earlier release stored in the clear. Waits until all nodes can read
+    /// encrypted entries of every kind, and returns when no such entry is left.
     pub async fn encrypt_old_entries(self: Arc<Self>) {
         loop {
             tokio::time::sleep(ENCRYPTION_INTERVAL).await;
@@ -307,7 +317,8 @@ impl Store {
                 continue;
             }
             let entries = self.member.node.replica().with_state(|state| state.resources().clone());
-            // The changes since an empty store are all entries.
+            // The changes since an empty store are all entries. Consumers, Budgets and Secrets are skipped: there may
+            // be very many.
             let none = Resources::default();
             let stored = entries.changes_since(&none).filter(|(key, _)| !is_numerous(key));
             let edits = stored.filter_map(|(key, resource)| {
@@ -345,7 +356,8 @@ impl Store {
         self.audited(edits, || super::audit::entries(&view.resources, changes, author))
     }
 
-    /// Encodes the changes for the store, and adds the placeholders that keep authentication enabled.
+    /// Encodes the changes for the store. If they delete the last Consumer, also adds a placeholder Consumer without
+    /// keys, because authentication is enabled only while a Consumer exists.
     fn edits(
         &self,
         before: &ResourceMap,
@@ -362,6 +374,7 @@ impl Store {
                  disable authentication"
             );
         }
+        // A Consumer's identity is a number that tells it apart from earlier ones of its name. This key derives it.
         let identity_key = self.has_format(identities::SINCE_FORMAT).then(|| self.member.node.object_key());
         let edit = |change @ Change { key, expects, entry }: &Change| {
             let key = stored_key(key, cluster);
@@ -424,6 +437,7 @@ impl StoreView {
         self.registry_entry = None;
         self.settings = own.clone();
         let Some(entry) = entry else { return };
+        // The registry is always written as plain JSON. Encrypted bytes would fail to parse below.
         let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &entry.manifest;
         match serde_json::from_slice(bytes) {
             Ok(registry) => {
@@ -432,7 +446,7 @@ impl StoreView {
                 self.settings.gateway_ports.clone_from(&self.registry.gateway_ports);
                 self.registry_entry = Some(entry);
             }
-            // Without the entry, every write of a watcher fails with a conflict.
+            // `registry_entry` stays `None`, so every write of a watcher expects no registry and fails with a conflict.
             Err(error) => {
                 self.unreadable.push(rejection(name_of(&Registry::key()), format!("valid JSON: {error}")));
             }

@@ -1,4 +1,12 @@
 //! Handles `initialize` and `server/discover`: asks every server to describe itself, and merges the results.
+//!
+//! A route can have several MCP servers, and a `Link` reaches one of them for one client. The client gets one session,
+//! which contains a *leg* for each server: the session with that server. The gateway stores no session, because the
+//! session ID is the encrypted session itself. A *stateless* client has no session, and sends `server/discover`
+//! instead.
+//!
+//! Messages go to a server *directly* if possible. Otherwise they use a *connection* that the broker holds, such as a
+//! child process. A *principal* is a client's identity at one server.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -26,7 +34,8 @@ use super::transport::{Failure, Outgoing, SESSION_HEADER, SHORT_TIMEOUT};
 use tollgate_pipeline::Unmetered;
 use tollgate_pipeline::refusal::Refusal;
 
-/// How long a server is awaited once another has responded. A later one is connected when it is first used.
+/// Once one server has responded, the others are awaited until this long after the start. A slower server is connected
+/// when it is first used.
 const LATE_SERVER_WAIT: Duration = Duration::from_secs(5);
 
 /// The client and server capabilities that are counted in metrics.
@@ -60,6 +69,7 @@ impl McpContext {
             Ok(server)
         };
         let outcomes = gather(&links, LATE_SERVER_WAIT, timed).await;
+        // Record the durations and the capabilities for metrics.
         if let Some(info) = &mut context.mcp {
             info.initialized = durations.into_inner().unwrap_or_else(PoisonError::into_inner);
             info.capabilities.extend(capabilities(None, &request.params()));
@@ -82,24 +92,28 @@ impl McpContext {
             }
             join_all(deletions).await;
             return Err(challenge);
-        } else if !outcomes.iter().any(Result::is_ok) {
+        }
+        if !outcomes.iter().any(Result::is_ok) {
             return self.first_failure(&links, outcomes, request);
         }
 
         let legs: Vec<BackendSession> =
             outcomes.iter().flatten().map(|server| server.session.clone()).collect();
         let infos = infos(&links, outcomes.into_iter().map(|outcome| outcome.map(|server| server.info)));
+        // Use the client's version if it is supported, and otherwise the newest one with sessions.
         let requested = request.params().text("protocolVersion");
         let version = requested
             .as_deref()
             .filter(|version| SESSION_VERSIONS.contains(version))
             .unwrap_or(SESSION_VERSIONS[0]);
         // A route with one session-based server passes on that server's result. Otherwise the gateway builds one.
+        // `namings` has one element for each server of the route.
         let result = match &infos[..] {
             [(_, info)] if self.namings.len() == 1 && info.get("protocolVersion").is_some() => {
                 let mut info = info.clone();
                 if legs[0].version.is_none() {
-                    info.set("protocolVersion", version); // The connection has negotiated its own.
+                    // The result is from a connection's handshake, whose version may differ from the client's.
+                    info.set("protocolVersion", version);
                 }
                 remove_task_list(&mut info);
                 info
@@ -132,8 +146,9 @@ impl McpContext {
         Ok(result_response(request, &discover_result(&versions, &infos(&links, outcomes.into_iter()))))
     }
 
-    /// Fails with a server's challenge, which makes the client sign in or refresh its token. The server is only skipped
-    /// if another one has accepted the token, or serves a client that has none.
+    /// Fails if a server has sent an authentication challenge, which makes the client sign in or refresh its token. The
+    /// challenge is ignored, and that server skipped, in two cases: another server has accepted the client's token, or
+    /// the client has no token and another server works without one.
     pub(super) fn check_token<T>(
         &self,
         links: &[Link],
@@ -179,7 +194,8 @@ impl McpContext {
     }
 }
 
-/// The counted capabilities that a server, or else the client, declares in `fields`.
+/// The `CAPABILITIES` that `fields` declares, each paired with `server`. That is the server's name, or `None` for the
+/// client's capabilities.
 fn capabilities(server: Option<&String>, fields: &Fields) -> Vec<(Option<String>, &'static str)> {
     let declared = fields.object("capabilities").unwrap_or_default();
     CAPABILITIES
@@ -189,7 +205,8 @@ fn capabilities(server: Option<&String>, fields: &Fields) -> Vec<(Option<String>
         .collect()
 }
 
-/// Each server's name and description. A server that has not responded may later have any kind of list.
+/// Each server's name and description. A server that has not responded is assumed to have tools, prompts and resources,
+/// so that the client can use them once it is back.
 fn infos(links: &[Link], outcomes: impl Iterator<Item = Result<Fields, Failure>>) -> Vec<(&str, Fields)> {
     let mut unknown = Fields::default();
     unknown.set("capabilities", &json!({"tools": {}, "prompts": {}, "resources": {}}));
@@ -197,11 +214,14 @@ fn infos(links: &[Link], outcomes: impl Iterator<Item = Result<Fields, Failure>>
     names.zip(outcomes.map(|outcome| outcome.unwrap_or_else(|_| unknown.clone()))).collect()
 }
 
-/// Initializes a server in its own task, which ends the session if it comes too late.
+/// Initializes a server in its own task, which continues if the caller stops waiting. The client then never learns of
+/// the new session, so the task ends it.
 async fn initialize_detached(link: Link, request: Message) -> Result<Negotiated, Failure> {
     let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
-        if let Err(Ok(Negotiated { session, .. })) = sender.send(link.initialize(&request).await)
+        let result = link.initialize(&request).await;
+        // If the caller is gone, `send` returns the result as its error.
+        if let Err(Ok(Negotiated { session, .. })) = sender.send(result)
             && session.id.is_some()
         {
             link.delete(&session).await;
@@ -220,7 +240,8 @@ impl Link {
                 |target| async move { negotiate::initialize(gateway.http(), &target, request).await };
             match self.with_target(initialize).await {
                 Ok(Negotiated { session, info }) => {
-                    // Without a session, the client's own notification is not forwarded.
+                    // The client's `notifications/initialized` is forwarded only to servers that issued a session ID.
+                    // Send it here for the others.
                     if session.id.is_none() && !session.is_stateless() {
                         let initialized = Outgoing::post(&negotiate::initialized(), &session);
                         self.send(&session, &initialized, SHORT_TIMEOUT).await?;
@@ -228,11 +249,13 @@ impl Link {
                     let principal = session.id.as_ref().map(|_| self.principal.clone());
                     return Ok(Negotiated { session: BackendSession { server, principal, ..session }, info });
                 }
-                Err(Failure::Status(400 | 404 | 405)) => {} // The connection tries the legacy transport.
+                // The server may speak only the legacy SSE transport, which the connection below tries.
+                Err(Failure::Status(400 | 404 | 405)) => {}
                 Err(failure) => return Err(failure),
             }
         }
         let (info, node) = self.describe().await?;
+        // The leg records the connection's node only if it is not this one.
         let node = node.filter(|node| *node != gateway.member.node.id());
         Ok(Negotiated { session: BackendSession { server, node, ..BackendSession::default() }, info })
     }

@@ -3,6 +3,10 @@
 //! Sessions, connections, tasks and cached lists belong to the link's *principal*: the route, the consumer and the
 //! credentials that are forwarded to the server. If a server has forgotten a client's session, the link continues on a
 //! connection that the gateway owns, so the client keeps its session with the other servers.
+//!
+//! A *direct* message is an HTTP request to the server, in the client's own session. Other messages go through the
+//! *broker*, which holds connections and child processes, possibly on another node. A *stateless* client or server uses
+//! the MCP version without sessions. A *sessionless* server is any HTTP server that issues no session ID.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,14 +53,17 @@ impl Link {
         &self.context.route.servers[self.index]
     }
 
+    /// How this server's names, such as those of its tools, are shown to the client.
     pub(super) fn naming(&self) -> &Naming {
         &self.context.namings[self.index]
     }
 
+    /// Identifies the server in this node's caches.
     pub(super) fn server_key(&self) -> String {
         self.context.server_key(self.index)
     }
 
+    /// Converts a failure to a refusal that names the server's backend. The route has one rule for each server.
     pub(super) fn refusal(&self, failure: Failure) -> Refusal {
         failure.into_refusal(self.context.route.rules[self.index].candidates[0].backend.name.to_string())
     }
@@ -88,11 +95,14 @@ impl Link {
         let gateway = &*self.context.gateway;
         if self.server().transport != McpTransport::Http {
             return Ok(None);
-        } else if client.session.is_some() {
+        }
+        if client.session.is_some() {
             return Ok(self.own_session().cloned());
-        } else if !client.is_stateless {
+        }
+        if !client.is_stateless {
             return Ok(Some(BackendSession::default())); // The client has skipped `initialize`.
         }
+        // A stateless client can talk directly only to a stateless server. Only such a server answers `discover`.
         let is_stateless = if let Some(cached) = gateway.mcp.servers.is_stateless.get(&self.server_key()) {
             cached
         } else {
@@ -102,7 +112,8 @@ impl Link {
         Ok(is_stateless.then(BackendSession::stateless))
     }
 
-    /// Runs a request, and repeats it with a new token if the server rejects an exchanged one.
+    /// Runs `request` with the server's address and credentials. If these include a token from a token exchange and the
+    /// server rejects it, repeats the request once with a new token.
     pub(super) async fn with_target<T, F>(&self, request: impl Fn(Target) -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, Failure>>,
@@ -155,11 +166,16 @@ impl Link {
         response
     }
 
-    /// Runs an action on the principal's connection. `node` is the only node that can do so, if there is one.
+    /// Runs an action on the principal's connection. If `node` is set, the action must run there, such as for a task
+    /// that lives on that node.
     pub(super) fn connect(&self, action: Action, node: Option<u64>) -> Events {
         let link = self.clone();
-        let placement = node.map_or_else(|| Placement::Prefer(self.home(&action)), Placement::Require);
+        let placement = match node {
+            Some(node) => Placement::Require(node),
+            None => Placement::Prefer(self.home(&action)),
+        };
         generate(move |out| async move {
+            // `relay` may be called twice, so its `async move` block must capture references.
             let link = &link;
             let out = &out;
             let action = &action;
@@ -188,17 +204,20 @@ impl Link {
     fn home(&self, action: &Action) -> Option<u64> {
         let gateway = &self.context.gateway;
         if self.context.client.session.is_none() {
+            // Without a client session, a child process or a sessionless server is used from this node. For any other
+            // server, all of a principal's requests go to one node, so that they share a session.
             let is_local = self.server().transport == McpTransport::Stdio
                 || gateway.mcp.sessionless.get(&self.server_key()).is_some();
             return if is_local { None } else { broker::node_of_principal(gateway, &self.principal) };
         }
         // A server without sessions can take a plain request from any node. Subscriptions and all other actions depend
         // on the state of one connection.
-        let needs_state =
-            !matches!(action, Action::Request(request) if !request.method().ends_with("subscribe"));
-        if self.sessionless_leg().is_some() && !needs_state {
+        let is_plain_request =
+            matches!(action, Action::Request(request) if !request.method().ends_with("subscribe"));
+        if self.sessionless_leg().is_some() && is_plain_request {
             return None;
         }
+        // Use the node that holds this server's connection, or else the session's node.
         self.leg().and_then(|leg| leg.node).or(self.context.client.session.as_ref()?.node)
     }
 
@@ -238,7 +257,8 @@ impl Link {
             }
         }
         let mut events = self.connect(Action::Request(request.clone()), None);
-        // Opening the connection has its own timeout.
+        // Wait for the first event outside the timeout below, because opening the connection has its own. Then put that
+        // event back at the front of the stream.
         let first = events.next().await;
         let mut events = futures_util::stream::iter(first).chain(events);
         let response = async {
@@ -258,6 +278,7 @@ impl Link {
     pub(super) fn relay(&self, method: &str, node: Option<u64>) -> Relay {
         let gateway = Arc::clone(&self.context.gateway);
         let principal = self.principal.clone();
+        // Task IDs are signed, so that only this principal can use them, and so that they name their node.
         let sign = Box::new(move |id: &str| gateway.mcp.cipher.sign_task(&principal, id, node));
         let mut relay = Relay::new(self.naming().clone(), method, sign);
         relay.is_private = self.context.is_per_user(self.index);

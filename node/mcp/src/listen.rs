@@ -1,6 +1,11 @@
 //! Merges the server-initiated messages of all servers into one stream: a GET request, or `subscriptions/listen` from a
 //! stateless client. The stream stays open when a server fails. When the server is back, the gateway *announces* its
 //! lists: it sends `list_changed` notifications, so that the client fetches them again.
+//!
+//! A `Link` reaches one server of the route: *directly*, or over a *connection* that the broker holds for the client's
+//! *principal*, its identity at that server. A `Relay` rewrites that server's messages for the client. A *position* is
+//! an index into this stream's links, while `link.index` is the server's index in the route. The *cursor* holds the
+//! last event ID of each server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,10 +61,12 @@ impl McpContext {
         self: &Arc<Self>,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
+        // A GET has no message, so authorize it like a `subscriptions/listen` request.
         let links = self.links(&Message::request(&0, LISTEN, &json!({})));
         let last_event_id = header_str(&self.head.headers, "last-event-id");
         let cursor = if self.is_passthrough() {
-            // Only the server knows what its event IDs mean.
+            // The route has one server, at index 0, and its event IDs pass unchanged. The gateway cannot tell which
+            // stream an ID belongs to, so it resumes at the server as for a response.
             EventCursor {
                 last_ids: last_event_id.map(|id| (0, id.to_owned())).into_iter().collect(),
                 is_response: last_event_id.is_some(),
@@ -92,6 +99,7 @@ impl McpContext {
                 JsonRpcError::invalid("the response cannot be resumed: its server has restarted").into()
             );
         }
+        // The stream could not be resumed, so start a new one.
         let cursor = if cursor.is_response { EventCursor::default() } else { cursor };
         self.merge(links, None, cursor, context)
     }
@@ -104,6 +112,7 @@ impl McpContext {
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
         if links.is_empty() {
+            // Without any outcomes, this reports that the client has no server to use.
             return self.first_failure::<()>(&links, Vec::new(), request);
         }
         self.merge(links, Some(request.clone()), EventCursor::default(), context)
@@ -133,7 +142,8 @@ impl McpContext {
                 () = merger.run(&out) => Invalid::Closed,
                 invalid = watchdog::until_invalid(&mcp, Watched::Listener) => invalid,
             };
-            // The client's permissions have changed, so make it fetch its lists again. Any position has that effect.
+            // The client's permissions have changed, so make it fetch its lists again. A list covers all servers, so it
+            // is enough to announce the first one.
             if invalid == Invalid::Changed {
                 out.send(merger.update(0, Update::Recovered).into()).await;
             }
@@ -180,12 +190,13 @@ impl Merger {
         }
         while let Some((position, update)) = updates.next().await {
             let bytes = self.update(position, update);
+            // The number of progress notifications in these bytes.
             let progress = std::mem::take(&mut self.relays[position].progress);
             out.send(Chunk { progress, ..bytes.into() }).await;
         }
     }
 
-    /// The servers that were missing from a list and are back. Never ends.
+    /// A stream of the servers that failed when a list was fetched, and that are back. It never ends.
     fn recoveries(&self) -> BoxStream<'static, (usize, Update)> {
         let mut recovered = self.links[0].context.gateway.mcp.health.recovered.subscribe();
         let principals: Vec<String> = self.links.iter().map(|link| link.principal.clone()).collect();
@@ -248,6 +259,7 @@ impl Merger {
 }
 
 impl Link {
+    /// A relay for messages that answer no request, so its method is empty. `node` holds the connection, if any.
     fn listener_relay(&self, request: Option<&Message>, node: Option<u64>) -> Relay {
         let mut relay = self.relay("", node);
         relay.subscription = request.map(|request| request.id_or_null().to_owned());
@@ -286,6 +298,7 @@ impl Link {
             match result {
                 // The server offers no stream to this client, so a retry would not help.
                 Err(Failure::Status(400..=407)) => return,
+                // After a failure, the next successful attempt announces the server's lists.
                 result => was_missing = result.is_err(),
             }
             backoff.wait(attempt.started.elapsed()).await;
@@ -300,18 +313,20 @@ impl Link {
         last_event_id: &mut Option<String>,
         attempt: &Attempt<'_>,
     ) -> Result<(), Failure> {
-        let outgoing = request.map_or_else(
-            || Outgoing::get(session, last_event_id.as_deref()),
-            |request| self.post(request, session),
-        );
+        let outgoing = match request {
+            Some(request) => self.post(request, session),
+            None => Outgoing::get(session, last_event_id.as_deref()),
+        };
         let response = self.send(session, &outgoing, CALL_TIMEOUT).await?;
         if !is_event_stream(response.headers()) {
+            // A success without an event stream means that the server offers none, as 405 does.
             let status = if response.status().is_success() {
                 StatusCode::METHOD_NOT_ALLOWED
             } else {
                 response.status()
             };
-            // A conflict means that the server has not noticed the end of the previous stream yet.
+            // A conflict means that the server has not noticed the end of the previous stream yet. `Ok` makes the
+            // caller retry, without counting the server as missing.
             return if status == StatusCode::CONFLICT {
                 Ok(())
             } else {
@@ -341,7 +356,8 @@ impl Link {
                     let block = Block { data: message.to_json(), ..Block::default() };
                     attempt.out.send(Update::Event(block)).await;
                 }
-                // The server may still be deployed, so an HTTP status is not final here.
+                // Do not pass the failure on. The caller gives up on some HTTP statuses, but here they may only mean
+                // that the server is still being deployed.
                 Event::Failed(_) => break,
                 Event::Ready(_) | Event::Sessionless | Event::Info(_) => {}
             }
@@ -362,7 +378,9 @@ impl Attempt<'_> {
     /// Reports the open stream. If the client may have missed changes, also announces the server's lists.
     async fn opened(&self, node: Option<u64>) {
         self.out.send(Update::Open(node)).await;
-        if self.was_missing || node.is_some() && self.started.elapsed() > READY_WAIT {
+        // A connection that took this long to open was not ready when the subscription was acknowledged.
+        let is_late_connection = node.is_some() && self.started.elapsed() > READY_WAIT;
+        if self.was_missing || is_late_connection {
             self.out.send(Update::Recovered).await;
         }
     }

@@ -80,13 +80,17 @@ pub enum ConsensusError {
 pub(crate) struct Consensus {
     pub(crate) peers: Peers,
     pub(crate) raft: Raft<Types, StateMachine>,
+    /// Sends writes and linearizable reads to the group's leader.
     pub(crate) forward: Forward,
+    /// This node's copy of the replicated state.
     pub(crate) replica: Replica,
     pub(crate) events: Events,
+    /// Proposes the wallets' lease requests and usage while this node is the leader.
     pub(crate) batcher: Batcher,
     /// Keeps this node from voting while its log lacks entries that it once had.
     pub(crate) abstention: Abstention,
     log: Log,
+    /// Dropping the set aborts the background tasks.
     _tasks: JoinSet<()>,
     /// Must be dropped last, because Raft writes to the log until it has stopped.
     _log_thread: WriterThread,
@@ -103,13 +107,14 @@ impl Consensus {
         let failed = |error: &dyn fmt::Display| ConsensusError::Failed(error.to_string());
         let log_error = |error| ConsensusError::Disk("the log", error);
         let engine = open_log(directory, name).map_err(ConsensusError::Log)?;
-        let abstention = engine.lost_up_to().map_or_else(Abstention::default, |index| {
+        let mut abstention = Abstention::default();
+        if let Some(index) = engine.lost_up_to() {
             tracing::error!(
                 index,
                 "the Raft log lost its last entries: this node will not vote until they are replicated again"
             );
-            Abstention::until(index)
-        });
+            abstention = Abstention::until(index);
+        }
         let (log, log_thread) = writer::start(engine).map_err(log_error)?;
         let snapshots = Disk::open(directory.join(SNAPSHOTS))
             .and_then(|disk| SnapshotStore::open(Arc::new(disk)))
@@ -119,7 +124,8 @@ impl Consensus {
         let mut machine = open_machine(&snapshots, &events)?;
         let replica = machine.replica();
         let mut store = LogStore::open(log.clone()).await.map_err(log_error)?;
-        // These checks concern the node as a whole, so only the global group makes them.
+        // Check that this node is not already running elsewhere, and that its clock is right. Both checks concern the
+        // node as a whole, so only the global group makes them. That group has no number.
         if peers.group().is_none() {
             let members = StorageHelper::new(&mut store, &mut machine).get_membership().await;
             let members = members.map_err(|error| failed(&error))?;
@@ -210,7 +216,8 @@ impl Consensus {
     /// Returns the state after all entries in this node's log, including those that it does not know to be committed.
     /// This is the best remaining record of a group that has lost its quorum for good. The group must be stopped.
     pub(crate) async fn final_state(&self) -> io::Result<State> {
-        let next = self.replica.position().0.map_or(0, |applied| applied.index + 1);
+        let (last_applied, _members) = self.replica.position();
+        let next = last_applied.map_or(0, |applied| applied.index + 1);
         let entries = LogStore::<Types>::open(self.log.clone()).await?.try_get_log_entries(next..).await?;
         self.replica.state_after(entries)
     }
@@ -225,6 +232,7 @@ impl Consensus {
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         let others =
             followers.iter().filter(|(node, _)| **node != self.peers.local_id() && voters.contains(node));
+        // `matched` is the last entry that a follower is known to have.
         let successor = others.max_by_key(|(_, matched)| matched.as_ref().map(|log_id| log_id.index));
         let Some((successor, _)) = successor else { return };
         if let Err(error) = self.raft.trigger().transfer_leader(*successor).await {
@@ -246,6 +254,7 @@ async fn measure_rtt(raft: Raft<Types, StateMachine>, peers: Peers) {
             Some(Target { node, address: members.get_node(&node)?.address.clone(), lane: Lane::Heartbeat })
         });
         let voters: Vec<Target> = voters.collect();
+        // The sleep runs concurrently, so a round takes at least `MEASURE_INTERVAL`.
         tokio::join!(rtt::measure(&peers, &voters), sleep(MEASURE_INTERVAL));
     }
 }
@@ -261,9 +270,11 @@ fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
     }
 }
 
+/// Restores the state machine from the newest intact snapshot, and logs the corrupt ones.
 fn open_machine(snapshots: &SnapshotStore, events: &Events) -> Result<StateMachine, ConsensusError> {
     let publisher = events.clone();
     let setup = MachineSetup {
+        // The seed is for the hashes of an in-memory index, so it may differ between nodes.
         seed: rand::random(),
         listener: Arc::new(move |event| publisher.publish(event)),
         offload: Offload::Threads,

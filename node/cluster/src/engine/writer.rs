@@ -33,12 +33,15 @@ use super::queue::{Job, Operation, Queue, clone_error, closed_error};
 
 /// The log is idle after this long without a job.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
-/// How often the engine does its housekeeping under load.
+/// How often the engine does its housekeeping under load. Housekeeping records how far the log has got, so that a later
+/// loss of entries is detected.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After a batch, the writer lingers: it waits for more jobs for the batch's duration divided by this number. A job
-/// that just misses a sync waits for two syncs. That would be common, because a wallet on an equally slow disk sends
-/// its next batch just after its own sync of the previous response.
+/// Before a batch, the writer *lingers*: it waits briefly for more jobs. The wait is the duration of the last synced
+/// batch divided by this number, such as 10 ms after a batch of 100 ms.
+///
+/// Without it, a job that arrives just after a sync has started would wait for that sync and then for its own. That
+/// would be common: if a wallet's disk is as slow as this one, the two fall into step.
 const LINGER_DIVISOR: u32 = 10;
 /// The limits of the linger time. A shorter wait is skipped, because it is below the resolution of timers.
 const LINGER_RANGE: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_millis(50);
@@ -81,6 +84,7 @@ impl Writer {
     /// Writes all queued jobs as one batch, and syncs once if any of them has a callback.
     pub fn run_batch(&mut self) {
         let jobs = mem::take(&mut self.queue.state().jobs);
+        // The queue capacity that the jobs occupy. It is released after the batch.
         let mut units = 0;
         let mut operations = Vec::new();
         let mut callbacks = Vec::new();
@@ -89,13 +93,14 @@ impl Writer {
             operations.push(operation);
             callbacks.extend(done);
         }
-        let awaited = !callbacks.is_empty();
+        let needs_sync = !callbacks.is_empty();
         let outcome = self.guarded(|writer| {
             operations.into_iter().try_for_each(|operation| writer.execute(operation))?;
-            if awaited { writer.sync() } else { Ok(()) }
+            if needs_sync { writer.sync() } else { Ok(()) }
         });
         self.queue.capacity.add_permits(units);
         for done in callbacks {
+            // Each callback gets its own copy of the outcome, because `io::Error` is not `Clone`.
             done(outcome.as_ref().map(drop).map_err(clone_error));
         }
     }
@@ -111,6 +116,7 @@ impl Writer {
     /// Runs batches as jobs arrive, and flushes when the log becomes idle. Returns once the log is closed.
     async fn serve(mut self) {
         let mut last_housekeeping = Instant::now();
+        // Whether no batch has run since the last `flush_idle`.
         let mut is_flushed = true;
         let mut linger = Duration::ZERO;
         loop {
@@ -142,7 +148,8 @@ impl Writer {
                 }
             }
             if closed {
-                drop(self.guarded(|writer| writer.engine.sync())); // Finishes the housekeeping.
+                // With nothing left to write, the engine's `sync` completes its housekeeping and waits for it.
+                drop(self.guarded(|writer| writer.engine.sync()));
                 return;
             }
         }
@@ -159,9 +166,11 @@ impl Writer {
             Operation::TruncateAfter(last) => self.engine.truncate_after(last),
             Operation::Purge(last) => self.engine.purge(last),
             Operation::Put(slot, value) => self.engine.put(slot, &value),
+            // This job only carries a callback, which makes `run_batch` sync.
             Operation::Sync => Ok(()),
             Operation::Read { first, end, reply } => {
                 let entries = self.engine.entries(first, end);
+                // A failed read also fails the writer, so keep a copy of the error.
                 let outcome = entries.as_ref().map(drop).map_err(clone_error);
                 // The reader may have been cancelled.
                 drop(reply.send(entries));
@@ -178,6 +187,7 @@ impl Writer {
         Ok(())
     }
 
+    /// Starts the engine's housekeeping if all writes are durable. `guarded` stores an error for the next caller.
     fn run_housekeeping(&mut self) {
         if !self.unsynced {
             drop(self.guarded(|writer| writer.engine.start_housekeeping()));
@@ -198,6 +208,7 @@ impl Writer {
     }
 }
 
+/// Closes the queue, and fails the jobs that are still in it.
 impl Drop for Writer {
     fn drop(&mut self) {
         let jobs = {

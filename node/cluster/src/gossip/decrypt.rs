@@ -3,6 +3,9 @@
 //! Each datagram is accepted once: a sliding window tracks each session's recent counters, and the timestamp rejects
 //! older traffic. A captured datagram can still be replayed to *another* node until it expires. That is harmless,
 //! because gossip state is versioned.
+//!
+//! A *session* is a random ID that a node picks at each start and key rotation. Each session has its own key, derived
+//! from the cluster's key, and numbers its datagrams with a *counter*.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -121,6 +124,8 @@ impl Decryptor {
                 (session, plaintext)
             }
             Entry::Vacant(_) => {
+                // Deriving a key costs CPU time, and the sender is not authenticated yet, so limit these attempts by
+                // source address.
                 if !self.limiter.admit(from, now_ms) {
                     return Err(DropReason::Crowded);
                 }
@@ -129,6 +134,7 @@ impl Decryptor {
                 (self.track_session(&header, aead, now_ms)?, plaintext)
             }
         };
+        // Only authenticated datagrams count, so a forger cannot use up a session's rate or move its window.
         session.check_rate(now_ms)?;
         session.mark_received(&header);
         Ok(plaintext)
@@ -141,7 +147,8 @@ impl Decryptor {
         aead: LessSafeKey,
         now_ms: u64,
     ) -> Result<&mut PeerSession, DropReason> {
-        // Evicting these is safe: a replay of their datagrams would fail the timestamp check.
+        // Forget the sessions whose newest datagram has expired. That is safe, because a replay of their datagrams
+        // would fail the timestamp check.
         self.sessions.retain(|_, session| session.newest_ms.saturating_add(MAX_SKEW_MS) >= now_ms);
         if self.sessions.len() >= MAX_SESSIONS {
             return Err(DropReason::Crowded);
@@ -150,6 +157,7 @@ impl Decryptor {
     }
 }
 
+/// Checks that a datagram's timestamp is within `MAX_SKEW_MS` of this node's clock.
 fn check_time(time_ms: u64, now_ms: u64) -> Result<(), DropReason> {
     if time_ms.saturating_add(MAX_SKEW_MS) < now_ms {
         return Err(DropReason::Old);
@@ -181,7 +189,7 @@ struct PeerSession {
     aead: LessSafeKey,
     /// The highest counter received.
     highest: u64,
-    /// Bitmap of recently received counters. Bit 0 is `highest`.
+    /// Bitmap of recently received counters. Bit `n` is set if the counter `highest - n` was received.
     received: u128,
     /// The newest timestamp received.
     newest_ms: u64,
@@ -212,10 +220,13 @@ impl PeerSession {
         }
     }
 
+    /// Records a datagram in the replay window. Its counter must have passed `is_fresh`.
     fn mark_received(&mut self, header: &Header) {
         if let Some(below) = self.highest.checked_sub(header.counter) {
             self.received |= 1 << below;
         } else {
+            // Slide the window forward, and set bit 0 for the new highest counter. A jump beyond the window clears all
+            // other bits.
             let ahead = header.counter - self.highest;
             self.received = if ahead < REPLAY_WINDOW { (self.received << ahead) | 1 } else { 1 };
             self.highest = header.counter;

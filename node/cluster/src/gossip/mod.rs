@@ -6,13 +6,17 @@
 //!  peers      ◀── run ◀── chitchat ◀── codec ◀── decrypt ◀── UDP      drops invalid and replayed datagrams
 //! ```
 //!
+//! The protocol comes from the `chitchat` crate. In each *round*, a node sends a few peers a *digest*, which lists the
+//! version of every node's state that it has, and they exchange what is newer. Each start of a node is a new
+//! *generation* of it.
+//!
 //! Limitations of chitchat 0.13:
 //! - Its wire format is private, so messages pass through [`codec`]. It has no authentication, so encryption is added
 //!   outside it.
 //! - A message is one datagram of up to 65,507 bytes, with a digest of all nodes (about 20 bytes each, compressed) and
 //!   as much node state as fits. This limits state to `MAX_STATE_BYTES` per node, and the cluster to a few thousand
-//!   nodes. Encryption adds 65 bytes. They fit because chitchat budgets for its last block as if it were
-//!   incompressible.
+//!   nodes. Encryption adds 65 bytes. There is room for them, because chitchat counts the uncompressed size of a
+//!   message's last block against the limit, and then compresses it.
 //! - It gossips with three nodes per round, so an update takes several rounds to spread. Urgent updates (serving state,
 //!   backend health) are therefore sent to live nodes immediately.
 //! - A node becomes visible after its third heartbeat, and the view changes at the end of a round. This takes about
@@ -102,8 +106,11 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct Gossip {
     address: SocketAddr,
+    /// What this node announces about itself.
     local_status: watch::Sender<NodeStatus>,
+    /// The index of the last Raft entry that this node has applied.
     applied: Arc<AtomicU64>,
+    /// The addresses passed to `contact`.
     contacts: watch::Sender<Vec<SocketAddr>>,
     stats: Arc<SocketStats>,
     keys: watch::Sender<Keyring>,
@@ -124,7 +131,7 @@ pub(crate) fn start_on(config: Config, socket: &std::net::UdpSocket) -> Result<G
     start_bound(config, udp, |transport| Box::new(transport))
 }
 
-/// Like `start`, but lets the caller wrap the encrypted transport.
+/// Like `start`, but lets tests wrap the encrypted transport.
 async fn start_with_transport(
     config: Config,
     wrap: impl FnOnce(EncryptedTransport) -> Box<dyn Transport>,
@@ -133,6 +140,7 @@ async fn start_with_transport(
     start_bound(config, udp, wrap)
 }
 
+/// Spawns the gossip task. `udp` is the result of binding the socket, so that all callers report its error alike.
 fn start_bound(
     config: Config,
     udp: io::Result<UdpSocket>,
@@ -147,6 +155,7 @@ fn start_bound(
         return Err(StartError::WildcardAddress(address));
     }
 
+    // Where the first receiver is discarded, the task gets its own from `subscribe` below.
     let (keys, _) = watch::channel(config.keys.clone());
     let (local_status, _) = watch::channel(NodeStatus::default());
     let (peers_tx, peers) = watch::channel(View::new());
@@ -202,7 +211,7 @@ impl Gossip {
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         let now_ms = unix_ms();
         self.local_status.send_if_modified(|status| {
-            status.unhealthy.retain(|_, until_ms| *until_ms > now_ms);
+            status.unhealthy.retain(|_, expires_ms| *expires_ms > now_ms);
             let previous = status.unhealthy.insert(backend.to_owned(), until_ms);
             previous != Some(until_ms)
         });
@@ -221,7 +230,8 @@ impl Gossip {
         });
     }
 
-    /// Immediately announces this node's regional groups, each with the term in which it leads the group, or 0.
+    /// Immediately announces this node's regional groups. The map's key is the group's number. Its value is the Raft
+    /// term in which this node leads the group, or 0 if it is not the leader.
     pub fn announce_groups(&self, groups: &BTreeMap<u32, u64>) {
         self.local_status.send_if_modified(|status| {
             let previous = mem::replace(&mut status.groups, groups.clone());

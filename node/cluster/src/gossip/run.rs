@@ -1,5 +1,9 @@
 //! The task that owns chitchat. It publishes this node's state, collects the state of its peers, and restarts chitchat
 //! if it stops.
+//!
+//! chitchat is the gossip library. It exchanges state with a few peers in each *round*. An *urgent* update, which is
+//! any change of this node's status, is sent at once instead. In a large cluster gossip is *throttled*: only one in
+//! `slowdown` exchanges is started. A slowdown of 1 means no throttling.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -19,13 +23,15 @@ use super::socket::unix_ms;
 use super::throttle::{HeartbeatTracker, Throttle};
 use super::view::{NodeStatus, View, build_view, encode_state};
 
-/// A node counts as dead after this many mean heartbeat intervals without a heartbeat. In chitchat, the phi threshold
-/// is a ratio, not a logarithm.
+/// A node counts as dead after this many mean heartbeat intervals without a heartbeat. chitchat calls this ratio the
+/// phi threshold.
 const PHI: f64 = 5.0;
-/// The number of measured heartbeat intervals in the mean. chitchat adds a prior of five intervals of two rounds each.
-/// The window is small so that the prior keeps its weight: relayed heartbeats arrive more than once per round, and a
-/// short pause on a busy machine would otherwise look like a failure. At four rounds per second, a failure is detected
-/// in 1.1 to 2.1 seconds at any heartbeat rate.
+/// The number of measured heartbeat intervals in the mean. chitchat also mixes in five assumed intervals, which `spawn`
+/// sets to two rounds each.
+///
+/// Peers relay heartbeats, so the measured intervals can be much shorter than a round. In a large window they would
+/// outweigh the assumed ones, and a short pause on a busy machine would look like a failure. With this window and four
+/// rounds per second, a failure is detected in 1.1 to 2.1 seconds.
 const SAMPLING_WINDOW: usize = 8;
 /// The failure detector ignores longer intervals.
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,12 +54,14 @@ pub(super) struct Runner {
     /// The address at which peers reach this node.
     pub(super) address: SocketAddr,
     pub(super) status: watch::Receiver<NodeStatus>,
+    /// The index of the last Raft entry that this node has applied.
     pub(super) applied: Arc<AtomicU64>,
     pub(super) peers: watch::Sender<View>,
     pub(super) health_reports: watch::Sender<HealthReports>,
     pub(super) report_tracker: ReportTracker,
     pub(super) stopped: watch::Receiver<()>,
     pub(super) throttle: Arc<Throttle>,
+    /// Addresses to gossip with once, immediately.
     pub(super) contacts: watch::Receiver<Vec<SocketAddr>>,
 }
 
@@ -62,7 +70,8 @@ impl Runner {
     pub(super) async fn run(mut self) {
         let mut generation = 0;
         loop {
-            // Peers use the highest generation of a node, so it must grow even if the clock goes backwards.
+            // Each start of chitchat is a new generation of this node. Peers use the highest one, so it must grow even
+            // if the clock goes backwards.
             generation = started_at_ns().max(generation + 1);
             let ended = match self.spawn(generation).await {
                 Ok(chitchat) => self.serve(chitchat).await,
@@ -71,6 +80,7 @@ impl Runner {
             let Err(error) = ended else { return };
             tracing::error!(%error, "gossip stopped, restarting it");
             metrics::counter!(RESTARTS).increment(1);
+            // Wait before the restart, unless the node is stopped meanwhile.
             if timeout(RESTART_DELAY, self.stopped.changed()).await.is_ok() {
                 return;
             }
@@ -88,7 +98,7 @@ impl Runner {
                 PHI,
                 SAMPLING_WINDOW,
                 MAX_INTERVAL,
-                2 * self.config.interval,
+                2 * self.config.interval, // The assumed interval: see `SAMPLING_WINDOW`.
                 GRACE_PERIOD,
             ),
             marked_for_deletion_grace_period: GRACE_PERIOD,
@@ -107,7 +117,7 @@ impl Runner {
         let mut round = interval(self.config.interval);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The urgent updates that may still be sent in this round.
-        let mut urgent = MAX_URGENT_PER_ROUND;
+        let mut urgent_left = MAX_URGENT_PER_ROUND;
         let mut heartbeats = HeartbeatTracker::default();
         let ended = chitchat.termination_watcher();
         tokio::pin!(ended);
@@ -120,7 +130,8 @@ impl Runner {
                 }
                 changed = live.changed() => {
                     changed?;
-                    // In a throttled cluster, `heartbeats` decides below which nodes are live.
+                    // chitchat's list of live nodes is reliable only without throttling. Otherwise `heartbeats` decides
+                    // which nodes are live, once per round.
                     if self.throttle.slowdown() == 1 {
                         let latest = build_view(&*live.borrow_and_update());
                         self.publish(latest);
@@ -131,15 +142,17 @@ impl Runner {
                         self.start_exchange(&chitchat, *address);
                     }
                 }
-                Ok(()) = self.status.changed(), if urgent > 0 => {
-                    urgent -= 1;
+                Ok(()) = self.status.changed(), if urgent_left > 0 => {
+                    urgent_left -= 1;
                     self.update_local_state(&chitchat).await;
                     self.broadcast(&chitchat);
                 }
                 _ = round.tick() => {
-                    urgent = MAX_URGENT_PER_ROUND;
+                    urgent_left = MAX_URGENT_PER_ROUND;
                     self.update_local_state(&chitchat).await;
                     let slowdown = self.throttle.slowdown();
+                    // `round` returns the live nodes only if gossip is throttled. Health reports expire with time, so
+                    // they are published in either case.
                     match chitchat.with_chitchat(|chitchat| heartbeats.round(chitchat, slowdown)).await {
                         Some(latest) => self.publish(latest),
                         None => self.publish_health(),
@@ -149,6 +162,7 @@ impl Runner {
         }
     }
 
+    /// Publishes the live nodes and their health reports.
     fn publish(&mut self, latest: View) {
         self.throttle.set_cluster_size(latest.len());
         #[expect(clippy::cast_precision_loss, reason = "node counts are small")]
@@ -184,6 +198,7 @@ impl Runner {
             .await;
     }
 
+    /// Encodes this node's current state as chitchat's keys and values, without expired health reports.
     fn local_entries(&mut self) -> BTreeMap<String, String> {
         let mut status = self.status.borrow_and_update().clone();
         let now_ms = unix_ms();
@@ -197,9 +212,11 @@ impl Runner {
         let peers = self.peers.borrow();
         let region = &self.config.info.member.region;
         let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != self.address).collect();
+        // `false` sorts first, so this region comes first. Within each half, the order is random.
         others.sort_by_cached_key(|peer| (peer.info.member.region != *region, rand::random::<u32>()));
 
         // The leader of a regional group tells more nodes and is not throttled, because its region waits for it.
+        // The term is 0 in a group that this node does not lead.
         let leads = self.status.borrow().groups.values().any(|term| *term > 0);
         let fanout =
             if leads { 2 * BROADCAST_FANOUT } else { BROADCAST_FANOUT / self.throttle.slowdown() as usize };

@@ -1,4 +1,9 @@
 //! A node's identity, as stored in its data directory.
+//!
+//! The identity has the IDs of the node and its cluster, the cluster secret, and a certificate from the cluster's CA
+//! (the *authority*). It also has the *incarnation*, a counter by which the leader tells the node's sessions apart.
+//!
+//! The node that creates a cluster *bootstraps* it. Other nodes *join* it with the join token.
 
 use std::fmt;
 use std::path::Path;
@@ -19,6 +24,7 @@ use crate::state::ciphertext::Ciphertext;
 use crate::state::cluster::{self, Secrets};
 
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
+/// The name of the file with the join token.
 const TOKEN: &str = "join-token";
 
 /// The result of opening a data directory.
@@ -40,7 +46,7 @@ pub struct NodeIdentity {
 struct StoredIdentity {
     cluster: ClusterId,
     node: u64,
-    /// The run number. It increases at each start, and when the wallet's session is lost.
+    /// Increases at each start, and when the leader has dropped the wallet's session.
     incarnation: u64,
     /// The machine's boot ID at the latest start.
     boot: String,
@@ -51,6 +57,7 @@ struct StoredIdentity {
     encrypted_authority_key: Option<Vec<u8>>,
     /// This node's certificate, in DER.
     certificate: Vec<u8>,
+    /// The private key of `certificate`, in PKCS #8 DER.
     key: Vec<u8>,
     /// When `certificate` was issued, in Unix seconds.
     issued_s: u64,
@@ -70,6 +77,7 @@ impl NodeIdentity {
         stored.boot = read_boot_id();
         stored.incarnation += 1;
         FILE.replace(&directory, &stored)?;
+        // A crash right after joining may have left the file of the join request behind.
         JoiningNode::remove_file(&directory)?;
         Ok(OpenedDirectory::Existing(Box::new(Self { directory, stored })))
     }
@@ -85,6 +93,7 @@ impl NodeIdentity {
         write_token(&directory, &JoinToken::new(cluster, authority.fingerprint(), None))?;
         let encrypted_authority_key = Some(authority.encrypted_key(&secret));
         let authority = authority.certificate().to_vec();
+        // The first node admits itself: it builds the grant that a joining node would receive.
         let grant = JoinGrant { node, certificate: certificate.to_vec(), authority, secret };
         Self::create(directory, Admitted { cluster, grant, key }, encrypted_authority_key, now)
     }
@@ -92,10 +101,12 @@ impl NodeIdentity {
     /// Stores the identity of a node that has just joined.
     pub fn joined(directory: Directory, admitted: Admitted, now: SystemTime) -> Result<Self, DirectoryError> {
         let identity = Self::create(directory, admitted, None, now)?;
+        // The saved join request was needed only for retries.
         JoiningNode::remove_file(&identity.directory)?;
         Ok(identity)
     }
 
+    /// Writes the identity of a new node, in its first incarnation.
     fn create(
         directory: Directory,
         admitted: Admitted,
@@ -135,13 +146,15 @@ impl NodeIdentity {
         Ok(self.stored.incarnation)
     }
 
-    /// The machine's boot ID, or a random value if the system provides none.
+    /// The machine's boot ID, which changes at each reboot. If the system provides none, returns a random value, so
+    /// that the caller assumes a reboot.
     pub fn boot_id(&self) -> [u8; 16] {
+        // The ID is a UUID, so drop its hyphens.
         let hex: String = self.stored.boot.chars().filter(char::is_ascii_hexdigit).collect();
         u128::from_str_radix(&hex, 16).map_or_else(|_| rand::random(), u128::to_be_bytes)
     }
 
-    /// The number of this run, which is greater than all earlier ones.
+    /// The current incarnation, which is greater than all earlier ones.
     pub fn incarnation(&self) -> u64 {
         self.stored.incarnation
     }
@@ -161,7 +174,7 @@ impl NodeIdentity {
         self.stored.encrypted_authority_key.as_deref()
     }
 
-    /// The credentials in the first state of the cluster that this node created.
+    /// The credentials that the bootstrap node puts into the cluster's first Raft entry.
     pub(crate) fn initial_secrets(&self) -> Result<Secrets, DirectoryError> {
         let authority = self.encrypted_authority_key().map(|key| cluster::Authority {
             certificate: self.stored.authority.clone(),
@@ -170,6 +183,7 @@ impl NodeIdentity {
         Ok(Secrets {
             join_token: self.token()?.map(|token| token.hash().0),
             authority,
+            // Without stored keys, gossip uses a key derived from the cluster secret.
             gossip_keys: Vec::new(),
         })
     }

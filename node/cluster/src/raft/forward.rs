@@ -39,8 +39,8 @@ const ATTEMPT_ROUND_TRIPS: u32 = 5;
 pub struct Forward {
     raft: Raft<Types, StateMachine>,
     peers: Peers,
-    /// The term and leader reported by gossip. Most nodes of a region are not members of its group and receive no
-    /// heartbeats.
+    /// The term and leader reported by gossip. A regional group needs this: most nodes of a region are not members of
+    /// its group, so Raft sends them no heartbeats.
     gossiped_leader: Arc<Mutex<Option<(u64, Leader)>>>,
 }
 
@@ -144,17 +144,19 @@ impl Forward {
         let mut search = self.start_search(RetryMode::Always, within);
         let position =
             self.call_leader(&mut search, Method::ReadIndex, pack(&()), || read_index(&self.raft)).await?;
-        // `position` is the entry that the leader says this node must have applied. openraft's `Linearizer` waits for
-        // it. Its other arguments, a commit position and the last applied entry, can be `None`: `position` already
-        // includes the first, and the second is only an initial value.
+        // `position` is the entry that this node must have applied, and openraft's `Linearizer` waits for it. The two
+        // `None` arguments are an optional commit position, which `position` already covers, and an optional hint of
+        // the last applied entry.
         let linearizer = Linearizer::new(self.peers.local_id(), *position.log_id(), None, None);
         let ready = async { linearizer.await_ready(&self.raft).await.map_err(Refusal::failed) };
-        // The call to the leader may have used up the time while it waited behind a large message, so allow a minimum.
+        // The deadline may already have passed, because a call's timeout restarts while a large message is in transit.
+        // Always allow a short wait.
         let ready = self.with_timeout(search.remaining().max(RETRY_DELAY), ready).await;
         ready.map(drop).map_err(|error| search.with_total_wait(error))
     }
 
-    /// Adds a timeout to a call to the local Raft, which would otherwise wait for a quorum indefinitely.
+    /// Adds a timeout to a call to the local Raft, which would otherwise wait for a quorum indefinitely. The timeout
+    /// restarts while the replication of a large entry makes progress.
     async fn with_timeout<T>(
         &self,
         within: Duration,
@@ -209,6 +211,7 @@ impl Forward {
         }
         sleep(RETRY_DELAY).await;
         search.failures += 1;
+        // Follow a redirect. Without one, try the known leader again, and now and then another member.
         if let CallError::Refused(Refusal::NotLeader { leader: Some(Leader { node, member }) }) = error {
             search.leader = self.locate(node, member);
             return Ok(());
@@ -235,6 +238,7 @@ impl Forward {
         self.locate(*node, member.clone())
     }
 
+    /// Where the leader is, as far as this node knows.
     fn leader(&self) -> LeaderLocation {
         if self.raft.metrics().borrow_watched().running_state.is_err() {
             return LeaderLocation::Unknown; // A stopped Raft may still report itself as the leader. Ask other nodes.
@@ -263,7 +267,9 @@ enum LeaderLocation {
 /// Which failed attempts are retried.
 #[derive(Clone, Copy)]
 enum RetryMode {
+    /// Only those that certainly had no effect. One attempt may then take all the remaining time.
     IfNotApplied,
+    /// Also those whose outcome is unknown. For idempotent requests only.
     Always,
 }
 
@@ -313,15 +319,18 @@ fn is_retryable(error: &CallError) -> bool {
     }
 }
 
+/// Proposes to the local Raft, which refuses unless this node is the leader.
 async fn write(raft: &Raft<Types, StateMachine>, proposal: Proposal) -> Result<Written, Refusal> {
     to_write_result(raft.client_write(with_leader_time(proposal)).await)
 }
 
+/// Like `write`, but Raft also refuses if its term is no longer `term`.
 async fn write_in_term(
     raft: &Raft<Types, StateMachine>,
     proposal: Proposal,
     term: u64,
 ) -> Result<Written, Refusal> {
+    // The responder reports only the final result, once the entry is applied.
     let (responder, response) = ProgressResponder::complete_only();
     let sent = raft.write(proposal).with_leader(term).responder(responder).await;
     sent.map_err(Refusal::outcome_unknown)?;
@@ -335,6 +344,7 @@ fn to_write_result(
     match response {
         Ok(written) => Ok(Written { index: written.log_id.index, applied: written.data }),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(not_leader(to)),
+        // This node no longer has the entry, but another node may have it and still commit it.
         Err(RaftError::APIError(error @ ClientWriteError::LogEntryDiscarded(_))) => {
             Err(Refusal::outcome_unknown(error))
         }
@@ -362,6 +372,7 @@ fn with_leader_time(mut proposal: Proposal) -> Proposal {
     proposal
 }
 
+/// On the leader, confirms its leadership with a quorum. Returns the entry that a reader must have applied.
 async fn read_index(raft: &Raft<Types, StateMachine>) -> Result<ReadLogId<Types>, Refusal> {
     match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
         Ok(linearizer) => Ok(linearizer.read_log_id()),

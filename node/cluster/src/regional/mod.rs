@@ -9,6 +9,12 @@
 //!                  recovery: submits the rows that an ended group never reported
 //!  group leader    voters: selects three nodes of the region · relay: forwards notices and reports
 //! ```
+//!
+//! A group goes through the phases `Forming`, `Open` and `Closing`, or is `Lost` if the global leader abandons it.
+//! *Notices* tell the group about changes in the global quota state, such as new budgets. *Reports* go the other way,
+//! and carry the group's usage as ledger *rows*.
+//!
+//! The global quota state treats a group like a node session, so a group's ID is a `SessionId`.
 
 pub(crate) mod lifecycle;
 mod recovery;
@@ -61,9 +67,12 @@ pub(crate) struct Setup {
     pub(crate) identity: Arc<Mutex<NodeIdentity>>,
     pub(crate) member: Member,
     pub(crate) peers: Peers,
+    /// The RPC handlers of the running groups, by group number.
     pub(crate) handlers: GroupHandlers,
     pub(crate) gossip: Arc<Gossip>,
+    /// This node's replica of the global state.
     pub(crate) global: Replica,
+    /// Sends writes to the global leader.
     pub(crate) global_forward: Forward,
 }
 
@@ -94,8 +103,10 @@ impl Groups {
 
     /// Starts and removes local groups according to the global state, for as long as the node runs.
     pub(crate) async fn run(this: Weak<Self>) {
-        // Groups from an earlier run are included, so that they are recovered if they have ended since.
+        // The groups to run. Groups from an earlier run are included, so that they are recovered if they have ended
+        // since.
         let mut wanted = this.upgrade().map(|this| this.setup.stored_groups()).unwrap_or_default();
+        // When each group's start was last attempted.
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
         let mut recoveries = JoinSet::new();
         while let Some(this) = this.upgrade() {
@@ -188,11 +199,13 @@ impl Groups {
         Ok(())
     }
 
+    /// Stops a group and returns it, or `None` if it was not running.
     async fn stop_group(&self, id: SessionId) -> Option<Arc<LocalGroup>> {
         lock(&self.setup.handlers).remove(&id.0);
         let Running { group: local_group, mut tasks } = lock(&self.running).remove(&id)?;
         tasks.shutdown().await;
         if let Some(wallet) = local_group.wallet.get() {
+            // Refuse the waiting requests, then stop without reporting. Unreported usage stays in the journal.
             wallet.start_drain();
             wallet.abandon().await;
         }
@@ -225,6 +238,7 @@ fn create_group_directory(directory: &Path) -> io::Result<()> {
 
 /// The newest term in which a node claims to lead a group, and that node.
 fn gossiped_leader(view: &View, group: SessionId) -> Option<(u64, Leader)> {
+    // Each node of the group gossips the term in which it leads, or 0 if it is not the leader.
     let claims = view.iter().filter_map(|(node, peer)| Some((*peer.status.groups.get(&group.0)?, *node)));
     let (term, node) = claims.max()?;
     if term == 0 {
@@ -247,13 +261,15 @@ impl Setup {
 }
 
 impl LocalGroup {
-    /// Whether this group should pay for this node's requests. Once the wallet is open, `false` is final.
+    /// Whether this group should pay for this node's requests. The wallet opens only after the group has formed, so
+    /// from then on, a group that is not wanted never becomes wanted again.
     pub(crate) fn is_wanted(&self) -> bool {
         let region = &self.setup.member.region;
         self.with_global_record(|group| group.phase == Phase::Open && group.region == *region) == Some(true)
     }
 
-    /// Opens the wallet even if the group is closing, because an earlier run may have left unreported usage.
+    /// Waits until the group has formed, and then opens this node's wallet for it. It does so even if the group is
+    /// closing, because an earlier run may have left unreported usage.
     async fn open_wallet(self: Arc<Self>) {
         while self.with_global_record(|group| group.phase).is_none_or(|phase| phase == Phase::Forming) {
             sleep(POLL_INTERVAL).await;
@@ -277,11 +293,12 @@ impl LocalGroup {
         self.with_global_record(|group| stamp() < group.expires_at()) == Some(true)
     }
 
-    /// Closes the group if it cannot do without this node, so that a stopped region holds no quota.
+    /// Closes the group if it would lose its quorum when this node stops, so that a stopped region holds no quota.
     async fn close_if_needed(&self) {
         let Self { id, setup, consensus, .. } = self;
         let voters = self.voters();
         let own = NodeId(setup.peers.local_id());
+        // Only a voter affects the quorum. It needs an up-to-date replica to see which other voters are stopping.
         if !voters.contains(&own) || consensus.forward.catch_up(CLOSE_CALL_TIMEOUT).await.is_err() {
             return;
         }

@@ -6,6 +6,8 @@
 //!                                                          ├─ maintenance  membership, peer addresses, certificate
 //!                                                          └─ events       state changes, for the rest of the program
 //! ```
+//!
+//! The *global* group is the Raft group of all nodes. A node may also take part in regional groups.
 
 mod discovery;
 mod format_upgrade;
@@ -74,11 +76,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct Node {
     identity: Arc<Mutex<NodeIdentity>>,
     member: Member,
+    /// Sends queries to other nodes, and serves theirs.
     peer_query: PeerQuery,
     gossip: Arc<Gossip>,
+    /// Each node's start counter as it was a few seconds ago. It tells a node that has just started, and that gossip
+    /// has not seen yet, from one that is down.
     past_incarnations: liveness::PastIncarnations,
+    /// The server for RPCs from other nodes. `None` after `stop`.
     server: Mutex<Option<Server>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
+    /// The regional groups.
     groups: Arc<Groups>,
     global: Consensus,
 }
@@ -87,8 +94,8 @@ impl Node {
     /// Starts the node stored in the data directory, or a new node if the directory is empty. Runs on the current
     /// runtime.
     ///
-    /// The body of an `async fn` is compiled in each crate that polls it, with that crate's optimization level. Boxing
-    /// the future compiles Raft, gossip and the transport once, in this crate.
+    /// This is not an `async fn`, because the body of one is compiled again in each crate that polls it. With a boxed
+    /// future, Raft, gossip and the transport are compiled only once, with this crate's optimization level.
     pub fn start(settings: Settings) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(Self::assemble(settings))
     }
@@ -111,7 +118,9 @@ impl Node {
             global: replica.clone(),
             global_forward: forward.clone(),
         });
+        // The controller maintains the Raft membership.
         let controller = Controller { raft: raft.clone(), replica: replica.clone(), view: gossip.peers() };
+        // The upgrade task raises the cluster's data format once all nodes support a newer one.
         let upgrade = FormatUpgrade {
             format: settings.max_format(),
             raft: raft.clone(),
@@ -199,7 +208,8 @@ impl Node {
         lock(&self.identity)
     }
 
-    /// Returns the key of the IDs that clients get for objects that providers store.
+    /// Returns the cluster's secret key for object IDs. Clients get these IDs for objects that a provider stores, such
+    /// as files and batches.
     pub fn object_key(&self) -> [u8; 32] {
         let identity = self.identity();
         self.replica()
@@ -262,6 +272,7 @@ impl Node {
         if 2 * reachable <= voters {
             return Some(format!("no majority: {reachable} of {voters} voters are reachable"));
         }
+        // A node whose log has lost entries does not vote until it has them again.
         let missing = self.global.abstention.missing_entries(&self.global.raft)?;
         Some(format!(
             "the Raft log has lost its last {missing} entries; if no other node has them, see `tollgate node recover`"
@@ -328,7 +339,7 @@ impl Node {
 
 fn start_gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartError> {
     let name = lock(&started.identity).name();
-    // The seeds also include the members' last known addresses.
+    // The seeds are the addresses that gossip contacts first: those from `--join`, and the members' last known ones.
     let mut seeds = settings.join.clone();
     let (_last_applied, known) = started.global.replica.position();
     seeds.extend(known.membership().nodes().map(|(_, member)| member.address.clone()));
@@ -377,6 +388,7 @@ fn keyring(replica: &Replica, identity: &Mutex<NodeIdentity>) -> Keyring {
         }
     }
 
+    // The stored keys are ordered oldest first. The last one is for sending, and the one before it is still accepted.
     let initial = secret.key(name.cluster, Purpose::GossipKeys);
     let send =
         keys.pop().or_else(|| derive_key(&initial, name.cluster)).expect("32 bytes are enough for a key");
@@ -397,6 +409,7 @@ async fn track_key_rotation(
     gossip: Arc<Gossip>,
 ) {
     let mut changes = events.changes();
+    // `cluster` counts the changes to the cluster settings. Other changes of the state also wake this task.
     let mut last_count = changes.borrow_and_update().cluster;
     while changes.changed().await.is_ok() {
         let count = changes.borrow_and_update().cluster;
@@ -447,6 +460,8 @@ async fn set_desired_voters(forward: Forward, replica: Replica, voters: u8) {
             if current == voters {
                 return;
             }
+            // The change applies only if the settings still have the revision `expects`. The next pass of the loop
+            // checks the result.
             let change = Change { expects, setting: Setting::Voters(voters) };
             if let Err(error) = forward.write(Proposal::Change(Box::new(change)), WRITE_TIMEOUT).await {
                 tracing::info!("cannot change the desired number of voters yet: {error}");

@@ -1,6 +1,10 @@
 //! Selects the wallet that pays for new requests. A node has a wallet for the global quota state. If its region has a
 //! group, it has a second wallet, which is used while the group responds. A request keeps the wallet that it started
 //! with.
+//!
+//! A wallet exchanges *batches* of lease requests and usage with its leader, one at a time. How long the current batch
+//! has been waiting (`pending_for`) shows whether that leader responds. To *drain* a wallet is to stop its
+//! reservations, report its usage and return its leases.
 
 use std::io;
 use std::path::Path;
@@ -42,8 +46,10 @@ const GLOBAL_START_WAIT: Duration = Duration::from_secs(3);
 pub struct Wallets {
     /// Empty while a node that started inside a partitioned region has not reached the cluster.
     global: Arc<OnceLock<io::Result<NodeWallet>>>,
+    /// The task that opens the global wallet.
     opening: AbortHandle,
     groups: Arc<Groups>,
+    /// The wallet that pays for new requests.
     current: Mutex<NodeWallet>,
     /// How many times `current` has changed.
     changes: AtomicU64,
@@ -81,6 +87,7 @@ impl Wallets {
             match global.get() {
                 Some(Ok(wallet)) => break wallet.clone(),
                 Some(Err(error)) => return Err(io::Error::new(error.kind(), error.to_string())),
+                // The task has ended without a result, so it has panicked.
                 None if is_finished => {
                     return Err(io::Error::other("internal error: cannot open the wallet"));
                 }
@@ -142,8 +149,8 @@ impl Wallets {
         self.global().is_some_and(|global| global.ptr_eq(wallet))
     }
 
-    /// Returns the global wallet if the global leader responds. An idle wallet sends nothing, so the global log is
-    /// checked too.
+    /// Returns the global wallet if the global leader responds. An idle wallet sends no batch that could time out, so
+    /// this also requires a recent entry in the global log.
     pub fn responsive_global(&self) -> Option<NodeWallet> {
         let is_advancing = lock(&self.global_progress).seen_at.elapsed() < GLOBAL_LOG_TIMEOUT;
         self.global().filter(|global| is_advancing && global.pending_for() < FAILOVER_AFTER).cloned()
@@ -167,8 +174,8 @@ impl Wallets {
         self.unreachable.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether a considerable part of the requests was refused, recently or just now, because no leader could be
-    /// reached.
+    /// Reports whether so many requests were refused for lack of a leader that readiness should reflect it.
+    /// `RecentRefusals` defines the threshold.
     pub fn refusing(&self) -> Refusing {
         self.record_refusals();
         lock(&self.refusals).status(clock::now())
@@ -210,6 +217,7 @@ impl Wallets {
         self.global.get()?.as_ref().ok()
     }
 
+    /// Notes the time if this node has applied another global log entry since the last call.
     fn record_global_progress(&self) {
         let (applied, _members) = self.groups.setup.global.position();
         let mut progress = lock(&self.global_progress);
@@ -218,13 +226,15 @@ impl Wallets {
         }
     }
 
+    /// Adds a sample of the admitted and refused requests to `refusals`.
     fn record_refusals(&self) {
         let silence = self.leader_silence();
         let mut refusals = lock(&self.refusals);
         let changes = self.changes();
-        let (admitted, _) = self.current().leases().reservations();
+        let (admitted, _still_open) = self.current().leases().reservations();
         let refused = self.unreachable.load(Ordering::Relaxed);
-        // The number of wallet changes identifies the current wallet.
+        // Each wallet counts its own admissions, so samples of different wallets cannot be compared. `changes` serves
+        // as the wallet's ID.
         refusals.record(RequestTotals { admitted, refused }, changes, clock::now());
         if silence >= FAILOVER_AFTER {
             refusals.record_silence(clock::now());
@@ -235,14 +245,17 @@ impl Wallets {
     /// format with shares, and is useful only if the cluster has more than one region or a regional group.
     fn update_sharing(&self) {
         let setup = &self.groups.setup;
-        // Shares came with the same data format as the rules for regional groups, so `rules()` tells if they exist.
+
         let (is_useful, node_count) = setup.global.with_state(|state| {
             let has_other_region =
                 || state.nodes().all().any(|(_, node)| node.member.region != setup.member.region);
             let is_distributed = !state.quota().groups().is_empty() || has_other_region();
-            (state.quota().rules().is_some() && is_distributed, state.nodes().all().count())
+            // The data format that introduced shares also introduced the rules for regional groups.
+            let supports_shares = state.quota().rules().is_some();
+            (supports_shares && is_distributed, state.nodes().all().count())
         });
         for wallet in self.all() {
+            // Shares need the cluster's time. Passing `None` instead turns them off.
             wallet.leases().use_shares(is_useful.then(clock::stamp), clock::now());
             wallet.leases().set_node_count(node_count);
         }
@@ -261,6 +274,7 @@ impl Wallets {
             global.leases().set_heartbeats(heartbeats);
         }
 
+        // Prefer the regional wallet.
         let mut candidates = regional.into_iter().chain(self.global());
         let best = candidates.find(|wallet| is_responsive(wallet, FAILOVER_AFTER));
         if let Some(best) = best
@@ -277,6 +291,7 @@ impl Wallets {
 /// Keeps the selection and the statistics current, and drains the wallets of groups that are no longer wanted. Runs
 /// until the wallets are dropped.
 async fn run(wallets: Weak<Wallets>) {
+    // The start of the period in which no request has used an unwanted wallet.
     let mut used_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
         wallets.select_current();
@@ -325,6 +340,7 @@ fn is_responsive(wallet: &NodeWallet, within: Duration) -> bool {
 }
 
 impl NodeWalletStats {
+    /// Adds the counters and gauges of another wallet.
     const fn plus(mut self, other: &Self) -> Self {
         self.wallet.local_buckets += other.wallet.local_buckets;
         self.wallet.leases += other.wallet.leases;

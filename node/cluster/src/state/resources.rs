@@ -1,6 +1,6 @@
 //! The configuration resources, stored as operators wrote them. A proposal changes any number of resources atomically,
-//! and may name the revisions that it expects. A resync is therefore one diff, and two writers cannot silently
-//! overwrite each other.
+//! and may name the revisions that it expects, so two writers cannot silently overwrite each other. A *revision* is the
+//! index of the Raft entry that made a change. A *manifest* is the text of a resource.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,9 +16,10 @@ use super::refused::{Refused, check_size};
 
 /// The limits of the store.
 pub const CAPACITY: Capacity = Capacity { resources: 1_000_000, bytes: 2 << 30 };
-/// The limits before data format 8. All members must refuse the same edits.
+/// The limits while the cluster's data format is below 8. Such a cluster may have older nodes, which enforce these
+/// limits, and all replicas must refuse the same edits.
 pub const FORMER_CAPACITY: Capacity = Capacity { resources: 50_000, bytes: 256 << 20 };
-/// The maximum size of a manifest. Together with its key, it fits in one snapshot chunk.
+/// The maximum size of a manifest. A snapshot chunk holds 1 MiB, of which 4 KiB are left for the key.
 pub const MAX_MANIFEST_BYTES: usize = (1 << 20) - 4_096;
 /// The maximum length of each part of a key, as in Kubernetes.
 pub const MAX_NAME_BYTES: usize = 253;
@@ -89,6 +90,7 @@ pub enum Expected {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resources {
     all: OrdMap<ResourceKey, Arc<Resource>>,
+    /// The total size of all manifests.
     bytes: u64,
     pub(super) revision: u64,
 }
@@ -112,6 +114,7 @@ impl Resources {
     /// Whether there is a resource of this kind.
     pub fn has_kind(&self, group: &str, kind: &str) -> bool {
         self.all
+            // Keys sort by group and kind first, so only the next key can match.
             .get_next(&ResourceKey::first_of(group, kind))
             .is_some_and(|(key, _)| key.group == group && key.kind == kind)
     }
@@ -127,6 +130,7 @@ impl Resources {
         })
     }
 
+    /// Applies all edits of the Raft entry at `index`, or none if one is invalid.
     pub(super) fn edit(
         &mut self,
         index: u64,
@@ -156,6 +160,7 @@ impl Resources {
     /// Validates all edits before any is applied.
     fn check(&self, edits: &[Edit], capacity: Capacity) -> Result<(), Refused> {
         let mut seen = BTreeSet::new();
+        // The totals as they would be after the edits.
         let mut count = self.all.len();
         let mut bytes = self.bytes;
         for Edit { key, expects, manifest } in edits {
@@ -185,6 +190,7 @@ impl Resources {
         Ok(())
     }
 
+    /// Replaces each encrypted manifest with the result of `convert`. Revisions do not change.
     pub(super) fn reencrypt(
         &mut self,
         convert: impl Fn(&ResourceKey, &Ciphertext) -> Result<Ciphertext, String>,
@@ -199,6 +205,7 @@ impl Resources {
         Ok(())
     }
 
+    /// Adds a resource from a snapshot, without checks.
     pub(super) fn restore(&mut self, key: ResourceKey, resource: Resource) {
         self.bytes += resource.manifest.size();
         self.all.insert(key, Arc::new(resource));
@@ -206,6 +213,7 @@ impl Resources {
 }
 
 impl Expected {
+    /// Compares the precondition with the resource's revision `got`, which is 0 if the resource does not exist.
     fn check(self, key: &ResourceKey, got: u64) -> Result<(), Refused> {
         let expected = match self {
             Self::Any => return Ok(()),

@@ -1,6 +1,10 @@
 //! The RPC client for other nodes. Connections are reused, and re-established after a failure.
 //!
 //! Each node is reached over several connections, one per [`Lane`], so that large transfers cannot delay heartbeats.
+//!
+//! A call's timeout restarts whenever a part of a large message arrives, so a slow transfer does not fail. A
+//! `Progress` records those moments. A *peer relay* is a tunnel through a third node, for a node that cannot be
+//! reached directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -37,12 +41,15 @@ const MAX_QUEUED_CALLS: usize = 1024;
 /// The RPC client for other nodes. Clones share their connections.
 #[derive(Clone)]
 pub struct Peers {
+    /// This node's name and TLS credentials.
     keys: Keys,
     channels: Arc<Mutex<Channels>>,
     /// Tunnels to nodes that cannot be reached directly.
     peer_relays: Option<Arc<PeerRelays>>,
     round_trips: Arc<RoundTripTimes>,
+    /// See `set_missing`.
     missing: MissingNodes,
+    /// The combined progress of all connections that carry log entries.
     replication: Progress,
     /// The regional group that calls are addressed to, or `None` for the global group.
     group: Option<u32>,
@@ -74,7 +81,8 @@ struct Link {
 impl Peers {
     /// Creates a client. Each new connection uses the credentials that `keys` holds at that time.
     pub fn new(keys: Keys) -> Self {
-        // Peer relays reach their intermediate member with a client that has its own channels and no peer relays.
+        // A peer relay needs a client to reach the third node. That client has separate channels and no peer relays, so
+        // tunnels never nest.
         let direct = Self {
             keys,
             channels: Arc::default(),
@@ -107,7 +115,8 @@ impl Peers {
         *lock(&self.missing) = nodes;
     }
 
-    /// Sets the nodes in this region that gossip sees and that have applied entries.
+    /// Sets the nodes from which this node can fetch a snapshot within its region: those that gossip sees and that have
+    /// applied entries.
     pub fn set_nearby(&self, nodes: Vec<u64>) {
         lock(&self.channels).nearby = nodes;
     }
@@ -178,7 +187,8 @@ impl Peers {
         if message.len() > method.max_request_bytes() {
             return Err(CallError::TooLarge { bytes: message.len(), max: method.max_request_bytes() });
         }
-        // A gRPC deadline would limit the total time. The server stops its handler when this call is dropped.
+        // The request has no gRPC deadline, because that would limit the total time. None is needed: the server stops
+        // its handler when this call is dropped.
         let request = self.build_request(target, message);
         let mut grpc = self.grpc(target, method);
         let response = async {
@@ -218,6 +228,7 @@ impl Peers {
         }
     }
 
+    /// Adds the headers that name the cluster, the sender, the receiver and any regional group.
     fn build_request<T>(&self, target: &Target, message: T) -> Request<T> {
         let local_name = self.keys.current().name;
         let mut request = Request::new(message);
@@ -288,6 +299,7 @@ impl Peers {
 pub(crate) type ResponseStream = stream::BoxStream<'static, Result<Bytes, CallError>>;
 
 fn response_stream(responses: Streaming<Bytes>) -> ResponseStream {
+    // The state becomes `None` after an error, which ends the stream.
     let responses = stream::unfold(Some(responses), |responses| async move {
         let mut responses = responses?;
         match responses.message().await.transpose()? {

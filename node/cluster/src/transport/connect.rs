@@ -1,4 +1,7 @@
 //! Connects to a node: DNS lookup, TCP, and a TLS handshake that verifies the node's name.
+//!
+//! If a node cannot be reached directly, the connection goes through a *peer relay*: a tunnel through a third node. TLS
+//! still runs from end to end.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -7,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use futures_util::future::{Either as First, select};
+use futures_util::future::{Either as Winner, select};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -49,7 +52,8 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    /// Returns whether an attempt is allowed now, and records it if so.
+    /// Returns whether an attempt is allowed now, and records it if so. Attempts are limited to one per
+    /// `BACKOFF_INTERVAL` if they have failed for `BACK_OFF_AFTER` and gossip does not see the node either.
     fn try_start(&mut self, now: Instant, is_missing: impl FnOnce() -> bool) -> bool {
         let first_at = *self.first_at.get_or_insert(now);
         let last_at = self.last_at.unwrap_or(now);
@@ -70,15 +74,17 @@ pub(super) type PeerStream = Either<TcpStream, DuplexStream>;
 pub(super) struct Connector {
     pub(super) keys: Keys,
     pub(super) node: u64,
+    /// The kind of traffic. Each kind has its own connection to the node.
     pub(super) lane: Lane,
     pub(super) address: String,
-    /// `None` for the first hop of a peer relay.
+    /// `None` if this connection itself carries a peer relay, so that tunnels never nest.
     pub(super) peer_relays: Option<Arc<PeerRelays>>,
     /// The last logged error, so that an unreachable node is logged once instead of on every attempt.
     pub(super) last_error: Arc<Mutex<Option<String>>>,
     pub(super) round_trips: Arc<RoundTripTimes>,
     pub(super) missing: MissingNodes,
     pub(super) attempts: Arc<Mutex<Attempts>>,
+    /// Records when a part of a large message arrives, which restarts the timeouts of calls.
     pub(super) progress: Progress,
 }
 
@@ -138,10 +144,12 @@ impl Connector {
         match timeout(HEAD_START + 2 * self.round_trips.farthest(), &mut direct).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => self.connect_by_peer_relay().await.ok_or(error),
+            // `Left` means that the direct attempt ended first, and `Right` the peer relay. Each comes with the attempt
+            // that is still running.
             Err(_elapsed) => match select(direct, pin!(self.connect_by_peer_relay())).await {
-                First::Left((Ok(connection), _)) | First::Right((Some(connection), _)) => Ok(connection),
-                First::Left((Err(error), peer_relay)) => peer_relay.await.ok_or(error),
-                First::Right((None, direct)) => direct.await,
+                Winner::Left((Ok(connection), _)) | Winner::Right((Some(connection), _)) => Ok(connection),
+                Winner::Left((Err(error), peer_relay)) => peer_relay.await.ok_or(error),
+                Winner::Right((None, direct)) => direct.await,
             },
         }
     }
@@ -215,6 +223,7 @@ fn describe_peer(name: &ServerName<'_>, address: &str) -> String {
     format!("{} at {address}", name.to_str())
 }
 
+/// Tries each address that the host resolves to. If all fail, returns the last error.
 pub(super) async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
     for address in lookup_host(address).await? {

@@ -1,4 +1,8 @@
 //! The client side of joining a cluster.
+//!
+//! A new node has no certificate yet, only a *join token*. The token names the cluster's CA, by which the node verifies
+//! the server, and has a secret, by which the server verifies the node. The server responds with a *grant*: the node's
+//! ID, its certificate and the cluster secret.
 
 use std::collections::BTreeSet;
 use std::future::{Ready, ready};
@@ -50,6 +54,7 @@ pub async fn join(
 ) -> Result<Admitted, JoinError> {
     let message = JoinRequest {
         join_secret: token.secret.clone(),
+        // A random ID, by which the cluster recognizes a retry.
         request: joining_node.request,
         public_key: joining_node.public_key().to_vec(),
         member,
@@ -61,6 +66,7 @@ pub async fn join(
         let timed_out = CallError::TimedOut { within: ATTEMPT_TIMEOUT };
         let error = match result.unwrap_or(Err(AttemptError::Call(timed_out))) {
             Ok(grant) => {
+                // `accept` checks that the grant matches the token and this node's key.
                 return joining_node
                     .accept(token, grant)
                     .map_err(|reason| JoinError::InvalidResponse { reason });
@@ -78,6 +84,7 @@ pub async fn join(
         tried.push((address.clone(), error));
     }
 
+    // If every peer belongs to another cluster, a retry cannot help. If no address was tried, `pop` finds nothing.
     let all_wrong_clusters = wrong_clusters == tried.len();
     if all_wrong_clusters && let Some((address, reason)) = tried.pop() {
         return Err(JoinError::WrongCluster { address, reason: reason.to_string() });
@@ -85,8 +92,8 @@ pub async fn join(
     Err(JoinError::Unavailable { tried })
 }
 
-/// Resolves the names to all their addresses, in order. Excludes this node's own address, because one name may cover
-/// all nodes.
+/// Resolves the names to all their addresses, in order and without duplicates. Excludes this node's own address,
+/// because one DNS name may resolve to all nodes, including this one.
 async fn resolve_all(names: &[String], own: &str) -> Vec<String> {
     let mut resolved = Vec::new();
     let mut seen = BTreeSet::new();
@@ -129,6 +136,7 @@ impl From<DialError> for AttemptError {
     }
 }
 
+/// Connects to one address and sends the join request.
 async fn attempt_join(
     address: &str,
     token: &JoinToken,
@@ -166,6 +174,7 @@ impl Service<Uri> for ExistingConnection {
     }
 }
 
+/// The TLS configuration for joining. The ALPN protocol tells the server not to require a client certificate.
 fn config(token: &JoinToken) -> ClientConfig {
     let provider = provider();
     let cluster_verifier = JoinTokenVerifier {

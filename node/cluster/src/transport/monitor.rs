@@ -8,6 +8,9 @@
 //! A sender cannot see its own progress: sockets, proxies and peer relays buffer megabytes, and an HTTP/2 ping waits
 //! behind them. So the receiver sends receipts while data arrives. A receipt is an extension frame, which HTTP/2 itself
 //! and nodes of older releases ignore (RFC 9113, section 5.5).
+//!
+//! A large message makes *progress* while its frames keep arriving. Progress restarts the timeouts of the calls that
+//! wait for the message.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -47,26 +50,34 @@ const PROGRESS_RECEIPT: [u8; HEADER_BYTES] = [0, 0, 0, RECEIPT, PROGRESS_FLAG, 0
 pub(super) struct Monitored<S> {
     stream: S,
     progress: Progress,
+    /// Tracks the HTTP/2 frames in the bytes that are read.
     incoming: FrameCursor,
+    /// Tracks the frames in the bytes that are written, because a receipt can only go between two frames.
     outgoing: FrameCursor,
     transfer: Transfer,
     /// When this node last wrote to the stream.
     written_at: Instant,
-    /// The unwritten part of a receipt that has not been flushed.
+    /// The bytes of the pending receipt that are still to be written. An empty slice means that only the flush is left.
     receipt: Option<&'static [u8]>,
     /// The timer that runs while nothing arrives from the peer.
     silence: Pin<Box<Sleep>>,
-    /// Whether the silence has lasted for `PING_INTERVAL`.
+    /// Whether the silence has lasted for `PING_INTERVAL`. hyper then sends a ping, and `silence` runs for
+    /// `PING_TIMEOUT`.
     is_ping_due: bool,
 }
 
 /// The large message that is arriving, if any.
 enum Transfer {
     Idle,
-    Receiving { stream: u32, reported_at: Instant },
+    /// `stream` is the message's HTTP/2 stream ID. `reported_at` is the time of its first frame or last report.
+    Receiving {
+        stream: u32,
+        reported_at: Instant,
+    },
 }
 
 impl<S: AsyncWrite + Unpin> Monitored<S> {
+    /// Monitors a client's end. An HTTP/2 client sends a fixed preface before its first frame, which the cursor skips.
     pub(super) fn client(stream: S, progress: Progress) -> Self {
         Self { outgoing: FrameCursor::after_preface(CLIENT_PREFACE_BYTES), ..Self::new(stream, progress) }
     }
@@ -104,12 +115,14 @@ impl<S: AsyncWrite + Unpin> Monitored<S> {
                     self.progress.record(now);
                     due = Some(&PROGRESS_RECEIPT);
                 } else if now - self.written_at >= ALIVE_INTERVAL {
+                    // A progress receipt that is already due takes precedence.
                     due.get_or_insert(&ALIVE_RECEIPT);
                 }
             }
             _ => {}
         });
-        // In the middle of a frame, this node is sending too, and its own data takes the place of the receipt.
+        // The receipt is dropped if another one is pending, or if this node is in the middle of writing a frame. In
+        // both cases the peer is about to hear from this node anyway.
         if self.receipt.is_none() && self.outgoing.allows_insertion() {
             self.receipt = due;
         }
@@ -147,8 +160,9 @@ impl<S: AsyncWrite + Unpin> Monitored<S> {
         Poll::Ready(Ok(written))
     }
 
-    /// Fails a pending operation if the peer has been silent for too long. The timer has two stages, so that the peer
-    /// still has time to answer a ping after this process was suspended.
+    /// Fails a pending operation if the peer has been silent for too long. The timer has two stages: `PING_INTERVAL`,
+    /// then `PING_TIMEOUT`. A single timer would expire at once after this process was suspended, before the peer could
+    /// answer a ping.
     fn fail_if_silent<T>(&mut self, cx: &mut Context<'_>, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         while poll.is_pending() && self.silence.as_mut().poll(cx).is_ready() {
             if self.is_ping_due {

@@ -3,6 +3,9 @@
 //!
 //! The next entry fills while the previous one commits. A node that is not the leader refuses wallets, which then look
 //! for the leader.
+//!
+//! The batcher also sends *notifications*, which the leader initiates, such as recalls. A message's `group` field is
+//! always `ADDRESSED_GROUP`, because the stream already belongs to one Raft group.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,6 +50,8 @@ const MAX_IN_FLIGHT: usize = 32;
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the `Tick` command while no wallet is active.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
+/// Maximum number of messages queued from one wallet. It has one batch in flight, so any others are resends.
+const MAX_QUEUED_REQUESTS: usize = 4;
 /// Maximum wait for this node to apply a new session or budget.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -62,6 +67,7 @@ struct Inner {
     queue: mpsc::Sender<Queued>,
     /// Where to send the notifications of each connected session.
     wallets: Mutex<BTreeMap<SessionId, mpsc::Sender<LeaderMessage>>>,
+    /// This counter and the next are reported as `BatcherStats`.
     entries: AtomicU64,
     batches: AtomicU64,
 }
@@ -136,7 +142,7 @@ impl Batcher {
     /// Connects the wallet of node `caller`. The response stream ends when this node is no longer the leader.
     pub(super) fn attach(&self, caller: u64) -> Result<WalletChannels, Refusal> {
         self.check_leader()?;
-        let (to_batcher, requests) = mpsc::channel(4);
+        let (to_batcher, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let (replies, from_batcher) = mpsc::channel(MAX_QUEUED_REPLIES);
         tokio::spawn(self.clone().receive_batches(caller, requests, replies));
         Ok((to_batcher, from_batcher))
@@ -155,6 +161,7 @@ impl Batcher {
         mut requests: mpsc::Receiver<WalletMessage>,
         replies: mpsc::Sender<LeaderMessage>,
     ) {
+        // This timer only checks that this node is still the leader.
         let mut ticker = interval(TICK_INTERVAL);
         loop {
             let request = tokio::select! {
@@ -191,9 +198,11 @@ impl Batcher {
         }
     }
 
-    /// Returns `false` if this is a regional group whose grant permit has expired. The permit is a deadline that the
-    /// group renews by reporting to the global quota state. A group may learn of a new budget slightly later than its
-    /// nodes, so this first waits for any budget in the batch that the group does not know yet.
+    /// Whether this quota state may grant leases now. The global one always may. A regional group needs its *grant
+    /// permit*, a deadline that it renews by reporting to the global quota state.
+    ///
+    /// A regional group may learn of a new budget slightly later than its nodes. If the batch names such a budget, this
+    /// first waits up to `CATCH_UP_TIMEOUT` for it.
     async fn may_serve(&self, batch: &Batch) -> bool {
         let started = Instant::now();
         loop {
@@ -203,6 +212,7 @@ impl Batcher {
                 // The global quota state has no group state, and serves every batch.
                 let Some(group_state) = quota_state.group_state() else { return (false, false) };
 
+                // `Target::Current` is a request for a new lease on a bucket.
                 let names_unknown_budget = |item: &Item| {
                     matches!(&item.target, Target::Current(name) if quota_state.awaits_budget(name.budget))
                 };
@@ -237,6 +247,7 @@ impl Batcher {
         if let Some(owner) = owner() {
             return owner == caller;
         }
+        // The session may be so new that this replica has not applied it yet.
         let _best_effort = self.0.forward.catch_up(CATCH_UP_TIMEOUT).await;
         owner().is_none_or(|owner| owner == caller)
     }
@@ -258,6 +269,7 @@ impl Batcher {
                     last_batch_at = Instant::now();
                 }
                 _ = tick.tick() => {
+                    // This is a regional group that has stopped on this node.
                     if self.0.forward.has_left_group() {
                         return;
                     }
@@ -267,6 +279,7 @@ impl Batcher {
                     let is_idle = last_batch_at.elapsed() > IDLE_TICK_INTERVAL && !has_groups;
                     if self.is_leader() && (!is_idle || ticked_at.elapsed() > IDLE_TICK_INTERVAL) {
                         ticked_at = Instant::now();
+                        // Wait only briefly for the commit, so that the tick does not delay batches.
                         let written = self.write(vec![Command::Tick]);
                         let _may_time_out = tokio::time::timeout(FILL_TIMEOUT, written).await;
                     }
@@ -293,6 +306,8 @@ impl Batcher {
         let started = Instant::now();
         let Some(responses) = self.write(vec![Command::Batches(batches)]).await else {
             // The leader may have changed, or the entry may still be applied. The wallets resend their batches.
+            // Forgetting their channels makes each resend count as a reconnect, so the wallets also get their recalls
+            // again.
             lock(&self.0.wallets).clear();
             return;
         };
@@ -346,6 +361,7 @@ impl Batcher {
                         }
                     }
                 }
+                // Notifications are best effort, so the missed ones are skipped.
                 Err(broadcast::error::RecvError::Lagged(_)) => {}
                 Err(broadcast::error::RecvError::Closed) => return,
             }

@@ -2,7 +2,8 @@
 //! and immediately when a request waits for a lease.
 //!
 //! One batch is in flight at a time. It is appended to the journal, flushed, and then sent until the leader responds.
-//! Each of its items is an update for one lease.
+//! Each of its *items* is an update for one lease, and its *rows* are usage for the ledger. Batches have increasing
+//! sequence numbers, by which the leader recognizes a resend.
 //!
 //! A node session is identified to the leader by the node and an *incarnation*, a counter in the data directory that
 //! increases for each new session. If the quota state drops the session, the driver opens another.
@@ -32,6 +33,7 @@ use tollgate_ratelimit::wallet::{Settings, Wallet};
 
 use super::batcher::Batcher;
 use super::journal::{Flush, Journal, JournalFailed, PendingWrite, PreviousJournals};
+use super::link::{Link, OpenLink};
 use super::maintenance::maintain;
 use super::metric_names;
 use super::recover::{recover, write_until_applied};
@@ -40,7 +42,7 @@ use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::sync::lock;
 use crate::transport::refusal::Leader;
-use crate::transport::wallet::{self, ADDRESSED_GROUP, LeaderMessage, LeaderStream, WalletMessage};
+use crate::transport::wallet::{self, ADDRESSED_GROUP, LeaderMessage, WalletMessage};
 use crate::transport::{Lane, Peers, Target};
 
 /// The poll interval, which bounds how late a deadline is noticed.
@@ -51,6 +53,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between two attempts to connect to the leader.
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+/// Maximum number of messages queued for a remote leader. One batch is in flight, so any others are resends.
+const MAX_QUEUED_REQUESTS: usize = 4;
 
 /// The state of the task that drives one wallet.
 pub(super) struct Driver {
@@ -65,10 +69,12 @@ pub(super) struct Driver {
     send_count: u64,
     /// The sequence number of the last batch that was written to the journal.
     journaled_sequence: u64,
+    /// When the wallet last produced `in_flight`, for the first attempt or a retry.
     sent_at: Instant,
     link: Link,
     /// The task that opens a new session after the current one was lost.
     reopening: Option<Reopening>,
+    /// When the last attempt to open a new session started.
     reopened_at: Option<Instant>,
     /// The last session that was closed with all its leases counted as spent. See `forfeit`.
     forfeited: Option<SessionId>,
@@ -92,19 +98,6 @@ pub(crate) struct ClusterHandles {
     pub(crate) identity: Arc<Mutex<NodeIdentity>>,
 }
 
-/// The state of the stream to the leader.
-enum Link {
-    None { since: Instant },
-    Opening(JoinHandle<Option<OpenLink>>),
-    Open(OpenLink),
-}
-
-struct OpenLink {
-    leader: u64,
-    requests: mpsc::Sender<WalletMessage>,
-    replies: LeaderStream,
-}
-
 impl Driver {
     /// Opens a session and its journal.
     pub(super) async fn start(cluster: ClusterHandles, directory: &Path) -> io::Result<Self> {
@@ -119,6 +112,7 @@ impl Driver {
         let runtime = Handle::current();
         let create = move || Journal::create(&directory, number, opened, runtime).map(Arc::new);
         let journal = spawn_blocking(create).await.map_err(io::Error::other)??;
+        // Settle the sessions that earlier runs left open, from their journals.
         tokio::spawn(recover(cluster.forward.clone(), earlier, previous_runs));
         let shared = Arc::new(Shared {
             wallet: Wallet::new(opened.session, Settings::default()),
@@ -159,6 +153,7 @@ impl Driver {
                 reply = self.link.next() => self.handle_message(reply),
                 flushed = joined(&mut self.flush) => self.handle_flush(flushed.ok().and_then(Result::ok)),
                 opened = joined(&mut self.reopening) => self.switch_session(opened.flatten()).await,
+                // The journal's periodic flushes and checkpoints run here. That future never completes.
                 never = &mut maintenance => match never {},
                 _ = &mut stopped => break,
             }
@@ -171,6 +166,7 @@ impl Driver {
     /// Advances the wallet's time, and sends a batch if one is due.
     fn tick(&mut self) {
         let shared = Arc::clone(&self.shared);
+        // Wake the waiting requests that now have a result, such as a timeout.
         shared.dispatch(shared.wallet.tick(clock::now()));
         // Evict a few unused local buckets.
         shared.wallet.sweep();
@@ -193,9 +189,10 @@ impl Driver {
         self.send();
     }
 
-    /// Closes the session, so that all its leases count as spent. Otherwise a later run could return quota that was
-    /// spent, because the record of that spending was lost. If the disk recovers while this process runs, the usage
-    /// rows are reported under a new session.
+    /// Closes the session after the journal may have lost records, so that all its leases count as spent. Otherwise a
+    /// later run would find no record of some spending, and return that quota as unused.
+    ///
+    /// If the disk recovers while this process runs, the usage rows are reported under a new session.
     fn forfeit(&mut self) {
         if self.forfeited != Some(self.session) {
             self.forfeited = Some(self.session);
@@ -228,6 +225,7 @@ impl Driver {
         }
         if sequence > self.flushed_sequence {
             let flush = move || journal.flush(Flush::BeforeBatch).map(|()| sequence);
+            // Start a flush, unless one is running.
             self.flush.get_or_insert_with(|| spawn_blocking(flush));
             return;
         }
@@ -268,11 +266,13 @@ impl Driver {
                 }
                 self.shared.wallet.notify(&notification, clock::now());
             }
+            // The stream has just opened.
             None if matches!(self.link, Link::Open(_)) => {
                 // Resend the in-flight batch. The quota state applies each sequence number only once.
                 self.shared.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 self.send();
             }
+            // A message for an earlier session, or a stream that has closed.
             Some(LeaderMessage::Response { .. } | LeaderMessage::Notification { .. }) | None => {}
         }
     }
@@ -307,6 +307,7 @@ impl Driver {
                 self.in_flight = None;
 
                 let counters = &self.shared.counters;
+                // A `pending_since` of 0 means that no batch is waiting.
                 let pending_since = counters.pending_since.swap(0, Ordering::Relaxed);
                 let latency_ms = clock::now().0.saturating_sub(pending_since);
                 // Report the shorter of the last two latencies, so that one election does not count.
@@ -346,8 +347,9 @@ impl Driver {
             Ok(opened) => opened,
             Err(error) => return tracing::error!("cannot open a new session: {error}"),
         };
-        // A batch that was sent at most once was certainly not applied, so the new session reports its rows again.
-        // After a resend, an earlier copy may have been applied, and its rows must not be counted twice.
+        // Decide what happens to the rows of the last batch. If it was sent at most once, it was never sent or the
+        // leader refused it, so the new session reports them again. After a resend, an earlier copy may have been
+        // applied, and its rows must not be counted twice.
         let last = if self.send_count <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
         let shared = Arc::clone(&self.shared);
         let _panic_is_logged = spawn_blocking(move || shared.journal.resume(opened, last)).await;
@@ -393,27 +395,6 @@ impl Driver {
     }
 }
 
-impl Link {
-    /// Returns the next message from the leader, or `None` when the link changes state.
-    async fn next(&mut self) -> Option<LeaderMessage> {
-        match self {
-            Self::None { .. } => future::pending().await,
-            Self::Opening(opening) => {
-                let opened = opening.await.ok().flatten();
-                *self = opened.map_or_else(|| Self::None { since: Instant::now() }, Self::Open);
-                None
-            }
-            Self::Open(open) => {
-                if let Some(Ok(reply)) = open.replies.next().await {
-                    return Some(reply);
-                }
-                *self = Self::None { since: Instant::now() };
-                None
-            }
-        }
-    }
-}
-
 impl ClusterHandles {
     /// Opens a session for the incarnation stored in the data directory.
     async fn open_session(&self) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
@@ -427,6 +408,7 @@ impl ClusterHandles {
                     return Ok((Opened { session, incarnation, node, boot }, earlier));
                 }
                 Outcome::Rejected(Rejected::OldIncarnation { newest }) => {
+                    // The leader has already seen this incarnation or a later one.
                     // The data directory was restored from an older copy.
                     tracing::warn!(
                         incarnation,
@@ -460,7 +442,7 @@ impl ClusterHandles {
             return Some(OpenLink { leader, requests, replies: replies.boxed() });
         }
         let target = Target { node: leader, address: member.address, lane: Lane::Control };
-        let (requests, mut sent) = mpsc::channel::<WalletMessage>(4);
+        let (requests, mut sent) = mpsc::channel::<WalletMessage>(MAX_QUEUED_REQUESTS);
         let sent = stream::poll_fn(move |cx| sent.poll_recv(cx));
         let replies = wallet::open(&self.peers, &target, sent, CONNECT_TIMEOUT).await;
         let replies =

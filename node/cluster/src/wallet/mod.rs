@@ -7,10 +7,14 @@
 //!                               driver ═══ stream ═══▶ leader's batcher ─▶ one entry for all queued batches ─▶ Raft
 //!                               recover: settles the sessions of earlier runs
 //! ```
+//!
+//! The *driver* is a background task that sends *batches* of lease requests and usage to the leader. Usage is reported
+//! as ledger *rows*. A reservation has one *part* for each budget: an amount from that budget's local bucket.
 
 mod batcher;
 mod driver;
 mod journal;
+mod link;
 mod maintenance;
 pub(crate) mod metric_names;
 mod recover;
@@ -57,14 +61,17 @@ const INLINE_BUDGETS: usize = 8;
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The highest batch latency that timeouts adapt to. A node that is slower is reported as not ready.
 const MAX_LATENCY: Duration = Duration::from_secs(2);
-/// The refusal while the journal cannot be written. It concerns no particular budget, so it names the first part.
+/// The refusal while the journal cannot be written. A refusal must name the part that caused it. This one concerns no
+/// particular part, so it names part 0.
 const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
+/// The refusal while the wallet shuts down.
 const DRAINING: Refused = Refused { part: 0, reason: RefusalReason::Draining };
 
 /// The wallet that pays for requests. A node has one for each quota state that it leases from. Clones share the state.
 #[derive(Clone)]
 pub struct NodeWallet {
     shared: Arc<Shared>,
+    /// `None` once the driver has been stopped.
     driver: Arc<Mutex<Option<Running>>>,
 }
 
@@ -170,6 +177,7 @@ impl NodeWallet {
                 let failed = |JournalFailed| JOURNAL_FAILED;
                 let (reservation, write) =
                     Reservation::new(shared, local_buckets, granted, intent).map_err(failed)?;
+                // Wait until the record is written. Other requests of this thread may share the write.
                 write.grouped().await.map_err(failed)?;
                 Ok(reservation)
             }
@@ -180,15 +188,16 @@ impl NodeWallet {
         }
     }
 
-    /// Asks for the leases that a stream is expected to need. Returns whether the stream should start now.
+    /// Asks in advance for the leases that a streaming response will need as it grows. Returns whether the response
+    /// should start now.
     pub fn request_leases(&self, growth: &ExpectedGrowth) -> bool {
         let may_start = growth.request_leases(clock::now());
         self.shared.wake_if_urgent();
         may_start
     }
 
-    /// Reserves an amount that has no ledger row and no journal record. After a crash, it counts as spent or as
-    /// unspent.
+    /// Reserves an amount without a ledger row or a journal record. The caller must accept that, after a crash, the
+    /// amount may count as either spent or unspent.
     pub async fn lease(&self, part: Part<'_>, max_wait_ms: u64) -> ReserveResult {
         self.shared.reserve(&[part], max_wait_ms).await
     }
@@ -271,6 +280,7 @@ impl NodeWallet {
         let running = lock(&self.driver).take();
         if let Some(Running { stop, task }) = running {
             let _already_stopped = stop.send(());
+            // Even after the deadline, give the driver a moment to flush the journal or close the session.
             let remaining = deadline.saturating_duration_since(Instant::now()).max(DRAIN_POLL_INTERVAL);
             let _may_time_out = tokio::time::timeout(remaining, task).await;
         }
@@ -287,6 +297,7 @@ impl Shared {
                 match self.request_quota(parts, max_wait_ms) {
                     Ok((ticket, receiver)) => {
                         let started = Instant::now();
+                        // Count this request as waiting in each local bucket. Dropping `Waiting` undoes this.
                         for part in parts {
                             part.local_bucket.begin_wait(part.amount);
                         }
@@ -295,6 +306,7 @@ impl Shared {
                         histogram!(metric_names::WAIT).record(started.elapsed());
                         result
                     }
+                    // This is not a failure: the wallet has decided without a wait.
                     Err(result) => *result,
                 }
             }
@@ -304,8 +316,9 @@ impl Shared {
         reserved
     }
 
-    /// Queues a request for parts that the current leases cannot cover. Returns `Err` with the result if no wait is
-    /// needed.
+    /// Queues a request for parts that the current leases cannot cover. Returns its ticket, which identifies it in the
+    /// queue, and the receiver for its result. If the wallet grants or refuses it at once, returns that result as
+    /// `Err`.
     fn request_quota(
         &self,
         parts: &[Part<'_>],
@@ -313,6 +326,7 @@ impl Shared {
     ) -> Result<(Ticket, oneshot::Receiver<ReserveResult>), Box<ReserveResult>> {
         let now = clock::now();
         let (sender, receiver) = oneshot::channel();
+        // The wallet calls this before any result can exist, so `dispatch` always finds the sender.
         let register_waiter = |ticket| _ = lock(&self.waiting).insert(ticket, sender);
         match self.wallet.enqueue_with(parts, now.plus(max_wait_ms), now, register_waiter) {
             Enqueued::Pending(ticket) => {
@@ -334,11 +348,13 @@ impl Shared {
         for WaitResult { ticket, result } in woken {
             let sender = lock(&self.waiting).remove(&ticket);
             if let Some(sender) = sender {
-                let _receiver_dropped: Result<(), _> = sender.send(result); // A dropped reservation is released.
+                // If the request is gone, the result is dropped here, which releases its reservation.
+                let _receiver_dropped: Result<(), _> = sender.send(result);
             }
         }
     }
 
+    /// Wakes the driver if sending a batch now would shorten a wait.
     fn wake_if_urgent(&self) {
         if self.wallet.is_urgent() {
             self.wake.notify_one();

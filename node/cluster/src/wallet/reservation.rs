@@ -1,4 +1,11 @@
 //! The reservation of one request, and its journal records.
+//!
+//! A reservation has one *part* for each budget: an amount from that budget's local bucket. The wallet tracks these
+//! amounts in a *hold*. A streaming response can outgrow its reservation, and then asks for an *extension*. A
+//! settlement adds the usage to a ledger *row*, which a *row key* identifies.
+//!
+//! Some budgets let a node spend a little without a lease. The wallet calls that its *allowance*, and the journal calls
+//! it *overrun*.
 
 use std::borrow::Cow;
 use std::pin::Pin;
@@ -32,6 +39,7 @@ pub struct Reservation {
     key: Arc<RowKey>,
     /// The wallet's side of the reservation, which holds the amounts. `None` once it is settled or released.
     hold: Option<WalletReservation>,
+    /// An extension that waits for a lease.
     pending: Option<PendingExtension>,
     /// The record of an extension that is granted, but must not be spent yet.
     unwritten_extension: Option<PendingWrite>,
@@ -96,6 +104,7 @@ impl Reservation {
         more: &[Amount],
         intent: (Usage, Amount),
     ) -> Poll<Result<(), Refused>> {
+        // First get the quota. That appends a journal record and sets `unwritten_extension`. Then wait for the write.
         if self.unwritten_extension.is_none() {
             ready!(self.poll_quota(context, more, intent))?;
         }
@@ -126,13 +135,15 @@ impl Reservation {
                 amounts.map(|(local_bucket, amount)| Part { local_bucket, amount: *amount }).collect();
             match self.shared.request_quota(&parts, EXTEND_TIMEOUT_MS) {
                 Ok((ticket, receiver)) => self.pending = Some(PendingExtension { ticket, receiver }),
+                // The wallet has granted or refused the request without a wait.
                 Err(result) => return Poll::Ready(self.absorb(*result, usage, cost_nano_usd)),
             }
         }
         let Some(pending) = &mut self.pending else { return Poll::Pending };
-        let receiver = ready!(Pin::new(&mut pending.receiver).poll(context));
+        let received = ready!(Pin::new(&mut pending.receiver).poll(context));
         self.pending = None;
-        let result = receiver.unwrap_or(Err(DRAINING));
+        // A dropped sender means that the wallet is shutting down.
+        let result = received.unwrap_or(Err(DRAINING));
         Poll::Ready(self.absorb(result, usage, cost_nano_usd))
     }
 
@@ -151,7 +162,7 @@ impl Reservation {
         self.journal_extension(&before, usage, cost_nano_usd)
     }
 
-    /// Appends the record of what was added to the parts `before`.
+    /// Appends a journal record with the difference between the parts `before` and the current ones.
     fn journal_extension(
         &mut self,
         before: &[ReservedPart],
@@ -174,10 +185,12 @@ impl Reservation {
     /// Until the result is written, a restart would count the whole reservation as spent.
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) -> Option<PendingWrite> {
         self.cancel_extension();
+        // Taking the hold keeps `Drop` from releasing it.
         let hold = self.hold.take()?;
         let journal = &self.shared.journal;
-        // Spending frees the unused amount. The lock puts the settlement before the record of any request or batch that
-        // takes it. Otherwise a restart could charge that amount twice, beyond the lease.
+        // `spend` frees the unused part of the reservation, which another request or a batch may take at once. Holding
+        // the journal's lock ensures that the settlement is recorded before that. Otherwise a restart could count the
+        // amount twice.
         let log = journal.lock();
         let spending = hold.spend(actual);
         let parts = spending.parts().map(|part| JournalPart {
@@ -196,8 +209,9 @@ impl Reservation {
         write.ok()
     }
 
-    /// Records a further row of the same request, which takes nothing from any budget. Call it before `settle`, whose
-    /// write then covers it. Returns false if the wallet takes no more requests.
+    /// Records a further row of the same request, which takes nothing from any budget. Call it before `settle`: records
+    /// are written in order, so the settlement's write then includes this one. Returns `false` if the wallet or the
+    /// journal takes no more requests.
     pub fn record(&self, key: Arc<RowKey>, row: Row) -> bool {
         let intent = Intent { key, usage: row.usage, cost_nano_usd: row.cost_nano_usd, prices: row.prices };
 
@@ -208,12 +222,13 @@ impl Reservation {
             return false;
         };
         let _settled_write = reservation.settle(&[], intent.key, row);
+        // Dropping a pending write performs it. Dropping it only now lets both records share one write.
         drop(reserved_write);
         true
     }
 
-    /// Settles one part now at a cost of `actual`, so that a budget with a rolling window refills while the request
-    /// runs.
+    /// Spends `actual` from one part now, instead of at the end of the request. A budget with a rolling window refills
+    /// only what was spent, so it can then refill while the request runs.
     pub fn prepay(&mut self, part: usize, actual: Amount) {
         if let Some(hold) = &mut self.hold {
             hold.prepay(part, actual);
@@ -239,6 +254,7 @@ impl Drop for Reservation {
         if let Some(hold) = self.hold.take() {
             let journal = &self.shared.journal;
             let released = Record::Released { hold: hold.id() };
+            // Dropping the pending write performs it. The record must precede any other use of the amount.
             drop(journal.append_and_write(journal.lock(), released));
             hold.release();
             self.shared.wake_if_urgent();
@@ -255,7 +271,10 @@ fn to_journal_part(reserved: &ReservedPart, local_buckets: &[Arc<LocalBucket>]) 
 
 /// What pays for a part: its lease, or the bucket itself if the part was reserved before a lease arrived.
 fn funding_source(lease: Option<LeaseId>, part: usize, local_buckets: &[Arc<LocalBucket>]) -> FundingSource {
-    lease.map_or_else(|| FundingSource::Bucket(local_buckets[part].name().clone()), FundingSource::Lease)
+    match lease {
+        Some(lease) => FundingSource::Lease(lease),
+        None => FundingSource::Bucket(local_buckets[part].name().clone()),
+    }
 }
 
 /// Returns the amounts that were added to a reservation. Existing parts only grow, and new parts are appended.

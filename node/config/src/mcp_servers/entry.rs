@@ -1,4 +1,8 @@
 //! One server in an `mcpServers` file. Unknown fields are ignored, because MCP clients add their own.
+//!
+//! An `mcpServers` file is the JSON server list of MCP clients such as editors. Clients name some fields differently,
+//! so several spellings are accepted. A server with a `command` runs as a child process (*stdio*). Any other needs a
+//! URL.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -42,12 +46,12 @@ pub struct Program {
     pub args: Vec<String>,
     pub env: BTreeMap<String, String>,
     pub cwd: Option<PathBuf>,
-    /// One process serves all principals.
+    /// Whether one process serves all clients. Otherwise each client identity gets its own.
     pub is_shared: bool,
     /// The max number of processes on one node.
     pub max_processes: usize,
     pub idle_timeout: Duration,
-    /// A client's roots may lie outside the directories in `args`.
+    /// Whether a client's MCP roots, the directories that it offers to the server, may lie outside those in `args`.
     pub allows_any_roots: bool,
 }
 
@@ -64,9 +68,11 @@ pub(super) fn read(
     }
     entry.check_spelling()?;
 
+    // Make a valid resource name: `My Server!` becomes `my-server`.
     let name = name.to_lowercase().replace(|character: char| !character.is_ascii_alphanumeric(), "-");
     let name = name.trim_matches('-').to_owned();
     if !(1..=MAX_NAME_BYTES).contains(&name.len()) {
+        // The error is about the entry as a whole, so its field name is empty.
         return Err(EntryError::new(
             "",
             format!("a name with 1 to {MAX_NAME_BYTES} Latin letters or digits"),
@@ -84,9 +90,11 @@ pub(super) fn read(
         None => entry.http()?,
     };
 
-    // `disabledTools` is the name in Windsurf, Roo Code and Kiro, and `tools` the allowlist of GitHub Copilot.
+    // Windsurf, Roo Code and Kiro write `disabledTools` for `excludeTools`.
     let mut exclude_tools = entry.tools("excludeTools")?.unwrap_or_default();
     exclude_tools.extend(entry.tools("disabledTools")?.unwrap_or_default());
+    // GitHub Copilot writes `tools` for `includeTools`, with `*` for all tools. So `tools` is used only if it is a list
+    // of plain names, and `includeTools` is absent.
     let is_allowlist = entry.fields["tools"]
         .as_array()
         .is_some_and(|tools| tools.iter().all(|tool| tool.is_string() && tool != "*"));
@@ -105,8 +113,8 @@ struct Entry<'a> {
 impl Entry<'_> {
     /// Rejects near misses of the fields that hide tools. Ignoring one would expose tools that were meant to be hidden.
     fn check_spelling(&self) -> Result<(), EntryError> {
-        // Ignore case, separators, and the letters of plurals and past tenses: `excluded_tool` resembles
-        // `excludeTools`.
+        // Compare names without case, separators and the letters `d` and `s`, which form past tenses and plurals.
+        // `excluded_tool` and `excludeTools` both become `excluetool`.
         let stem = |name: &str| name.to_lowercase().replace(['_', '-', 'd', 's'], "");
         for field in self.fields.as_object().into_iter().flatten().map(|(field, _)| field) {
             let mut known = ["includeTools", "excludeTools", "disabledTools", "disabled"].into_iter();
@@ -117,6 +125,7 @@ impl Entry<'_> {
         Ok(())
     }
 
+    /// Reads the fields of a stdio server.
     fn program(&self, name: &str, command: String) -> Result<Program, EntryError> {
         let args = self.typed::<Vec<Value>>("args", "a list")?.unwrap_or_default();
         let args =
@@ -138,17 +147,17 @@ impl Entry<'_> {
         })
     }
 
+    /// Reads the fields of an HTTP server.
     fn http(&self) -> Result<Transport, EntryError> {
         let field = ["httpUrl", "url", "serverUrl"].into_iter().find(|field| !self.fields[field].is_null());
         let field = field.ok_or_else(|| EntryError::new("", "a `url` or a `command`"))?;
         let url = self.text(field)?.and_then(|url| url.trim().parse::<Uri>().ok());
-        // The authority must be a host alone, or a host with a valid port and no user name.
         let is_valid = |url: &Uri| {
-            matches!(url.scheme_str(), Some("http" | "https"))
-                && url.authority().is_some_and(|authority| {
-                    authority.as_str() == url.host().unwrap_or_default()
-                        || url.port().is_some() && !authority.as_str().contains('@')
-                })
+            let Some(authority) = url.authority() else { return false };
+            let is_host_only = authority.as_str() == url.host().unwrap_or_default();
+            // `@` would end a user name.
+            let is_host_and_port = url.port().is_some() && !authority.as_str().contains('@');
+            matches!(url.scheme_str(), Some("http" | "https")) && (is_host_only || is_host_and_port)
         };
         let expected = "an http or https URL without a user name (put credentials in `headers`)";
         let url = url.filter(is_valid).ok_or_else(|| EntryError::new(field, expected))?;
@@ -181,6 +190,7 @@ impl Entry<'_> {
         }
     }
 
+    /// Deserializes a field. Returns `None` if it is absent or null. `expected` describes the type for the error.
     fn typed<T: DeserializeOwned>(&self, field: &str, expected: &str) -> Result<Option<T>, EntryError> {
         serde_json::from_value(self.fields[field].clone()).map_err(|_| EntryError::new(field, expected))
     }
@@ -189,6 +199,7 @@ impl Entry<'_> {
         Ok(self.typed(field, "true or false")?.unwrap_or(false))
     }
 
+    /// Reads an optional scalar field as text, with its variables expanded.
     fn text(&self, field: &str) -> Result<Option<String>, EntryError> {
         let value = &self.fields[field];
         if value.is_null() {
@@ -201,6 +212,7 @@ impl Entry<'_> {
     fn map(&self, field: &str) -> Result<BTreeMap<String, String>, EntryError> {
         let map = self.typed::<BTreeMap<String, Value>>(field, "an object")?.unwrap_or_default();
         let expand = |(name, value): (String, Value)| {
+            // Accept Gemini CLI's `$NAME` by rewriting it to `${NAME}`. Other values stay as they are.
             let value = value.as_str().and_then(super::variables::add_braces).map_or(value, Value::from);
             Ok((name.clone(), self.expand(&format!("{field}.{}", name.escape_debug()), &value)?))
         };

@@ -9,6 +9,10 @@
 //!       ◀── `input_required` ────────┼◀── JSON-RPC request ────   the call stays open
 //!       ─── the call + input ───────▶┼─── JSON-RPC response ──▶   so the tool runs once
 //! ```
+//!
+//! MCP has two generations. In the *session-based* one, a server that needs input sends the client a request of its
+//! own, here called a *question*. In the *stateless* one, it responds with `input_required`, and the client repeats its
+//! request with the input and the server's opaque `requestState`. A *principal* is a client's identity at one server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,9 +36,11 @@ use crate::transport::{CALL_TIMEOUT, Failure, within};
 
 /// The max number of input rounds in one call.
 const MAX_ROUNDS: usize = 32;
-/// Longer arguments are compared as text, because parsing can take many times their size.
+/// A call's arguments up to this size are normalized before they are compared, so that formatting does not matter.
+/// Longer ones are compared as text, because parsing can take many times their size in memory.
 const MAX_NORMALIZED_BYTES: usize = 64 * 1024;
-/// How long a call stays open after its session-based client disconnects. That is no cancellation, but one may follow.
+/// How long a call stays open after its session-based client disconnects. A disconnect does not cancel the call, but
+/// the client may still send a cancellation.
 const DISCONNECT_GRACE: Duration = Duration::from_secs(30);
 /// The key of the only entry in `inputRequests`.
 const INPUT_KEY: &str = "input";
@@ -42,7 +48,7 @@ const INPUT_KEY: &str = "input";
 /// A client's request in progress.
 pub(super) struct Exchange {
     pub(super) client: Arc<Client>,
-    /// The client's latest request, with the server's names.
+    /// The client's latest request. Its tool or prompt name is already the one that the server uses.
     pub(super) request: Message,
     pub(super) events: mpsc::Sender<Event>,
     /// Notified by `notifications/cancelled`.
@@ -53,7 +59,7 @@ impl Exchange {
     /// Runs the request until its response is sent or it is cancelled.
     pub(super) async fn run(&mut self, connection: &Arc<Connection>) -> Result<(), Failure> {
         let mut outgoing = self.request.clone();
-        let mut has_listed = false;
+        let mut has_fetched_headers = false;
         match (self.client.is_stateless, connection.is_stateless()) {
             (false, true) => add_stateless_meta(&mut outgoing, &self.client.capabilities),
             (true, false) => remove_stateless_meta(&mut outgoing),
@@ -61,9 +67,10 @@ impl Exchange {
         }
         // Only during these requests may the server ask the client for input.
         let can_ask = matches!(outgoing.method(), "tools/call" | "prompts/get" | "resources/read")
-            || outgoing.method() == "tasks/result" && !self.client.is_stateless;
+            || (outgoing.method() == "tasks/result" && !self.client.is_stateless);
 
         for _ in 0..MAX_ROUNDS {
+            // If the client's input lists roots (directories), remove those that this server must not get.
             outgoing.edit_params(|params| {
                 params.edit("inputResponses", |inputs| {
                     inputs.edit_objects(|input| roots::restrict(connection, input));
@@ -72,9 +79,10 @@ impl Exchange {
             let mut call = connection.start(outgoing.clone(), can_ask.then(|| Arc::clone(&self.client)))?;
             let Some(response) = self.relay(connection, &mut call).await? else { return Ok(()) };
             streamable::learn_param_headers(connection, outgoing.method(), &response);
-            if response.error_code() == Some(HEADER_MISMATCH) && !has_listed {
-                // The tool's parameter headers are unknown or stale. Fetch them, and try once more.
-                has_listed = true;
+            if response.error_code() == Some(HEADER_MISMATCH) && !has_fetched_headers {
+                // A tool can require some of its arguments to be repeated in HTTP headers. The gateway's list of them
+                // is missing or stale, so fetch it and try once more.
+                has_fetched_headers = true;
                 streamable::fetch_param_headers(connection).await;
                 continue;
             }
@@ -86,6 +94,7 @@ impl Exchange {
                 return Ok(());
             };
             let Some(inputs) = self.request_input(connection, &required).await? else { return Ok(()) };
+            // Repeat the request with the client's input and the server's state.
             let mut params = outgoing.params();
             params.set("inputResponses", &inputs);
             match required.get("requestState") {
@@ -116,6 +125,7 @@ impl Exchange {
             match message.kind() {
                 Kind::Response => return Ok(Some(message)),
                 Kind::Request { .. } if self.client.is_stateless => {
+                    // A stateless client cannot receive a request, so it gets the question as `input_required`.
                     let answer = self.suspend(connection, &message, &mut rounds).await;
                     let response = match &answer {
                         Some(result) => Message::result(message.id_or_null(), result),
@@ -150,7 +160,9 @@ impl Exchange {
         }
     }
 
-    /// Handles a disconnect, which cancels the request only if the client is stateless.
+    /// Handles a disconnect. Dropping an open call cancels it, which is right for a stateless client. For a
+    /// session-based client, this waits up to `DISCONNECT_GRACE` for the response or a cancellation. If neither comes,
+    /// it abandons the call, which leaves it running at the server.
     async fn wait_for_cancellation(&self, call: &mut OpenCall) {
         call.disconnect();
         if self.client.is_stateless || call.has_ended() {
@@ -166,9 +178,11 @@ impl Exchange {
         call.abandon();
     }
 
-    /// Ends the stateless client's request with `input_required`, and waits for the request that brings the answer.
-    /// That request replaces the current one. Its `requestState` works once, so an answer cannot reach another
-    /// question.
+    /// Ends the stateless client's request with `input_required`, and waits for the client to repeat it with the
+    /// answer. The repeated request replaces the current one. If it lacks the answer, the client is asked again. Each
+    /// `requestState` works only once, so an answer cannot reach another question.
+    ///
+    /// Returns `None` if the client has given up, or if `rounds` has passed `MAX_ROUNDS`.
     async fn suspend(
         &mut self,
         connection: &Connection,
@@ -194,6 +208,7 @@ impl Exchange {
             result.set("requestState", &waiter.id.to_request_state(&broker.state.cipher));
             self.send(Message::result(self.request.id_or_null(), &result)).await;
 
+            // From now on, events go to the stream of the repeated request.
             let Reply { message, events } = timeout(INPUT_TIMEOUT, waiter.reply()).await.ok()??;
             self.events = events?;
             self.request = message;
@@ -242,6 +257,7 @@ impl Exchange {
     /// Adapts the server's final response to the client's ID and protocol version, and sends it.
     async fn respond(&self, connection: &Connection, mut response: Message) {
         let method = self.request.method();
+        // The subscription was recorded before the request was sent, so undo it if the server refused.
         if method == "resources/subscribe" && response.error().is_some() {
             let uri = self.request.params().text("uri").unwrap_or_default();
             connection.subscriptions.remove(&self.client.id, &uri);

@@ -2,6 +2,9 @@
 //!
 //! A *call* is a client's open request. A *listener* is a client's stream for the messages that belong to no request. A
 //! *question* is a request from the server to a client, such as elicitation.
+//!
+//! A *task* is long-running work that a server continues after its response. A *principal* is a client's identity at
+//! one server. A *stateless* client uses the MCP version without sessions, in which it cannot receive requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,9 +24,9 @@ const MAX_CALLS: usize = 1_000;
 const INBOX_CAPACITY: usize = 1_024;
 /// The max time that a task keeps its connection open.
 const MAX_TASK_TTL: Duration = Duration::from_hours(1);
-/// For this long after a call's request or answer was sent, the server is assumed to handle calls in the order in which
-/// it received them. See `guess_call`.
-const PROMPT_QUESTION: Duration = Duration::from_secs(1);
+/// A call counts as recent for this long after the server got its request, or the answer to its question. See
+/// `guess_call`.
+const RECENT_WORK: Duration = Duration::from_secs(1);
 
 /// The calls and listeners of one connection, by their request ID at the server.
 pub(super) struct Mux {
@@ -51,9 +54,9 @@ struct CallEntry {
     /// Set if the client can receive the server's requests and logs during this call.
     client: Option<Arc<Client>>,
     inbox: mpsc::Sender<Message>,
-    /// When the server last got something to work on. `None` while it waits for an answer.
+    /// When the server got this call's request, or the latest answer to a question. `None` while a question is open.
     working_since: Option<Instant>,
-    /// The gateway's own subscription, which does not count as use.
+    /// Whether this is the gateway's own subscription to notifications, which does not keep the connection in use.
     is_background: bool,
 }
 
@@ -76,7 +79,7 @@ impl Mux {
     pub(super) fn new(transport: &Transport) -> Self {
         let (next_id, is_shared) = match transport {
             Transport::Stdio(_, installed) => (0, installed.program.is_shared),
-            // A server without sessions cannot tell the IDs of different connections apart.
+            // A server without sessions cannot tell connections apart, so each one starts at a random request ID.
             Transport::Sse(_) | Transport::Http(_) => (request_id(), false),
         };
         Self {
@@ -151,8 +154,9 @@ impl Mux {
         self.calls.entry(id).and_modify(|call| call.client = None);
     }
 
-    /// Selects the receiver of a server's request. Only Streamable HTTP says which call a request belongs to, so it is
-    /// otherwise a guess among the calls of one principal.
+    /// Selects the receiver of a server's request: the call that it most likely belongs to, or else the newest listener
+    /// that can receive requests. `origin` is the call on whose stream the request arrived. Only Streamable HTTP has
+    /// such streams.
     pub(super) fn recipient(&mut self, origin: Option<u64>) -> Option<Recipient> {
         if let Some(id) = self.guess_call(origin)
             && let Some(call) = self.calls.get_mut(&id)
@@ -164,17 +168,18 @@ impl Mux {
         Some(Recipient { id: *id, client: Arc::clone(&listener.client), inbox: listener.inbox.clone() })
     }
 
-    /// The call that a server's message most likely belongs to. That is `origin`, the call on whose stream it arrived,
-    /// if there is one. Otherwise the calls are compared by when their request or latest answer was sent to the server:
-    /// the earliest within `PROMPT_QUESTION` wins, or else the latest. If all calls wait for an answer, the newest
-    /// wins.
+    /// The call that a server's message most likely belongs to. If it arrived on the stream of the call `origin`, it
+    /// belongs to that call. Otherwise this guesses:
+    /// - Among recent calls, the one that the server got first, because a server usually starts calls in order.
+    /// - Without a recent call, the one that the server got last.
+    /// - If all calls wait for an answer, the newest.
     fn guess_call(&self, origin: Option<u64>) -> Option<u64> {
         let mut calls = self.calls.iter().filter(|(_, call)| call.client.is_some());
         if let Some(origin) = origin {
             return calls.any(|(id, _)| *id == origin).then_some(origin);
         }
         let working = calls.clone().filter_map(|(id, call)| Some((call.working_since?, *id)));
-        let recent = working.clone().filter(|(since, _)| since.elapsed() < PROMPT_QUESTION);
+        let recent = working.clone().filter(|(since, _)| since.elapsed() < RECENT_WORK);
         if let Some((_, oldest_recent)) = recent.min() {
             return Some(oldest_recent);
         }
@@ -203,7 +208,8 @@ impl Mux {
         let now = Instant::now();
         if request.method().starts_with("tasks/") {
             let result = response.result_fields();
-            // A completed task has its result here only in the stateless protocol.
+            // The task is over if the request failed, the task has failed or was cancelled, or the response has the
+            // task's result. A session-based client fetches that result separately, with `tasks/result`.
             let has_ended = result.is_none_or(|result| {
                 result.get("result").is_some()
                     || matches!(result.text("status").as_deref(), Some("failed" | "cancelled"))
@@ -215,6 +221,8 @@ impl Mux {
             response.result_fields().map(|result| result.object("task").unwrap_or(result))
             && let Some(id) = task.text("taskId")
         {
+            // The request has started a task. Protocol versions differ in whether its fields are nested in `task`, and
+            // in the name of its lifetime.
             let ttl = task.number("ttl").or(task.number("ttlMs")).map_or(MAX_TASK_TTL, Duration::from_millis);
             self.tasks.retain(|_, expiry| *expiry > now);
             if self.tasks.len() < MAX_CALLS {
@@ -237,14 +245,17 @@ impl Mux {
         let params = message.params();
         // List changes and resource updates are public: they concern every client, not one call.
         let is_public = match message.method() {
+            // This confirms the gateway's own subscription, so no client needs it.
             ACKNOWLEDGED => return,
             "notifications/progress" => {
+                // The gateway uses a call's ID as its progress token.
                 if let Some(call) = self.call_of(params.get("progressToken")) {
                     offer(&call.inbox, &message);
                 }
                 return;
             }
             "notifications/cancelled" => {
+                // The server withdraws a question. The client knows that question by another ID.
                 if let Some(Question { recipient, id }) =
                     params.get("requestId").and_then(|id| self.questions.get(id.get()))
                 {
@@ -310,7 +321,8 @@ fn number(id: Option<&RawValue>) -> Option<u64> {
     id?.get().trim_matches('"').parse().ok()
 }
 
-/// Queues a notification, unless that would take the room of the response and the server's requests.
+/// Queues a notification, or drops it if the inbox is nearly full. The last `MAX_QUESTIONS + 1` places are kept for the
+/// server's questions and its one response, which must not be lost.
 fn offer(inbox: &mpsc::Sender<Message>, message: &Message) {
     if inbox.capacity() > MAX_QUESTIONS + 1 {
         let _receiver_may_be_gone = inbox.try_send(message.clone());

@@ -1,4 +1,9 @@
 //! What a request can ask of a connection, and the task that does it on the connection's node.
+//!
+//! A *connection* is one that the gateway holds to an MCP server, possibly on another node than the client's. A
+//! *principal* is a client's identity at one server. A *stateless* client or server uses the MCP version without
+//! sessions. If a server asks a stateless client for input, the call is *suspended* until the client repeats it with
+//! that input and the `requestState` that it was given.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,6 +23,8 @@ use crate::transport::{Failure, SHORT_TIMEOUT, Target};
 
 /// The max number of events queued for a slow client.
 const EVENT_QUEUE_CAPACITY: usize = 16;
+/// The JSON-RPC error code for invalid parameters.
+const INVALID_PARAMS: i64 = -32_602;
 
 /// Work for the node that holds a connection.
 #[derive(Serialize, Deserialize)]
@@ -68,7 +75,7 @@ pub(crate) struct Client {
 /// The progress of an operation.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Event {
-    /// The connection is open on this node.
+    /// The connection is open on the node with this ID.
     Ready(u64),
     /// The HTTP server has no sessions, so it does not matter which node connects to it.
     Sessionless,
@@ -91,6 +98,7 @@ impl Operation {
                 tokio::spawn(run(broker.clone(), spec, action, events));
             }
             Self::Respond { principals, response } => {
+                // If nothing waits for this response, the event stream ends without an event.
                 let id = QuestionId::of_message(&response);
                 let reply = Reply { message: response, events: None };
                 if id.is_some_and(|id| waiters.deliver(id, |owner| principals.contains(owner), reply)) {
@@ -101,7 +109,8 @@ impl Operation {
                 let state = request.params().text("requestState").unwrap_or_default();
                 let id = QuestionId::of_request_state(&broker.state.cipher, &state);
                 let owner = call_owner(&principal, &request);
-                let expired = Message::failure(request.id_or_null(), -32_602, EXPIRED);
+                let expired = Message::failure(request.id_or_null(), INVALID_PARAMS, EXPIRED);
+                // The suspended call takes over the sender, and produces this operation's events.
                 let reply = Reply { message: request, events: Some(events) };
                 if !id.is_some_and(|id| waiters.deliver(id, |other| *other == owner, reply)) {
                     return stream::iter([Event::Message(expired)]).boxed();
@@ -113,7 +122,11 @@ impl Operation {
 
     /// Whether running the operation twice does no harm.
     pub(super) fn is_idempotent(&self) -> bool {
-        !matches!(self, Self::Use(_, Action::Request(request)) if !request.method().ends_with("/list"))
+        // Of the requests, only lists are known to have no side effects.
+        if let Self::Use(_, Action::Request(request)) = self {
+            return request.method().ends_with("/list");
+        }
+        true
     }
 }
 
@@ -131,6 +144,7 @@ async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::
             () = events.closed() => Ok(()),
         },
         Action::Request(request) => {
+            // Register the request, so that the client can cancel it.
             let running = broker.state.waiters.track(&broker, &spec.client.id, request.id_or_null());
             let client = Arc::new(spec.client.clone());
             let cancelled = Arc::clone(&running.cancelled);
@@ -140,6 +154,7 @@ async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::
             if matches!(result, Err(Failure::SessionLost)) {
                 result = serve(&broker, &spec, &mut exchange).await;
             }
+            // If the call was suspended, this is now the sender of the repeated request.
             events = exchange.events;
             result
         }
@@ -175,17 +190,25 @@ async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<
     }
 
     let client = &spec.client.id;
-    let is_stateless = connection.is_stateless();
+    let is_server_stateless = connection.is_stateless();
     let uri = || exchange.request.params().text("uri").unwrap_or_default();
-    // A stateless server has no log level or subscribe method, and a shared server's log level is not one client's to
-    // set. An unsubscribe reaches the server only when no other client is subscribed to the resource.
+    // The methods below exist only with sessions, so a stateless server never gets them.
     let is_handled_locally = match exchange.request.method() {
         _ if spec.client.is_stateless => false,
         "ping" => true,
-        "logging/setLevel" => is_stateless || connection.is_shared(),
-        "resources/subscribe" if connection.subscriptions.add(client, &uri()) => is_stateless,
-        "resources/subscribe" => return Err(Failure::NotSent("it has too many subscriptions".to_owned())),
-        "resources/unsubscribe" => !connection.subscriptions.remove(client, &uri()) || is_stateless,
+        // One client must not set the log level of a process that others share.
+        "logging/setLevel" => is_server_stateless || connection.is_shared(),
+        "resources/subscribe" => {
+            if !connection.subscriptions.add(client, &uri()) {
+                return Err(Failure::NotSent("it has too many subscriptions".to_owned()));
+            }
+            is_server_stateless
+        }
+        "resources/unsubscribe" => {
+            // The server must keep sending updates while another client is subscribed.
+            let was_last_subscriber = connection.subscriptions.remove(client, &uri());
+            !was_last_subscriber || is_server_stateless
+        }
         _ => false,
     };
     if is_handled_locally {
@@ -210,7 +233,8 @@ async fn notify(broker: &Broker, spec: &Spec, message: Message) {
     }
 }
 
-/// Streams until a connection fails. After an idle connection is closed, it continues with the next one.
+/// Streams the server's messages that belong to no request, until a connection fails. If the connection is closed for
+/// being idle, this waits until another request opens a new one, and continues there.
 async fn listen(
     broker: &Broker,
     spec: &Spec,
@@ -237,6 +261,7 @@ async fn listen(
         let _client_may_be_gone = events.send(Event::Ready(broker.node_id())).await;
         let closed = loop {
             tokio::select! {
+                // Deliver the queued messages before noticing that the connection has closed.
                 biased;
                 Some(message) = inbox.recv() => drop(events.send(Event::Message(message)).await),
                 closed = connection.closed() => break closed,
@@ -250,7 +275,8 @@ async fn listen(
     }
 }
 
-/// Starts the task that receives the messages that belong to no request, unless the transport always does.
+/// Starts the task that receives the messages that belong to no request, once per connection. Session-based stdio and
+/// legacy SSE connections need none, because all messages arrive on their one stream.
 pub(super) async fn start_receiving(connection: &Arc<Connection>) {
     if connection.is_receiving.swap(true, Ordering::Relaxed) {
         return;

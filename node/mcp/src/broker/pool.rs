@@ -1,4 +1,7 @@
 //! The connections of this node. They are opened on demand, limited in number, and closed when they are idle.
+//!
+//! A connection leads to an MCP server, over HTTP or to a child process (*stdio*). It belongs to one *principal*, which
+//! is a client's identity at that server, unless the server is configured as shared.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
@@ -21,13 +24,15 @@ const MAX_CONNECTIONS: usize = 10_000;
 const MAX_PROCESSES_PER_PRINCIPAL: usize = 4;
 /// How long an unused HTTP connection stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
+/// How often `Pool::maintain` runs.
 pub(crate) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All connections that the gateway owns on this node.
 pub struct Pool {
     slots: Mutex<HashMap<Key, Arc<Slot>>>,
-    /// Every connection whose transport is still running, including retired ones.
+    /// All open connections, including those that their slot has already replaced.
     connections: Mutex<Vec<(Key, Weak<Connection>)>>,
+    /// The configured stdio servers.
     pub(super) programs: Programs,
     /// Counts the running transport tasks: each holds a clone.
     pub(super) transports: Arc<()>,
@@ -43,7 +48,9 @@ pub(super) struct Key {
     principal: String,
     /// The capabilities that the connection declares to the server.
     pub(super) capabilities: String,
+    /// The client's session, if the connection is for that session alone.
     session: Option<String>,
+    /// The protocol version, if the client has negotiated it with the server.
     version: Option<String>,
 }
 
@@ -87,6 +94,7 @@ impl Pool {
         if spec.target.transport == McpTransport::Stdio
             && self.programs.require(&spec.target.server)?.program.is_shared
         {
+            // All clients of a shared process get the same key.
             key.principal = String::new();
             key.capabilities = String::new();
         }
@@ -137,12 +145,10 @@ impl Pool {
         if let Ok(permit) = Arc::clone(&installed.permits).try_acquire_owned() {
             return Ok(permit);
         }
-        // Even if none can be evicted now, one may be stopping.
-        let wait = if evict(&self.find(|other| other.server == key.server)) {
-            process::STOP_TIMEOUT
-        } else {
-            MAINTENANCE_INTERVAL
-        };
+        // The server is at `maxProcesses`. Stop one of its processes, and wait until that releases its permit. If none
+        // can be stopped, still wait briefly, because one may already be stopping.
+        let has_evicted = evict(&self.find(|other| other.server == key.server));
+        let wait = if has_evicted { process::STOP_TIMEOUT } else { MAINTENANCE_INTERVAL };
         let permit =
             timeout(wait, Arc::clone(&installed.permits).acquire_owned()).await.ok().and_then(Result::ok);
         let limit = installed.program.max_processes;
@@ -155,6 +161,7 @@ impl Pool {
             connection.close(Closed::Unused);
         }
         for slot in lock(&self.slots).values() {
+            // A client with a session uses the session's ID as its own.
             slot.subscriptions.remove_client(session);
         }
     }
@@ -167,6 +174,7 @@ impl Pool {
     /// Ends all sessions and stops all processes.
     pub async fn shut_down(&self) {
         let started = Instant::now();
+        // Close in a loop, because a connection may finish opening meanwhile.
         while Arc::strong_count(&self.transports) > 1 && started.elapsed() < process::STOP_TIMEOUT {
             let reason = Closed::Failed("the node is stopping".to_owned());
             self.find(|_| true).iter().for_each(|connection| connection.close(reason.clone()));
@@ -182,16 +190,15 @@ impl Pool {
 
     fn close_unneeded(&self) {
         for connection in self.find(|_| true) {
+            // `None` for an HTTP connection.
             let installed = connection.program();
+            let idle_timeout = installed.map_or(IDLE_TIMEOUT, |installed| installed.program.idle_timeout);
             let is_unused = lock(&connection.mux).unused_since().is_some();
             if installed.is_some_and(|installed| !self.programs.is_current(installed)) {
                 connection.close(Closed::Failed("its configuration has changed".to_owned()));
             } else if is_unused && !connection.is_usable() {
                 connection.close(Closed::Failed("it stopped responding".to_owned()));
-            } else if connection.negotiated.get().is_some()
-                && connection
-                    .is_idle(installed.map_or(IDLE_TIMEOUT, |installed| installed.program.idle_timeout))
-            {
+            } else if is_past_handshake(&connection) && connection.is_idle(idle_timeout) {
                 connection.close(Closed::Unused);
             }
         }
@@ -206,11 +213,16 @@ impl Pool {
 
 /// Closes the least recently used connection that has no calls. Returns `false` if there is none.
 fn evict(connections: &[Arc<Connection>]) -> bool {
-    let open = connections.iter().filter(|connection| connection.negotiated.get().is_some());
+    let open = connections.iter().filter(|connection| is_past_handshake(connection));
     let unused = open.filter_map(|connection| Some((lock(&connection.mux).unused_since()?, connection)));
     let Some((_, oldest)) = unused.min_by_key(|(since, _)| *since) else { return false };
     oldest.close(Closed::Unused);
     true
+}
+
+/// Whether the MCP handshake has ended. Until then, a connection is not closed for being unused.
+fn is_past_handshake(connection: &Connection) -> bool {
+    connection.negotiated.get().is_some()
 }
 
 impl Slot {
@@ -225,6 +237,7 @@ impl Slot {
         broker: &Broker,
         spec: &Spec,
     ) -> Result<Arc<Connection>, Failure> {
+        // Inspect and change the phase in one step, so that only one of several callers opens the connection.
         let mut current = None;
         let mut is_new = false;
         let must_open = self.phase.send_if_modified(|phase| {
@@ -237,11 +250,13 @@ impl Slot {
             must_open
         });
         if let Some(connection) = current {
+            // The address or the credentials may have changed since the connection was opened.
             *lock(&connection.target) = Arc::new(spec.target.clone());
             return Ok(connection);
         }
         if must_open {
-            // After a failure, the server may use another protocol.
+            // Only the slot's first connection reuses the client's handshake. A later one negotiates again, because the
+            // server may have restarted with another protocol.
             let negotiated = if is_new { spec.negotiated.clone() } else { None };
             let slot = Arc::clone(self);
             let broker = broker.clone();
@@ -255,6 +270,7 @@ impl Slot {
                 slot.phase.send_replace(opened.map_or_else(Phase::Failed, Phase::Open));
             });
         }
+        // Wait for the attempt, whichever caller has started it.
         let mut phase = self.phase.subscribe();
         let opened =
             phase.wait_for(|phase| !matches!(phase, Phase::Opening)).await.map(|phase| phase.clone());

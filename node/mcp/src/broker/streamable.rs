@@ -1,4 +1,11 @@
 //! The Streamable HTTP transport of a connection.
+//!
+//! Each message to the MCP server is a POST. The response to a request is either JSON or an event stream. A GET opens
+//! the session's own event stream, or resumes a broken stream. To *dispatch* a message is to pass it to the client that
+//! it is for.
+//!
+//! A stateless server, which has no sessions, can require some arguments of a tool to be repeated in `Mcp-Param-*`
+//! headers. The tool's schema says which.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,10 +42,12 @@ const MAX_TOOLS_WITH_HEADERS: usize = 10_000;
 #[derive(Default)]
 struct Position {
     last_event_id: Option<String>,
+    /// The reconnection delay that the server has set.
     retry_ms: Option<u64>,
 }
 
-/// Sends a message. For a request, dispatches messages until the response, and resumes the stream if needed.
+/// Sends a message. `call` is the ID of a request, or `None` for a message that gets no response. For a request, this
+/// dispatches messages until the response, and resumes the stream if needed.
 pub(super) async fn post(
     connection: &Arc<Connection>,
     session: &BackendSession,
@@ -51,10 +60,12 @@ pub(super) async fn post(
     if call.is_none() {
         let status = response.status();
         return if status.is_success() { Ok(()) } else { Err(Failure::Status(status.as_u16())) };
-    } else if !is_event_stream(response.headers()) {
+    }
+    if !is_event_stream(response.headers()) {
         let status = response.status();
         let response = read_response(response, message.id_or_null()).await?;
-        // These statuses mean that the server did not run the request. A dispatched message would lose the status.
+        // Return these statuses as failures, even with a JSON-RPC body. The caller needs the status, which a dispatched
+        // message would lose.
         if matches!(status.as_u16(), 403 | 429 | 500..) {
             return Err(Failure::Status(status.as_u16()));
         }
@@ -64,6 +75,7 @@ pub(super) async fn post(
     let mut position = Position::default();
     let interrupted = || Failure::Interrupted("the stream ended without a response".to_owned());
     while !read(connection, response, call, &mut position).await? {
+        // The stream ended before the response. Resuming it needs a session and an event ID.
         if session.is_stateless() || position.last_event_id.is_none() {
             return Err(interrupted());
         }
@@ -104,12 +116,15 @@ async fn read(
             Ok(None) | Err(Failure::Interrupted(_)) => return Ok(false),
             Err(failure) => return Err(failure),
         };
-        position.last_event_id = block.id.or(position.last_event_id.take());
+        if block.id.is_some() {
+            position.last_event_id = block.id;
+        }
         position.retry_ms = block.retry.or(position.retry_ms);
         let Ok(mut message) = Message::read(&block.data) else { continue };
         if let Some(call) = call
             && *message.kind() == Kind::Response
         {
+            // A response on a call's own stream belongs to that call, whatever ID the server gave it.
             message.set_id(&call);
             connection.dispatch(message, Some(call));
             events.drain();
@@ -124,6 +139,7 @@ async fn read(
 pub(super) async fn start_receiving(connection: &Arc<Connection>, session: &BackendSession) {
     let connection = Arc::clone(connection);
     let session = session.clone();
+    // Nothing is sent on this channel. Dropping `opening` is the signal.
     let (opening, opened) = oneshot::channel::<()>();
     tokio::spawn(async move {
         tokio::select! {
@@ -151,7 +167,8 @@ async fn receive(
             Ok(response) if is_event_stream(response.headers()) => {
                 let _is_retried = read(connection, response, None, &mut position).await;
             }
-            // Unless the status is a temporary error, the server offers no event stream.
+            // Unless the status is a temporary error, the server offers no event stream. 501 (Not Implemented) is
+            // permanent.
             Ok(response) if !matches!(response.status().as_u16(), 408 | 409 | 429 | 500 | 502..) => return,
             Ok(_) | Err(_) => {}
         }
@@ -191,6 +208,7 @@ fn add_param_headers(connection: &Connection, message: &Message, outgoing: &mut 
 
 /// Remembers the headers that the tools in a stateless server's list need.
 pub(super) fn learn_param_headers(connection: &Connection, method: &str, response: &Message) {
+    // A connection with a `program` is to a child process, which has no HTTP headers.
     if method != "tools/list" || !connection.is_stateless() || connection.program().is_some() {
         return;
     }
@@ -206,10 +224,12 @@ pub(super) fn learn_param_headers(connection: &Connection, method: &str, respons
     }
 }
 
-/// Lists the tools for their headers, because the client listed them elsewhere or they have changed.
+/// Lists the server's tools to learn their headers. This is needed if the client got its tool list over another
+/// connection, or if the tools have changed.
 pub(super) async fn fetch_param_headers(connection: &Arc<Connection>) {
     let mut params = json!({});
     for _ in 0..MAX_TOOL_PAGES {
+        // The connection replaces the request ID 0 with its own.
         let Ok(page) = connection.request(Message::request(&0, "tools/list", &params), SHORT_TIMEOUT).await
         else {
             return;

@@ -1,5 +1,10 @@
 //! Computes what a request costs in each budget's unit: the maximum before it is sent, and the actual amount after it
 //! ends.
+//!
+//! A *candidate* is one of the backends that a route's rule may send the request to. An `Account` holds what requests
+//! of one consumer for one model at one candidate have in common: buckets, price and ledger key. The *terms* are the
+//! options that change a price: the service tier and the location. The *cap* is the max number of output tokens that a
+//! reservation allows for.
 
 mod charge;
 
@@ -22,8 +27,13 @@ use super::meter;
 use super::usage_bound::{OtherModels, UsageBound};
 use crate::quota::Account;
 
-/// The models of OpenAI and Anthropic. Other servers with their APIs may give no discount for batches.
+/// The name prefixes of the models for which OpenAI and Anthropic give discounts. Other servers with the same APIs may
+/// give none.
 const DISCOUNTED_MODELS: [&str; 3] = ["gpt-", "text-embedding-", "claude-"];
+
+/// The parameters of the 32-bit FNV-1a hash.
+const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
+const FNV_PRIME: u32 = 0x0100_0193;
 
 /// The inputs for pricing a request at one candidate.
 #[derive(Clone, Copy)]
@@ -93,13 +103,17 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// Whether the price lacks a batch discount that the provider gives.
+    /// Whether the batch discount must be applied on top of `price`: the provider gives it, and the price has no batch
+    /// tier that already includes it.
     fn lacks_discount(&self, price: &Price) -> bool {
         self.is_half_price && !price.has_term(self.terms.tier)
     }
 
-    /// The price multiplier, in billionths, for a request whose service tier is one of OpenAI's discounted completion
-    /// windows. `None` if the price has a tier of that name, which then applies instead.
+    /// The price multiplier for one of OpenAI's discounted completion windows, which are service tiers that trade speed
+    /// for price. They are unrelated to a budget's window.
+    ///
+    /// The multiplier is in billionths, so 50 percent is 500,000,000. It is `None` for any other tier or provider, and
+    /// if the price has its own rates for this tier.
     fn window_factor(&self, price: &Price) -> Option<Factor> {
         let percent = self.terms.tier.window_percent()?;
         if price.has_term(self.terms.tier) {
@@ -107,26 +121,32 @@ impl<'a> Bill<'a> {
         }
         let is_openai = self.candidate.backend.schema == Schema::OpenAi
             && is_discounted(&self.candidate.model(&self.account.key.model));
+        // `NANO_USD` is one billion.
         is_openai.then_some(percent * (NANO_USD / 100))
     }
 
-    /// The price of the main model, or of another model at the same backend.
+    /// The price of another `model` at the same backend. For `None`, or if the provider chooses the fallback model,
+    /// returns the main model's price.
     pub(crate) fn price(&self, model: Option<&str>) -> Option<Cow<'a, Arc<Price>>> {
         match model.filter(|model| *model != DEFAULT_FALLBACK) {
-            Some(model) => {
-                self.prices.find(&self.candidate.backend, model, self.account.key.hour / 24).map(Cow::Owned)
-            }
+            Some(model) => self.prices.find(&self.candidate.backend, model, self.day()).map(Cow::Owned),
             None => self.price.map(Cow::Borrowed),
         }
     }
 
-    /// The max cost with `output` tokens under the cap, in nano-dollars. None if no price is known.
+    /// The day of the request, in days since 1970. Prices can change from one day to the next.
+    fn day(&self) -> u32 {
+        self.account.key.hour / 24
+    }
+
+    /// The max cost in nano-dollars if the cap is `output` tokens. `None` if no price is known.
     pub(crate) fn max_cost(&self, bound: &UsageBound, output: u64) -> Option<Amount> {
         let Usage { input, output, .. } = bound.main_usage(output);
         let searches = meter::to_priced_searches(bound.searches);
         let bounds = UsageBounds { input, output, searches, has_media: bound.has_media };
         let price = self.price?;
-        // The catalog has only the price of transcription for some models that can also chat.
+        // For some models that both transcribe and chat, the built-in catalog has only the price per audio minute. A
+        // request without audio then has no known price.
         if price.per_audio_minute.is_some() && price.origin != PriceOrigin::Own && bound.audio_ms == 0 {
             return None;
         }
@@ -137,8 +157,11 @@ impl<'a> Bill<'a> {
         Some(tokens.saturating_add(audio).saturating_add(other_calls).min(MAX_AMOUNT))
     }
 
-    /// The highest cost among the service tiers that may apply. A request for a cheaper tier may be served at the
-    /// default tier. The provider's account settings can select any tier, but only a full reservation covers that case.
+    /// The highest cost among the service tiers that may apply. Normally these are the requested tier and the default
+    /// one, because a provider may fall back to the default.
+    ///
+    /// Settings in the provider's account can also select any other tier. That is considered only if a budget requires
+    /// the worst case to be reserved.
     fn highest_cost(&self, price: &Price, bounds: &UsageBounds) -> Amount {
         let cost = |terms| price.for_terms(terms).max_cost(bounds);
         if self.is_batch {
@@ -152,7 +175,7 @@ impl<'a> Bill<'a> {
         price.terms().map(|tier| cost(BillingTerms { tier, ..self.terms })).fold(expected, Amount::max)
     }
 
-    /// The max amount that `budget` can be charged with `output` tokens under the cap.
+    /// The max amount that `budget` can be charged if the cap is `output` tokens.
     pub(crate) fn max_charge(
         &self,
         budget: &CompiledBudget,
@@ -160,7 +183,7 @@ impl<'a> Bill<'a> {
         output: u64,
     ) -> Result<Amount, AmountError> {
         let max_usage = &bound.total_usage(output);
-        // The other modes reserve one unit, except for a batch.
+        // Concurrency limits and budgets in one-unit mode reserve 1. A batch always reserves its max cost.
         if budget.reservation_mode != ReservationMode::MaxCost && !self.is_batch {
             return Ok(1);
         }
@@ -192,6 +215,7 @@ impl<'a> Bill<'a> {
 
     /// The amount to charge `budget`. None if it cannot be computed, in which case the reserved amount is charged.
     pub(crate) fn actual_charge(&self, budget: &CompiledBudget, row: &Row) -> Option<Amount> {
+        // A concurrency limit gets its unit back when the request ends.
         if budget.reservation_mode == ReservationMode::Concurrency {
             return Some(0);
         }
@@ -213,9 +237,9 @@ impl<'a> Bill<'a> {
     /// A hash of the price version, or 0 if there is no price.
     pub(crate) fn price_version_hash(&self) -> u32 {
         // FNV-1a: the ledger stores a number, which must be the same on every node.
-        let hash = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(FNV_PRIME);
         // The lowest bit is set, so that a hash is never 0.
-        self.price.map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
+        self.price.map_or(0, |price| price.version.bytes().fold(FNV_OFFSET_BASIS, step) | 1)
     }
 
     /// Evaluates the budget's cost expression for this usage.
@@ -237,7 +261,7 @@ impl<'a> Bill<'a> {
 
 impl OtherModels for Bill<'_> {
     fn max_output(&self, model: Option<&str>) -> u64 {
-        let facts = |model| self.prices.facts(&self.candidate.backend, model, self.account.key.hour / 24);
+        let facts = |model| self.prices.facts(&self.candidate.backend, model, self.day());
         model.map_or(self.account.facts, facts).max_output()
     }
 
@@ -247,6 +271,7 @@ impl OtherModels for Bill<'_> {
     }
 }
 
+/// Whether the model is one of `DISCOUNTED_MODELS`. The open-weight `gpt-oss` models are served by other providers.
 fn is_discounted(model: &str) -> bool {
     DISCOUNTED_MODELS.iter().any(|prefix| model.starts_with(prefix)) && !model.starts_with("gpt-oss")
 }

@@ -1,4 +1,8 @@
 //! Grows a reservation while its response streams: counts the output so far and reserves more before it is needed.
+//!
+//! Each increase is an *extension*, which may have to wait for a lease from the cluster. `Growth` decides when to
+//! extend, pause or truncate, and this module carries that out. A *capped* response never outgrows its reservation,
+//! because the provider was told to stop at the reserved length.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,6 +39,7 @@ pub(crate) enum Funds {
 /// Tracks a response's output against its reservation.
 pub(crate) struct ReservationGrowth {
     growth: Growth,
+    /// The output tokens so far, and the most that one event has had.
     progress: StreamProgress,
     /// The number of output events counted so far.
     events: u64,
@@ -47,10 +52,10 @@ pub(crate) struct ReservationGrowth {
     /// Set once the reservation cannot grow any more. The response is truncated when this timer expires.
     grace: Option<Pin<Box<Sleep>>>,
     member: Arc<Member>,
-    /// Keeps the leases ahead of the reservation while the response runs.
+    /// Tells the wallet how much this response is expected to grow, so that it gets the leases in advance.
     pub(crate) expected: Option<ExpectedGrowth>,
-    /// The tokens that the provider generates while a slow cluster decides on an extension. The response waits for the
-    /// decision only if the budgets can pay for them.
+    /// The tokens that the provider is expected to generate while an extension waits for the cluster. The response
+    /// waits for an extension only if the budgets can pay for these too. Otherwise it is truncated.
     pub(crate) wait_tokens: u64,
     /// The index of the exhausted budget among those that cover the request.
     pub(crate) exhausted_budget: Option<usize>,
@@ -126,9 +131,9 @@ impl ReservationGrowth {
         self.progress.tokens + self.growth.ahead(self.progress)
     }
 
-    /// Whether the pending extension is likely to be granted: every enforced budget's last known balance, divided
-    /// evenly among the nodes, covers the `needed` amount.
-    fn is_extension_delayed(&self, account: &Account, needed: &[Amount]) -> bool {
+    /// Whether the pending extension is likely to be granted. `needed` has an amount for each budget. It must fit into
+    /// this node's even part of the budget's last known balance, such as a third of it with three nodes.
+    fn is_grant_likely(&self, account: &Account, needed: &[Amount]) -> bool {
         let Some(PendingExtension { amounts, .. }) = &self.pending else { return false };
         let mut buckets = account.buckets.iter().zip(needed.iter().zip(amounts));
         buckets.all(|(bucket, (needed, requested))| {
@@ -142,19 +147,28 @@ impl ReservationGrowth {
         self.pending = None;
         self.has_timed_out = result.is_err_and(|refused| refused.reason == RefusalReason::Unreachable);
         match result {
-            Ok(tokens) => return self.growth.grown(tokens),
-            Err(_) if self.has_timed_out => self.growth.timed_out(self.progress, now),
-            Err(_) => self.growth.refused(now),
+            Ok(tokens) => self.growth.grown(tokens),
+            Err(refused) => {
+                if self.has_timed_out {
+                    self.growth.timed_out(self.progress, now);
+                } else {
+                    self.growth.refused(now);
+                }
+                // The reservation has one part for each budget.
+                self.exhausted_budget = Some(refused.part);
+            }
         }
-        self.exhausted_budget = result.err().map(|refused| refused.part);
     }
 
-    /// Allows reading the output that arrived during the last extension request, because it may complete the response.
+    /// Whether reading may continue during the grace period. Output that arrived while the last extension was pending
+    /// may complete the response, so it is read as long as the reservation covers it.
     fn poll_grace(&mut self, cx: &mut Context<'_>) -> Funds {
         let is_expired = self.grace.as_mut().is_none_or(|timer| timer.as_mut().poll(cx).is_ready());
         if is_expired || self.progress.tokens > self.reserved() { Funds::Exhausted } else { Funds::Available }
     }
 
+    /// Updates the token count from the response's totals so far. Without reported usage, the count is estimated from
+    /// the bytes of output.
     fn record_progress(&mut self, stats: &ResponseStats, usage_stats: &UsageStats, now: NodeTime) {
         let reported = stats.usage.map_or(0, |usage| usage.output);
         // Each output event is at least one token. A capped response is never truncated on an estimate, only on this
@@ -167,15 +181,16 @@ impl ReservationGrowth {
             lower_bound.max(estimated.min(self.growth.max_tokens()))
         };
         let new_tokens = tokens.saturating_sub(self.progress.tokens);
-        let events = stats.output_events.saturating_sub(self.events).max(1);
+        let new_events = stats.output_events.saturating_sub(self.events).max(1);
         if stats.output_events > self.events {
             let first = self.output_times.map_or(now, |(first, _)| first);
             self.output_times = Some((first, now));
         }
         self.events = stats.output_events;
         self.progress.tokens += new_tokens;
-        // One read may return many events, but the provider generated them one at a time.
-        self.progress.largest_chunk = self.progress.largest_chunk.max(new_tokens.div_ceil(events));
+        // One read may return many events, but the provider generated them one at a time. So a chunk is the average
+        // size of the new events.
+        self.progress.largest_chunk = self.progress.largest_chunk.max(new_tokens.div_ceil(new_events));
     }
 }
 
@@ -187,6 +202,7 @@ impl ActiveReservation {
         bill: &Bill<'_>,
         stats: &ResponseStats,
     ) -> Poll<Funds> {
+        // A reservation without `growing` never needs an extension.
         let Self { reservation, account, bound, growing: Some(growing), .. } = self else {
             return Poll::Ready(Funds::Available);
         };
@@ -199,6 +215,7 @@ impl ActiveReservation {
             amounts.collect()
         };
         growing.record_progress(stats, &account.usage_stats, reservation.now());
+        // A finished response is always delivered, because it cannot cost any more.
         if is_finished(&mut growing.finished_at_event, stats) {
             return Poll::Ready(Funds::Available);
         }
@@ -214,11 +231,11 @@ impl ActiveReservation {
             }
             match growing.growth.poll(growing.progress, now) {
                 GrowthAction::Continue => return Poll::Ready(Funds::Available),
-                // The provider generates faster than the cluster grants extensions. Keep waiting if the extension is
-                // likely to be granted, or has just been decided. The order of the two checks matters: a grant lowers
-                // the balance, so the first check may fail just when the second succeeds.
+                // The reservation is nearly used up and the extension is still pending. Keep waiting if it is likely to
+                // be granted, or has just been decided. Check in this order: a grant lowers the balance, so if it
+                // arrives now and makes the first check fail, the second check sees it.
                 GrowthAction::Wait
-                    if growing.is_extension_delayed(
+                    if growing.is_grant_likely(
                         account,
                         &cost_between(growing.reserved(), growing.generated() + growing.wait_tokens),
                     ) || reservation.is_extension_decided() =>
@@ -226,8 +243,8 @@ impl ActiveReservation {
                     return Poll::Pending;
                 }
                 GrowthAction::Wait | GrowthAction::Truncate => {
-                    // Without a refusal from the cluster, attribute the truncation to the budget whose local bucket is too
-                    // small.
+                    // Truncate the response after the grace period. If no refusal has named the exhausted budget, blame
+                    // the first one whose leases on this node do not cover the extension.
                     if growing.exhausted_budget.is_none()
                         && let Some(pending) = &growing.pending
                     {
@@ -238,6 +255,7 @@ impl ActiveReservation {
                     growing.grace = Some(Box::pin(sleep(GRACE_PERIOD)));
                 }
                 GrowthAction::Reserve(target_tokens) => {
+                    // Prepare the extension. The next pass of the loop requests it.
                     let output = target_tokens - growing.reserved();
                     let usage = Usage { output, total: output, ..Usage::default() };
                     let cost = |output| bill.max_cost(bound, output).unwrap_or(0);

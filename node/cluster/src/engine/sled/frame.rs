@@ -10,6 +10,10 @@
 //! `chain` is a checksum of the index, the body and the previous chain, so an entry that is missing, moved or from
 //! another history is detected. Bodies are split because sled moves any page (about 20 values) over 128 KiB to a
 //! separate file, in a directory that is never synced.
+//!
+//! A *slot* holds one of the single values that Raft stores besides its entries: the vote, the committed position or
+//! the purged position. The *vote count* is the number of votes saved so far, which reveals a lost vote. Raft *purges*
+//! the oldest entries once a snapshot covers them.
 
 use bytes::Buf as _;
 
@@ -22,7 +26,9 @@ const HEADER_BYTES: usize = 12;
 /// Limited by the 16-bit part number in the key.
 const MAX_BODY_BYTES: usize = PART_BYTES * 65_535;
 
+/// The first byte of an entry's key.
 const ENTRY: u8 = b'e';
+/// The first byte of a slot's key.
 const SLOT: u8 = b's';
 /// The key of the anchor.
 pub(super) const ANCHOR: [u8; 1] = [b'a'];
@@ -49,13 +55,13 @@ pub(super) enum Key {
 
 impl Key {
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, Corruption> {
-        let slot = |tag| Slot::ALL.into_iter().find(|slot| slot_tag(*slot) == tag).map(Self::Slot);
         let parsed = match bytes {
+            // An 8-byte index and a 2-byte part number must follow.
             [ENTRY, rest @ ..] => rest.split_first_chunk().and_then(|(index, part)| {
                 let part = u16::from_be_bytes(part.try_into().ok()?);
                 Some(Self::Entry { index: u64::from_be_bytes(*index), part })
             }),
-            [SLOT, tag] => slot(*tag),
+            [SLOT, tag] => Slot::ALL.into_iter().find(|slot| slot_tag(*slot) == *tag).map(Self::Slot),
             _ if bytes == ANCHOR => Some(Self::Anchor),
             _ => None,
         };
@@ -63,9 +69,11 @@ impl Key {
     }
 }
 
-/// The key of one part of an entry. Keys sort by index, then by part.
+/// The key of one part of an entry: the byte `ENTRY`, 8 bytes of index and 2 bytes of part number. The numbers are
+/// big-endian, so that keys sort by index, then by part.
 pub(super) fn entry_key(index: u64, part: u16) -> [u8; 11] {
-    let mut key = [ENTRY; 11];
+    let mut key = [0; 11];
+    key[0] = ENTRY;
     key[1..9].copy_from_slice(&index.to_be_bytes());
     key[9..].copy_from_slice(&part.to_be_bytes());
     key
@@ -102,6 +110,7 @@ pub(super) fn encode_entry(record: &Record, previous_chain: u32) -> Result<(Vec<
     Ok((values, chain))
 }
 
+/// Computes the chain of an entry that follows an entry with `previous_chain`.
 fn chain(record: &Record, previous_chain: u32) -> u32 {
     let mut sum = crc32fast::Hasher::new();
     sum.update(&previous_chain.to_le_bytes());
@@ -115,6 +124,7 @@ pub(super) struct EntryAssembler {
     index: u64,
     previous_chain: u32,
     chain: u32,
+    /// The length of the whole body, according to the header.
     length: usize,
     next_part: u16,
     body: Vec<u8>,
@@ -135,6 +145,7 @@ impl EntryAssembler {
         if actual < HEADER_BYTES {
             return Err(format!("entry {index}: expected a header of {HEADER_BYTES} bytes, got {actual}"));
         }
+        // Each read advances `value`, so only the first bytes of the body remain afterwards.
         let previous_chain = value.get_u32_le();
         let chain = value.get_u32_le();
         let length = value.get_u32_le();
@@ -210,6 +221,7 @@ fn with_checksum(bytes: &[u8]) -> Vec<u8> {
     [crc32fast::hash(bytes).to_le_bytes().as_slice(), bytes].concat()
 }
 
+/// The inverse of `with_checksum`: checks the leading checksum, and returns the bytes after it.
 fn verify_checksum(bytes: &[u8]) -> Result<&[u8], Corruption> {
     let Some((expected, rest)) = bytes.split_first_chunk() else {
         return Err(format!("expected a 4-byte checksum, got {} bytes", bytes.len()));

@@ -24,6 +24,15 @@
 //! core.
 //!
 //! Errors are permanent: the state of the disk is unknown after an error, so all later operations fail.
+//!
+//! Terms:
+//! - An entry's *chain* is a checksum that also covers the chain of the previous entry.
+//! - The *anchor* is the index and chain of the last purged entry. The first remaining entry links to it.
+//! - A *slot* holds a single value besides the entries, such as Raft's vote.
+//! - The log's *progress* is its last index and the number of votes that it has saved.
+//! - The *marker* is a file with the progress that the log has certainly reached. A log with less has lost data.
+//!   Updating it is the engine's *housekeeping*, and happens about once per second.
+//! - The *tip* is a file with the last synced index. It is written after every sync, but is not synced itself.
 
 mod error;
 mod frame;
@@ -64,7 +73,9 @@ pub struct SledEngine {
     marked: LogProgress,
     /// The background thread that is writing a higher progress to the marker. It returns that progress.
     marking: Option<JoinHandle<io::Result<LogProgress>>>,
+    /// Whether anything was written since the last sync.
     unsynced: bool,
+    /// The first error, which all later operations return.
     failure: Option<(io::ErrorKind, String)>,
 }
 
@@ -76,6 +87,7 @@ struct StoreSummary {
     /// The chain of the last entry, or of the anchor. The next entry links to it.
     chain: u32,
     anchor: Option<Anchor>,
+    /// The number of votes saved so far.
     votes: u64,
 }
 
@@ -114,7 +126,10 @@ impl LogEngine for SledEngine {
 
     fn put(&mut self, slot: Slot, value: &[u8]) -> io::Result<()> {
         self.guarded(|engine| {
-            let votes = engine.summary.votes + u64::from(slot == Slot::Vote);
+            let mut votes = engine.summary.votes;
+            if slot == Slot::Vote {
+                votes += 1;
+            }
             let bytes = frame::encode_slot(votes, value);
             engine.db.insert(frame::slot_key(slot), bytes).map_err(from_sled_error)?;
             engine.summary.votes = votes;
@@ -165,7 +180,8 @@ impl LogEngine for SledEngine {
                 engine.tip.raise(engine.summary.progress().index.unwrap_or(0))?;
                 engine.unsynced = false;
             }
-            // A new vote is recorded in the marker at once. New entries wait for housekeeping.
+            // A new vote is recorded in the marker at once, because a lost vote would allow a second one. New entries
+            // are recorded later: by `start_housekeeping`, or by a sync that has nothing to write.
             if is_idle || engine.summary.votes != engine.marked.votes {
                 engine.update_marker(engine.summary.progress())?;
             }
@@ -193,9 +209,10 @@ impl LogEngine for SledEngine {
 }
 
 impl Drop for SledEngine {
-    /// The next engine for this directory must be the marker's only writer.
+    /// Waits for the background write of the marker, so that it cannot race with the next engine for this directory.
     fn drop(&mut self) {
-        let _only_detects_loss = self.finish_marking();
+        // An outdated marker loses no data, so an error is ignored.
+        let _ignored = self.finish_marking();
     }
 }
 
@@ -271,6 +288,7 @@ impl SledEngine {
     /// Removes all entries up to and including `last`. Each batch moves the anchor to the last entry that it removes.
     fn remove_prefix(&mut self, last: u64) -> io::Result<()> {
         let Some((mut first, end)) = self.summary.range else {
+            // The log has no entries, so at most the anchor moves.
             let is_already_purged = self.summary.progress().index.is_some_and(|purged| purged >= last);
             return if is_already_purged { Ok(()) } else { self.anchor_at(last) };
         };
@@ -282,6 +300,7 @@ impl SledEngine {
             self.summary.anchor = Some(anchor);
             if upto == end {
                 self.summary.set_empty();
+                // The log is empty now. If the purge reaches beyond its end, move the anchor there.
                 return if last > end { self.anchor_at(last) } else { Ok(()) };
             }
             first = upto + 1;

@@ -1,4 +1,11 @@
 //! Creating and reopening a log. The whole log is read and verified before it is used.
+//!
+//! Two small files beside sled's directory reveal lost data. The *marker* has the *progress* that the log has certainly
+//! reached: its last index and its number of saved votes. The *tip* has only the last synced index, but is updated more
+//! often.
+//!
+//! Each entry has a checksum, its *chain*, that also covers the chain of the previous entry. The first entry links to
+//! the *anchor*, which is the index and chain of the last purged entry.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
@@ -34,6 +41,7 @@ impl SledEngine {
         // The log contains key hashes and spending data, so only the owner may access it.
         DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(io_error)?;
         let exists = OpenError::Exists { path: directory.to_owned() };
+        // The log counts as empty only if neither the marker nor the store shows any progress.
         let marked = marker::load(&directory.join(MARKER), owner)?;
         if marked.is_some_and(|marked| marked != LogProgress::default()) {
             return Err(exists);
@@ -49,6 +57,7 @@ impl SledEngine {
     /// Opens an existing log and reads all of it. Fails if it is corrupt, belongs to another node or has lost data.
     pub fn open(directory: &Path, owner: Owner) -> Result<Self, OpenError> {
         let expected = marker::load(&directory.join(MARKER), owner)?;
+        // `found` is `None` if the marker or the data file is missing.
         let lost = |found| OpenError::Lost { path: directory.to_owned(), expected, found };
         let Some(marked) = expected else { return Err(lost(None)) };
         // Check that the file exists, because sled would create a new one.
@@ -77,6 +86,7 @@ impl SledEngine {
             {
                 record_loss(directory, owner, expected, found)
                     .map_err(|source| OpenError::Io { path, source })?;
+                // The lowered marker now matches the log.
                 Self::open(directory, owner)
             }
             opened => opened,
@@ -112,12 +122,14 @@ fn record_loss(directory: &Path, owner: Owner, expected: LogProgress, found: Log
     marker::store(&directory.join(MARKER), owner, found)
 }
 
-/// Returns a slot's vote count and value.
+/// Reads a slot, which holds a single value such as Raft's vote. Returns the number of votes that had been saved when
+/// the slot was written, and the value.
 pub(super) fn read_slot(db: &Db, slot: Slot) -> io::Result<Option<(u64, Vec<u8>)>> {
     let bytes = db.get(frame::slot_key(slot)).map_err(from_sled_error)?;
     bytes.map(|bytes| frame::parse_slot(slot, &bytes).map_err(corruption_error)).transpose()
 }
 
+/// Opens or creates the store, and verifies its checksums. The caller compares the result with the marker.
 fn open_engine(directory: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
     let store = directory.join(STORE);
     // sled panics on some corruption instead of returning an error.
@@ -142,6 +154,7 @@ fn open_engine(directory: &Path, owner: Owner) -> Result<SledEngine, OpenError> 
         summary,
         marked: LogProgress::default(),
         marking: None,
+        // An earlier process may have written data without syncing it.
         unsynced: true,
         failure: None,
     })
@@ -171,6 +184,7 @@ fn remove_unfinished(store: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Opens sled. Retries while the store is locked, which sled reports only in the text of its error.
 fn open_store(store: &Path) -> io::Result<Db> {
     remove_unfinished(store)?;
     let config = ::sled::Config::new().path(store).cache_capacity(CACHE_BYTES);
@@ -202,7 +216,7 @@ fn verify(db: &Db) -> io::Result<StoreSummary> {
             summary.votes = votes;
         }
     }
-    // The first entry must link to the anchor.
+    // Set `summary.chain` to the chain of the anchor, which the first entry must link to.
     summary.set_empty();
     for entry in scan(db, 0..=u64::MAX) {
         let entry = entry?;

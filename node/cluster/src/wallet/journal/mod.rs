@@ -10,6 +10,10 @@
 //!
 //! Workers share the lock of the [`Log`], which is never held during a system call. While the disk fails, the node
 //! admits no requests. The log still takes the records of running requests, and the next checkpoint stores them.
+//!
+//! A *checkpoint* replaces the file with a new one that starts from a copy of the current state. This keeps the file
+//! small, and repairs a *broken* journal, which is one that has had an error. *Workers* are the threads that serve
+//! requests.
 
 mod checkpoint;
 mod file;
@@ -43,8 +47,8 @@ pub(super) struct Journal {
     directory: PathBuf,
     /// Runs the writes that a worker must not wait for.
     runtime: Handle,
-    /// Flushes share this lock, and a checkpoint takes it alone. Otherwise a checkpoint could supersede a file with
-    /// flushed records that it has not flushed itself.
+    /// Flushes take this lock for reading, and a checkpoint for writing. Otherwise a flush could make records durable
+    /// in the old file just as a checkpoint replaces it with a file in which they are not durable yet.
     flushing: RwLock<()>,
     /// `None` from the end of one session until the file of the next is complete.
     file: Mutex<Option<JournalFile>>,
@@ -71,7 +75,9 @@ pub(super) struct Journal {
 /// The part of the journal that is in memory.
 #[derive(Debug)]
 pub(super) struct Log {
+    /// Encodes records into frames.
     writer: Writer,
+    /// The result of applying all appended records. A checkpoint starts from a copy of it.
     state: JournalState,
     /// The number of records since the journal was created.
     appended: u64,
@@ -79,7 +85,7 @@ pub(super) struct Log {
     unwritten: Vec<u8>,
     /// While a checkpoint is being written, the frames since its state was copied.
     since_checkpoint: Option<Vec<u8>>,
-    /// When each kind of flush started, if it is running.
+    /// When each kind of flush started, if it is running. The index is `Flush as usize`.
     flush_started: [Option<Instant>; 2],
     /// Whether the last flush took longer than [`SLOW_FLUSH`].
     was_slow: bool,
@@ -92,7 +98,9 @@ pub(super) struct Log {
 /// Why the file is flushed. One flush of each kind may run at the same time, so that a batch waits only for its own.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Flush {
+    /// The regular flush in the background.
     Periodic,
+    /// The flush before the wallet sends a batch of usage and lease requests to the leader.
     BeforeBatch,
 }
 
@@ -104,6 +112,7 @@ impl Journal {
         let mut writer = Writer::begin(number, &mut bytes);
         writer.append(&Record::Opened(opened), &mut bytes).map_err(io::Error::other)?;
         state.apply(Record::Opened(opened)).map_err(order_error)?;
+        // Write the file under a temporary name, and then rename it. There are no further frames to add.
         let file = Draft::create(directory, number, &bytes)?.publish(&[])?;
         file::sync_directory(directory)?;
 
@@ -144,6 +153,7 @@ impl Journal {
     pub(super) fn append(&self, log: &mut Log, record: Record<'_>) -> Result<(), JournalFailed> {
         log.append(record).map_err(|error| {
             // The frames no longer match the state, so only a checkpoint that starts later can repair the journal.
+            // Dropping the collected frames invalidates a checkpoint that is already running.
             log.since_checkpoint = None;
             self.set_failure(&error);
             JournalFailed
@@ -171,6 +181,7 @@ impl Journal {
             log.appended
         };
         if self.is_broken() {
+            // The state has these records, so the next checkpoint stores them.
             file.buffer.clear();
         } else if let Err(error) = file.write_buffer() {
             self.set_failure(&error);
@@ -180,6 +191,7 @@ impl Journal {
         self.wake_waiters();
     }
 
+    /// Records that the first `records` records are in `file`.
     fn record_written(&self, records: u64, file: &JournalFile) {
         self.written.store(records, Ordering::Release);
         self.bytes.store(file.bytes, Ordering::Relaxed);
@@ -208,6 +220,7 @@ impl Journal {
             }
             (self.written.load(Ordering::Acquire), file.descriptor(kind))
         };
+        // Another flush may already have covered these records.
         if self.flushed.load(Ordering::Acquire) >= records {
             return Ok(());
         }
@@ -227,7 +240,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Runs and times `work`, which flushes. Meanwhile, workers leave their writes to a background thread.
+    /// Runs `work`, which flushes, and records when it started and whether it was slow. `PendingWrite` uses this to
+    /// leave writes to a background thread when they might block a worker.
     fn while_flushing<T>(&self, kind: Flush, work: impl FnOnce() -> T) -> T {
         let started = Instant::now();
         self.lock().flush_started[kind as usize] = Some(started);
@@ -284,6 +298,8 @@ impl Journal {
 }
 
 impl Log {
+    /// Encodes a record and applies it to the state. The state gets the record even if encoding fails, so that a
+    /// checkpoint can still store it.
     fn append(&mut self, record: Record<'_>) -> io::Result<()> {
         let start = self.unwritten.len();
         let encoded = self.writer.append(&record, &mut self.unwritten);

@@ -1,10 +1,17 @@
 //! Turns a response into its cost and its ledger rows.
 //!
-//! The cost comes from the first of: the operator's own price, the charge that the provider states, the catalog's price
-//! for the model that served, that for the model that was requested, and a fallback price.
+//! The cost comes from the first of these that exists:
+//! 1. The operator's own price, from a PriceList.
+//! 2. The *stated* charge: a cost that the provider reports in its response.
+//! 3. The built-in catalog's price for the *served* model, which is the one that the response names.
+//! 4. The catalog's price for the requested model.
+//! 5. A fallback price.
 //!
 //! A *provisioned* response used throughput that was paid for in advance. A request has *spilled over* if Azure passed
 //! it from a provisioned deployment to one that is billed by tokens.
+//!
+//! `self.account` holds what requests of one consumer for one model and backend have in common. It is unrelated to the
+//! *provider account*, a ledger column that says which credential paid.
 
 use std::borrow::Cow;
 use std::sync::{Arc, PoisonError};
@@ -24,7 +31,7 @@ use super::Bill;
 use crate::billing::meter::{self, MeteredUsage};
 use crate::quota::{Billing, Circumstances, Delivery, source_of};
 
-/// The service tiers in a PriceList that no response names.
+/// Service tiers that a PriceList can define. Providers do not report them as tiers, so the gateway selects them.
 const PROVISIONED: &str = "provisioned";
 const SPILLOVER: &str = "spillover";
 /// The max number of price lookups that an account caches. It needs a limit, because upstreams choose the model names.
@@ -39,9 +46,11 @@ pub(crate) struct Outcome<'a> {
     pub(crate) details: &'a UsageDetails,
     /// The model that the response names.
     pub(crate) model: Option<&'a str>,
+    /// Which API key was used, and whether the request has spilled over.
     pub(crate) delivery: Delivery,
     /// The duration of the audio, if the response reports none.
     pub(crate) assumed_audio_ms: u64,
+    /// Whether the request may also call models other than the main one, such as fallbacks.
     pub(crate) has_other_models: bool,
 }
 
@@ -114,8 +123,10 @@ impl Bill<'_> {
             _ => None,
         };
 
+        // Learn from the response, unless its cost may be that of another model.
         if !has_other_models {
-            // A stated charge includes the fees of hosted tools, which say nothing about the price of tokens.
+            // A stated charge includes the fees of hosted tools, so it shows the price of tokens only if no tool ran.
+            // Providers report tools as searches, or in usage fields with names like these.
             let is_about_tools = |name: &str| name.contains("tool") || name.contains("sources");
             let has_tools = counted.extra.searches != Searches::default()
                 || details.unknown_fields.iter().any(|name| is_about_tools(name));
@@ -144,11 +155,13 @@ impl Bill<'_> {
         let Circumstances { delivery, has_stated_charge, is_provisioned, .. } = circumstances;
         let own_key = &self.account.key;
         let requested = self.candidate.model(&self.account.key.model);
+        // A provisional price is only the operator's guess, so the request's price is used instead.
         let found =
             self.find_price(&requested, model, circumstances).filter(|found| !found.price.is_provisional());
         // Whether the price is that of the model that the response names.
         let is_by_served = found.as_ref().is_some_and(|found| Some(found.model) == model);
         let price = match found {
+            // If the prices are equal, keep the request's own `Arc`, because `learn` compares prices by address.
             Some(found) if Some(&found.price) != self.price => Some(found.price),
             _ => self.price.cloned(),
         };
@@ -182,7 +195,8 @@ impl Bill<'_> {
         Billing { model: model.map(Into::into), circumstances, price, source, key }
     }
 
-    /// Looks up the price of a response, unless that of the request applies.
+    /// Looks up the price of a response from the requested and the served model. `None` means that the request's price
+    /// applies.
     fn find_price<'m>(
         &self,
         requested: &'m str,
@@ -194,13 +208,15 @@ impl Bill<'_> {
         };
         let has_spillover_tier = self.price.is_some_and(|price| price.has_term(TermValue::new(SPILLOVER)));
         if circumstances.delivery.has_spilled && !has_spillover_tier {
-            // The operator's price is that of the provisioned deployment.
+            // The operator's price is for the provisioned deployment, which did not serve this request. Use the
+            // catalog.
             return find((requested, served.unwrap_or(requested)), OwnPrices::Skip);
         }
         let served = served?;
         if served == requested {
             return self.price.map(|price| FoundPrice { price: Arc::clone(price), model: served });
         }
+        // A fallback model must not get the operator's price for the requested model, so look up only its own name.
         let requested = if circumstances.has_other_models { served } else { requested };
         find((requested, served), OwnPrices::Use)
     }
@@ -212,8 +228,9 @@ impl Bill<'_> {
         let key = Arc::clone(&billing.key);
         let source = billing.source;
         let is_priced = self.price.is_some() || stated.is_some();
-        // In the ledger, 0 means that no price was known, so a stated charge without a price is recorded as 1.
-        let prices = self.price_version_hash() | u32::from(is_priced);
+        // A row's `prices` identifies the price version, and 0 means that the cost is unknown. A stated charge without
+        // a price has no version, so it is recorded as 1.
+        let prices = if stated.is_some() && self.price.is_none() { 1 } else { self.price_version_hash() };
         let certainty = counted.certainty;
         let row = |usage, cost_nano_usd| {
             let row = Row { usage, cost_nano_usd, prices, ..Row::default() };
@@ -223,8 +240,10 @@ impl Bill<'_> {
                 Certainty::Unknown => Row { unknown_usage: usage, ..row },
             }
         };
+        // Searches get their own row, so take them out of the main call's usage.
         let searches = std::mem::take(&mut counted.extra.searches);
-        // The main call is among `details.calls`, which are added below, so it must not be counted twice.
+        // If `details.calls` includes the main call, the loop below adds its usage. Start from zero then, so that it is
+        // not counted twice.
         if details.includes_main_call {
             counted.usage = Usage::default();
             counted.extra = ExtraUsage::default();
@@ -277,8 +296,9 @@ impl Bill<'_> {
         }
         let Some(price) = price.or(self.price(None)) else { return 0 };
 
-        // Provisioned throughput is paid in advance, so its factor is 0:
-        // <https://cloud.google.com/vertex-ai/generative-ai/docs/provisioned-throughput>
+        // Up to three factors multiply the price: for prepaid throughput, for OpenAI's discounted completion windows,
+        // and for off-peak hours. Provisioned throughput is paid in advance, so its factor is 0, unless the price has a
+        // tier for it: <https://cloud.google.com/vertex-ai/generative-ai/docs/provisioned-throughput>
         let prepaid = (source == PriceSource::Provisioned && !price.has_term(self.terms.tier)).then_some(0);
         let window = self.window_factor(&price);
         let mut prices = price.for_terms(self.terms);
@@ -288,21 +308,24 @@ impl Bill<'_> {
 
         let full = prices.cost(&counted.usage, &counted.extra);
         let cached_input = counted.usage.cached_input;
-        let tokens = if window.is_some() || !self.lacks_discount(&price) {
+        // Apply the batch discount, unless the price or a completion window already includes a discount.
+        let token_cost = if window.is_some() || !self.lacks_discount(&price) {
             full
         } else if self.candidate.backend.schema == Schema::Anthropic {
+            // Anthropic halves everything.
             full.div_ceil(2)
         } else {
-            // The batch discount halves everything but the cached input.
+            // Other providers halve everything but the cached input.
             let cached = Usage { input: cached_input, cached_input, total: cached_input, ..Usage::default() };
             // The midpoint is `cached + (full - cached) / 2`.
             full.midpoint(prices.cost(&cached, &ExtraUsage::default()))
         };
-        tokens.saturating_add(price.audio_cost(audio_ms)).min(MAX_AMOUNT)
+        token_cost.saturating_add(price.audio_cost(audio_ms)).min(MAX_AMOUNT)
     }
 
     /// Reports the parts of a response's usage that no price covers.
     fn report_unknown(&self, details: &UsageDetails, source: PriceSource) {
+        // The service tier is unpriced if the price has no rates for it, and none of the discounts in `cost` applies.
         let is_unpriced = self.price.is_some_and(|price| {
             !price.has_term(self.terms.tier)
                 && source != PriceSource::Provisioned
@@ -320,6 +343,7 @@ impl Bill<'_> {
     fn learn(&self, usage: &Usage, stated: Option<Amount>) {
         let requested = self.account.price.as_ref();
         let learned = &self.account.learned;
+        // Whether the response was billed at the price that admission assumed.
         let is_expected = self.price.map(Arc::as_ptr) == requested.map(Arc::as_ptr)
             && stated.is_none()
             && self.terms.tier.as_str() != SPILLOVER;
@@ -327,6 +351,7 @@ impl Bill<'_> {
             return;
         }
 
+        // Each pair below is input, then output. The counts are at least 1, because `token_prices` divides by them.
         let tokens = [usage.input.max(1), usage.output.max(1)];
         let mut prices = token_prices(self.price, self.terms, tokens);
         if let Some(stated) = stated {
@@ -341,7 +366,8 @@ impl Bill<'_> {
     }
 }
 
-/// Scales the prices of input and of output up until `tokens` cost the `stated` charge.
+/// Scales the prices of input and of output up until `tokens` cost the `stated` charge. For example, if they cost 2
+/// cents and the provider has stated 3, both prices are multiplied by 1.5.
 fn raise_to_cover(
     prices: [PerMillion; 2],
     tokens: [u64; 2],
