@@ -92,6 +92,9 @@ impl Bound {
     }
 
     /// The input tokens as providers estimate them for their rate limits: from the text, without the JSON around it.
+    ///
+    /// `self.input` counts one token per byte of text, so it is divided like a size in bytes. It also includes
+    /// allowances for the chat template, so the result is capped at the estimate from the whole body.
     pub fn input_by_characters(&self, body_bytes: usize) -> u64 {
         let text = self.input.div_ceil(TYPICAL_BYTES_PER_TOKEN);
         text.saturating_add(self.attachments.typical_tokens).min(self.typical_input(body_bytes))
@@ -148,12 +151,17 @@ pub fn count_cached(
 /// Converts a request to one for the provider's token counting endpoint. Unknown fields are kept, so that the provider
 /// rejects what it cannot count. Returns `None` if the endpoint has no counterpart that takes the same body.
 pub fn counting_request(endpoint: Endpoint, body: &Bytes) -> Option<(Endpoint, Bytes)> {
-    let counting =
-        [(Endpoint::Responses, Endpoint::InputTokens), (Endpoint::Messages, Endpoint::CountTokens)];
-    let (_, counting) = counting.into_iter().find(|(generating, _)| *generating == endpoint)?;
+    let counting = if endpoint == Endpoint::Responses {
+        Endpoint::InputTokens
+    } else if endpoint == Endpoint::Messages {
+        Endpoint::CountTokens
+    } else {
+        return None;
+    };
     let mut draft = Draft::read(body.clone());
     JsonCursor::new(std::str::from_utf8(body).ok()?).members(|name, value| {
         value.take_raw();
+        // These classes are settings, such as `temperature`, that add nothing to the prompt.
         if matches!(classes::request_field(name), Some(FieldClass::Free | FieldClass::Billing)) {
             draft.remove(name);
         }
@@ -174,7 +182,7 @@ pub fn may_have_attachments(body: &[u8]) -> bool {
     const SAMPLE_BYTES: usize = 256;
     static WORDS: LazyLock<[Finder<'_>; 4]> =
         LazyLock::new(|| [";base64,", "\"data\"", "file_data", "image_generation_call"].map(Finder::new));
-    // Base64 has no spaces, so a few samples show that a long body is prose.
+    // Base64 has no spaces. If every second block of 256 bytes has one, the body has no long run of base64.
     let is_prose = body.len() > MIN_SAMPLED_BYTES
         && body.chunks_exact(SAMPLE_BYTES).step_by(2).all(|sample| memchr::memchr(b' ', sample).is_some());
     !is_prose && WORDS.iter().any(|word| word.find(body).is_some())
@@ -198,6 +206,7 @@ fn bound_with(
     long_values: &[LongValue],
     mut counter: TextCounter<'_>,
 ) -> Bound {
+    // These requests use no billed tokens.
     if endpoint.only_counts() || endpoint == Endpoint::Moderations {
         return Bound::from_input(0);
     }
@@ -205,6 +214,7 @@ fn bound_with(
         return contents.bound();
     }
     let mut cursor = JsonCursor::indexed(simdutf8::basic::from_utf8(body).unwrap_or_default(), long_values);
+    // A body that is not an object has no fields to measure, so all of it counts as text.
     if cursor.peek_byte() != Some(b'{') {
         return Bound::from_input(REQUEST_TOKENS + length(body));
     }
@@ -212,8 +222,9 @@ fn bound_with(
     let mut input = counter.template.request;
     let mut prompts = 1;
     let mut max_tool_calls = None::<u64>;
-    // Searched at most once, because any number of fields may need it.
+    // A copy of the cursor that stays at the start of the body, for looking up single fields.
     let request = cursor;
+    // Any number of fields may need `max_tokens`, so it is looked up at most once.
     let max_tokens = LazyCell::new(|| tools::number(request, "max_tokens"));
     cursor.members(|name, value| {
         match name {
@@ -242,6 +253,7 @@ fn bound_with(
     if endpoint == Endpoint::Compact {
         bound.uncapped_output += COMPACTION_TOKENS;
     }
+    // Each prompt of a legacy completions request gets its own set of choices.
     Bound { input, choices: bound.choices.max(1).saturating_mul(prompts), ..bound }
 }
 
@@ -252,6 +264,8 @@ fn field_cost(
     max_tokens: &dyn Fn() -> Option<u64>,
     counter: &mut TextCounter<'_>,
 ) -> u64 {
+    // A copy of the cursor, which reads the value without consuming it. An arm that does not return only records
+    // something about the field, and the value's text is counted after the `match`.
     let lookahead = *value;
     let found = &mut counter.found;
     match name {
@@ -286,18 +300,24 @@ fn field_cost(
         "prediction" => found.uncapped_output += length(lookahead.peek_raw().as_bytes()),
         _ => {
             tools::read_field(name, lookahead, max_tokens, &mut found.hosted);
-            // An exact count leaves out settings. An unknown field may enable output that the stream does not show.
-            match (classes::request_field(name), counter.measure) {
-                (Some(FieldClass::Free | FieldClass::Billing), Measure::Tokens(_)) => return skip(value),
-                (class, _) => found.has_hidden_output |= class.is_none(),
+            let class = classes::request_field(name);
+            // A count with the tokenizer is meant to be exact, so it leaves out settings such as `temperature`.
+            let is_setting = matches!(class, Some(FieldClass::Free | FieldClass::Billing));
+            if is_setting && matches!(counter.measure, Measure::Tokens(_)) {
+                return skip(value);
             }
+            // An unknown field may enable output that the stream does not show.
+            found.has_hidden_output |= class.is_none();
         }
     }
     // Any string, object or array may become part of the prompt.
     if matches!(value.peek_byte(), Some(b'"' | b'{' | b'[')) { counter.raw_json(value) } else { skip(value) }
 }
 
-/// The bytes of the titles that Google embeds with the texts of `input`. A title applies to every text below it.
+/// The bytes that titles add to an embeddings request. Google embeds a title with every text that it applies to, so a
+/// title of 10 bytes above three texts adds 30.
+///
+/// `title` is the size of the title that `input` inherits, and `depth` is how many more levels are searched.
 fn repeated_titles(mut input: JsonCursor<'_>, title: u64, depth: usize) -> u64 {
     match input.peek_byte() {
         Some(b'[') if depth > 0 => {
@@ -336,6 +356,7 @@ fn prompt_count(mut value: JsonCursor<'_>) -> u64 {
             texts += u64::from(element.take_raw().starts_with(['"', '[']));
         });
     }
+    // An array of strings or of token arrays has one prompt per element. Anything else is a single prompt.
     if all == texts { all.max(1) } else { 1 }
 }
 

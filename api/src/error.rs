@@ -124,7 +124,8 @@ impl ErrorKind {
     }
 }
 
-/// `ThreadUnsupportedRequestError` in Anthropic's SDK.
+/// The code that Anthropic's SDK raises as `ThreadUnsupportedRequestError`. A thread is a conversation that Anthropic
+/// stores.
 const THREAD_UNSUPPORTED: &str = "thread_unsupported_request";
 
 /// An error response, independent of dialect.
@@ -149,8 +150,10 @@ impl ApiError {
         Self { status: kind.status(), kind, message, code: None, param: None }
     }
 
-    /// Sets the refused field. If the field names state that a provider stores, also sets the code that makes clients
-    /// send their whole conversation instead.
+    /// Records which request field was refused.
+    ///
+    /// `previous_response_id` and `thread` refer to a conversation that a provider stores. For these two, the error
+    /// also gets the code that makes clients retry with their whole conversation in the request.
     #[must_use]
     pub fn with_refused_param(self, param: Option<String>) -> Self {
         let (status, code) = match param.as_deref() {
@@ -239,6 +242,7 @@ struct AnthropicDetails<'a> {
 
 impl<'a> AnthropicError<'a> {
     pub(crate) fn of(error: &'a ApiError) -> Self {
+        // Anthropic's format has no general error code, so only this one is passed on.
         let code = error.code.as_deref().filter(|code| *code == THREAD_UNSUPPORTED);
         let details = code.map(|error_code| AnthropicDetails { error_code });
         Self { r#type: anthropic_type(error.kind), message: &error.message, details }

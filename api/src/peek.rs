@@ -60,7 +60,7 @@ pub struct Peek {
     pub end_user: Option<Range<usize>>,
     /// The layout of the body, if it is a multipart form.
     pub form: Option<Form>,
-    /// Where the long values of a JSON body are.
+    /// The positions of the long values in a JSON body, so that later steps can skip them without scanning.
     pub index: BodyIndex,
 }
 
@@ -72,7 +72,9 @@ impl Peek {
 
     /// Finds the fields of a form again after their values were changed.
     pub fn reread_form(&mut self, content_type: &str, body: &[u8]) -> Result<(), Malformed> {
-        self.form = self.form.as_ref().map(|_| Form::read(content_type, body)).transpose()?;
+        if self.form.is_some() {
+            self.form = Some(Form::read(content_type, body)?);
+        }
         Ok(())
     }
 }
@@ -138,6 +140,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         return Err(Malformed::at(param, message));
     }
 
+    // The speech endpoint requests events with `stream_format`, and has no `stream` field.
     let stream = if endpoint == Endpoint::Speech {
         fields.text("stream_format")?.as_deref() == Some("sse")
     } else {
@@ -156,13 +159,11 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     let background =
         endpoint == Endpoint::Responses && fields.read("background", "a boolean")?.unwrap_or(false);
     let wants_usage = fields.wants_usage(endpoint)?;
+    let has_model_field = fields.value("model").is_some();
     let model = match fields.model() {
-        Err(_) if endpoint == Endpoint::Moderations && fields.value("model").is_none() => {
-            DEFAULT_MODERATION_MODEL.to_owned()
-        }
-        Err(missing) => {
-            stored_prompt(endpoint, body).filter(|_| fields.value("model").is_none()).ok_or(missing)?
-        }
+        Err(invalid) if has_model_field => return Err(invalid),
+        Err(_) if endpoint == Endpoint::Moderations => DEFAULT_MODERATION_MODEL.to_owned(),
+        Err(missing) => stored_prompt(endpoint, body).ok_or(missing)?,
         // Google's caches name the model as a resource, such as `models/gemini-2.5-pro`.
         Ok(model) if endpoint == Endpoint::CreateCache => {
             model.rsplit_once("models/").map_or(&*model, |(_, name)| name).to_owned()
@@ -170,8 +171,11 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         Ok(model) => model,
     };
     let mut terms = fields.terms(endpoint);
-    // A background request without a service tier is billed by its completion window, if it has one.
-    terms.tier = terms.tier.or(fields.completion_window().filter(|_| background).unwrap_or_default());
+    // A background request may accept a slow completion, such as within `2h`, in return for a discount. That completion
+    // window is priced like a service tier, and is used as the tier if the request names none.
+    if background && let Some(window) = fields.completion_window() {
+        terms.tier = terms.tier.or(window);
+    }
     let end_user = fields.end_user(endpoint, body);
     Ok(Peek {
         model,
@@ -287,11 +291,13 @@ impl<'a> Fields<'a> {
         Ok(wants_usage?.unwrap_or(false))
     }
 
+    /// Reads the fields that select a price, such as the service tier. An empty [`TermValue`] means the standard price.
     /// Values are not validated here, because the provider rejects unknown ones.
     fn terms(&self, endpoint: Endpoint) -> BillingTerms {
         let term = |field| {
             let value = self.value(field).and_then(unescape::string).map(|value| TermValue::new(&value));
-            // A completion window such as `2h` has a discount. It counts only in `background_options`, not here.
+            // A completion window such as `2h` is ignored here, so that a client cannot get its discount by naming it
+            // as a tier.
             value.filter(|value| value.window_percent().is_none()).unwrap_or_default()
         };
         if endpoint == Endpoint::Messages {
@@ -303,9 +309,10 @@ impl<'a> Fields<'a> {
     /// The time within which a background response must finish, such as `2h`, if that window has a discount.
     fn completion_window(&self) -> Option<TermValue> {
         let options = self.value("background_options")?.as_bytes();
-        let window =
-            TermValue::new(&scan::text(scan::unique_member(options, &["completion_window"]).ok()??)?);
-        window.window_percent().map(|_| window)
+        let Ok(Some(json)) = scan::unique_member(options, &["completion_window"]) else { return None };
+        let window = TermValue::new(&scan::text(json)?);
+        let has_discount = window.window_percent().is_some();
+        has_discount.then_some(window)
     }
 
     /// The raw value of `field`.
@@ -349,7 +356,9 @@ impl<'a> Fields<'a> {
             None
         };
         match problem {
-            Some(problem) => self.ambiguous = self.ambiguous.take().or(Some((field, problem))),
+            Some(problem) => {
+                self.ambiguous.get_or_insert((field, problem));
+            }
             None => self.values[index] = Some(value),
         }
     }

@@ -1,5 +1,16 @@
 //! Zero-copy JSON parsing. One pass indexes objects and arrays in a flat list of nodes, and only strings with escapes
 //! are copied. The text should already be validated. On invalid JSON parsing stops, and never panics.
+//!
+//! The list of nodes is called a tree, and has each value before its descendants. For `{"a": [1, 2], "b": 3}`:
+//!
+//! ```text
+//! index   0       1       2   3   4
+//! value   {…}     [1, 2]  1   2   3
+//! end     5       4                       the index after the last descendant
+//! ```
+//!
+//! A tree has a limited depth and size. An object or array beyond the limits is a single node, which is "not indexed".
+//! When a caller opens it, its content is read into a new tree.
 
 use std::borrow::Cow;
 use std::iter;
@@ -32,6 +43,7 @@ pub(crate) struct Slice<'a> {
 #[derive(Clone)]
 struct Container<'a> {
     tree: Rc<Tree<'a>>,
+    /// The index of its node.
     at: usize,
 }
 
@@ -80,6 +92,7 @@ impl<'a> Slice<'a> {
             return None;
         }
         let mut object = self.container?;
+        // The members are not indexed yet, so they get a tree of their own, one level deep.
         if object.node().end.is_none() {
             let (indexed, _) = Tree::read(self.json, 0, 1, Origin::Node(object))?;
             object = indexed.container?;
@@ -130,10 +143,11 @@ impl<'a> Container<'a> {
 impl<'a> Tree<'a> {
     /// Indexes the value at offset `start` down to `depth`. Returns the value and its end offset.
     fn read(text: &'a str, start: usize, depth: usize, origin: Origin<'a>) -> Option<(Slice<'a>, usize)> {
-        // The text of an element's tree is its whole array.
+        // An element is read from the text of its whole array, whose length says little about the element's size.
         let typical = if matches!(origin, Origin::Element { .. }) { TYPICAL_MEMBERS } else { TYPICAL_VALUES };
         let capacity = (text.len() / BYTES_PER_VALUE).min(typical) + 1;
         let mut reader = Reader { text, at: start, nodes: Vec::with_capacity(capacity) };
+        // The root's key and parent are never read.
         reader.value(Key::Index(0), 0, depth)?;
         let Reader { nodes, at, .. } = reader;
         Some((Self::value(&Rc::new(Self { nodes, origin }), 0), at))
@@ -204,6 +218,7 @@ impl<'a> Members<'a> {
 
     /// The names of the members that were taken or discarded.
     pub(crate) fn consumed(&self) -> impl Iterator<Item = &str> {
+        // `remaining` stays sorted, because members are only removed from it.
         let consumed = self.object.children().filter(|at| self.remaining.binary_search(at).is_err());
         consumed.map(|at| self.object.tree.name(at))
     }
@@ -283,6 +298,7 @@ impl<'a> Elements<'a> {
 /// Builds the nodes of a tree in one pass.
 struct Reader<'a> {
     text: &'a str,
+    /// The offset of the next byte to read.
     at: usize,
     nodes: Vec<Node<'a>>,
 }
@@ -303,6 +319,7 @@ impl<'a> Reader<'a> {
             _ => false,
         };
         if !is_indexed {
+            // Discard the children that were added before the limit or an error was reached, and skip the whole value.
             self.nodes.truncate(node + 1);
             self.at = value_end(self.text.as_bytes(), start)?;
         }
@@ -321,8 +338,9 @@ impl<'a> Reader<'a> {
         }
         loop {
             let name = self.name()?;
-            self.skip(0);
-            self.at = skip_space(self.text.as_bytes(), after(self.text.as_bytes(), self.at, b':')?);
+            self.skip_whitespace();
+            self.at = after(self.text.as_bytes(), self.at, b':')?;
+            self.skip_whitespace();
             self.value(Key::Name(name), object, depth)?;
             if !self.consume_separator(b'}')? {
                 return Some(());
@@ -364,6 +382,10 @@ impl<'a> Reader<'a> {
         self.at = skip_space(self.text.as_bytes(), self.at + bytes);
     }
 
+    fn skip_whitespace(&mut self) {
+        self.skip(0);
+    }
+
     fn consume_close(&mut self, close: u8) -> bool {
         let ends = self.text.as_bytes().get(self.at) == Some(&close);
         if ends {
@@ -374,7 +396,7 @@ impl<'a> Reader<'a> {
 
     /// Consumes a comma (true) or the closing bracket (false). Returns `None` if neither follows.
     fn consume_separator(&mut self, close: u8) -> Option<bool> {
-        self.skip(0);
+        self.skip_whitespace();
         if self.consume_close(close) {
             return Some(false);
         }

@@ -1,4 +1,8 @@
 //! Runs all rules over a text: the operator's patterns in one pass, and the built-in ones only where they can match.
+//!
+//! A match of a pattern is a *candidate*. The pattern's [`Check`] decides which part of it, if any, is a *value*: the
+//! sensitive text that is reported as a [`Finding`]. An *escape* is a sequence such as the two characters `\n`, which
+//! occurs when a text contains source code or JSON.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -70,7 +74,7 @@ pub struct Scanner {
     built_in: Option<PatternSet>,
     /// The operator's patterns and words, if any rule has some.
     custom: Option<PatternSet>,
-    /// Tells whether a text can still become a match of any pattern.
+    /// Tells whether a text is the start of a possible match. A stream holds such text back until more arrives.
     pub(crate) prefixes: DFA,
     /// The patterns of all rules.
     patterns: Vec<Pattern>,
@@ -158,6 +162,7 @@ impl Scanner {
         }
 
         let value_start = name.len() + ": ".len();
+        // Makes a finding relative to the value, and drops one that starts in the name.
         let within_value = |finding: Finding| {
             let start = finding.range.start.checked_sub(value_start)?;
             let end = finding.range.end - value_start;
@@ -166,8 +171,10 @@ impl Scanner {
         self.scan(&format!("{name}: {value}")).into_iter().filter_map(within_value).collect()
     }
 
-    /// Checks the candidates that start in `range`. For each pattern, `resume` has the offset at which its next
-    /// candidate may start.
+    /// Checks the candidates that start in `range`.
+    ///
+    /// `resume` has, for each pattern, the offset at which its next candidate may start. A caller that scans one text
+    /// in several calls passes the same list to each, so that nothing is found twice. It is empty at first.
     pub(crate) fn scan_range(
         &self,
         text: &str,
@@ -176,6 +183,7 @@ impl Scanner {
     ) -> Vec<Finding> {
         let mut scan = Scan { scanner: self, text, starts_before: range.end, resume, findings: Vec::new() };
         if let Some(built_in) = &self.built_in {
+            // Built-in patterns can match only near cheap signs of a value, such as a few digits close together.
             for part in hints::parts(text, range.start).take_while(|part| part.start < range.end) {
                 scan.search(built_in, part);
             }
@@ -211,7 +219,8 @@ impl Scan<'_> {
         while let Some(first) = set.regex.search(&Input::new(self.text).range(at..part.end))
             && first.start() < end
         {
-            // Another pattern's candidate may start within this one.
+            // The combined regex returns one match at a time, but another pattern's candidate may start within that
+            // match. So every offset in it at which some pattern matches is tried with all patterns.
             for start in first.start()..first.end().min(end) {
                 let input = Input::new(self.text).range(start..).anchored(Anchored::Yes);
                 if start == first.start() || set.regex.is_match(input.clone()) {
@@ -223,6 +232,7 @@ impl Scan<'_> {
             at = first.end();
         }
 
+        // The search above misses values that directly follow an escape.
         for escape in escapes::ending_in(self.text, part.start..end) {
             for &index in &set.indexes {
                 self.check_after_escape(&self.scanner.patterns[index], &escape);
@@ -245,6 +255,7 @@ impl Scan<'_> {
             return;
         };
 
+        // `value` is relative to the candidate, and `range` to the whole text.
         let mut range = start + value.start..start + value.end;
         // A second value may follow in the rest of the candidate.
         self.resume[index] = range.end;
@@ -309,7 +320,7 @@ impl Rule {
 
         let accept_all: Check = |candidate| candidate.whole_if(true);
         for pattern in self.patterns.iter().cloned().chain(word_pattern(&self.words)) {
-            let expression = checked(rule, &pattern)?;
+            let expression = validate_pattern(rule, &pattern)?;
             sources.push(PatternSource { expression, rule, label: CUSTOM_LABEL, check: accept_all });
         }
         Ok(sources)
@@ -319,7 +330,7 @@ impl Rule {
     fn compile_exceptions(&self, rule: usize) -> Result<Regex, InvalidRule> {
         let mut expressions = Vec::new();
         for pattern in &self.exceptions {
-            expressions.push(format!("^(?:{})$", checked(rule, pattern)?));
+            expressions.push(format!("^(?:{})$", validate_pattern(rule, pattern)?));
         }
         Regex::new_many(&expressions).map_err(|error| too_large(&error))
     }
@@ -374,6 +385,7 @@ fn word_pattern(words: &[String]) -> Option<String> {
     }
     let mut words: Vec<&str> = words.iter().map(|word| word.trim()).collect();
     words.sort_by_key(|word| std::cmp::Reverse(word.len()));
+    // `\b` is useful only next to a letter or digit. After the `+` of `C++`, it would require a letter to follow.
     let boundary = |c: Option<char>| if c.is_some_and(|c| c.is_ascii_alphanumeric()) { r"\b" } else { "" };
     let pattern = |word: &&str| {
         let parts: Vec<_> = word.split_whitespace().map(regex_syntax::escape).collect();
@@ -384,7 +396,7 @@ fn word_pattern(words: &[String]) -> Option<String> {
 }
 
 /// Validates an expression, and makes its word boundaries ASCII, which an automaton can decide.
-fn checked(rule: usize, pattern: &str) -> Result<String, InvalidRule> {
+fn validate_pattern(rule: usize, pattern: &str) -> Result<String, InvalidRule> {
     let invalid =
         |reason: String| InvalidRule::Pattern { rule, text: pattern.chars().take(100).collect(), reason };
     let parsed = regex_syntax::parse(pattern)

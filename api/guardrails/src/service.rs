@@ -101,7 +101,7 @@ impl Protocol {
     /// The path of a call, after the service's base path.
     pub fn path(&self, base: &str) -> String {
         let encoded = |text: &str| text.replace(':', "%3A").replace('/', "%2F");
-        let own = match self {
+        let api_path = match self {
             Self::Generic { .. } => GENERIC_PATH.to_owned(),
             Self::Presidio { .. } => "/analyze".to_owned(),
             Self::Bedrock { identifier, version } => {
@@ -111,7 +111,7 @@ impl Protocol {
         };
         let base = base.trim_end_matches('/');
         // The configured base path may already end with the service's own path.
-        base.strip_suffix(&own).unwrap_or(base).to_owned() + &own
+        base.strip_suffix(&api_path).unwrap_or(base).to_owned() + &api_path
     }
 
     /// The size of the pieces in which a longer text is sent.
@@ -128,6 +128,7 @@ impl Protocol {
 
     /// Divides texts among calls.
     pub fn checks<'a>(&'a self, texts: &'a [Text<'a>]) -> Vec<Check<'a>> {
+        // Presidio's API takes a single text.
         let documents_per_call =
             if matches!(self, Self::Presidio { .. }) { 1 } else { MAX_DOCUMENTS_PER_CALL };
 
@@ -144,6 +145,8 @@ impl Protocol {
     /// Groups consecutive texts of one message, up to the max size of a document.
     fn documents<'a>(&self, texts: &'a [Text<'a>]) -> Vec<&'a [Text<'a>]> {
         let max_bytes = DOCUMENT_BYTES.min(self.piece_bytes());
+        // The size of the current document up to and including `last`. `chunk_by` visits the pairs of neighbours in
+        // order.
         let mut document_bytes = 0;
         let is_same_document = |last: &Text<'_>, next: &Text<'_>| {
             document_bytes += last.text.len();
@@ -158,7 +161,8 @@ impl Protocol {
 }
 
 impl Check<'_> {
-    /// The request's body. `call` has the members of the generic API that describe the call.
+    /// The request's body. `call` is a JSON object with metadata about the client's request. Only the generic API
+    /// receives it.
     pub fn request(&self, phase: Phase, call: &Value) -> Value {
         let documents = self.documents.iter().map(|texts| join(texts));
         match self.protocol {
@@ -188,7 +192,8 @@ impl Check<'_> {
         }
     }
 
-    /// Reads the response. Returns `None` unless it is a clear decision.
+    /// Reads the response. Returns `None` if it is malformed or has no clear decision. The `read_` functions below fill
+    /// in the verdict, and return `None` in the same cases.
     pub fn verdict(&self, response: &[u8]) -> Option<Verdict> {
         let response: Value = serde_json::from_slice(response).ok()?;
         let mut verdict = Verdict { findings: vec![Vec::new(); self.range.len()], is_rejected: false };
@@ -216,6 +221,7 @@ impl Check<'_> {
         self.documents.iter().copied().flatten().map(|text| text.text)
     }
 
+    /// The service either blocks the call or returns every text, possibly rewritten. Each change becomes a finding.
     fn read_generic(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
         let new_texts = match (response["action"].as_str()?, response["texts"].as_array()) {
             ("NONE" | "GUARDRAIL_INTERVENED", Some(new_texts)) => new_texts,
@@ -239,6 +245,7 @@ impl Check<'_> {
     /// Presidio's offsets count code points. An entity may span the texts of a document.
     fn read_presidio(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
         let document = join(self.documents.first()?);
+        // Maps the index of a code point to its byte offset.
         let offsets: Vec<usize> = document.char_indices().map(|(at, _)| at).chain([document.len()]).collect();
         for entity in response.as_array()? {
             let offset = |name: &str| offsets.get(usize::try_from(entity[name].as_u64()?).ok()?).copied();
@@ -258,8 +265,9 @@ impl Check<'_> {
         Some(())
     }
 
-    /// An intervention becomes a mask only if every assessed item that has an action is anonymized, and its value
-    /// occurs in the texts. Any other intervention is a rejection.
+    /// Bedrock lists what it detected as items, each with an action. An item with the action `ANONYMIZED` becomes a
+    /// finding wherever its value occurs in the texts. If the value occurs nowhere, or an item has another action such
+    /// as `BLOCKED`, the texts are rejected.
     fn read_bedrock(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
         match response["action"].as_str()? {
             "NONE" => return Some(()),
@@ -280,6 +288,7 @@ impl Check<'_> {
                     }
                 }
             }
+            // An item without an action is only informative.
             verdict.is_rejected |= !is_masked && item["action"].is_string();
         }
         // Bedrock intervened, so having nothing to mask is a rejection too.

@@ -25,6 +25,7 @@ pub(crate) struct Request {
     pub(crate) parallel_tool_calls: Option<bool>,
     pub(crate) reasoning: Reasoning,
     pub(crate) format: Option<OutputFormat>,
+    /// Restricts the response text to a list of strings or to a regular expression.
     pub(crate) constraint: Option<TextConstraint>,
     /// The number of choices to generate, if it is more than one.
     pub(crate) choices: Option<u64>,
@@ -35,7 +36,7 @@ pub(crate) struct Request {
     pub(crate) image_output: Option<ImageOutput>,
     /// Vendor-specific fields and tools.
     pub(crate) extensions: Vec<VendorExtension>,
-    /// Used to encode the response. Never sent upstream.
+    /// The parts of the request that are needed later, to encode the response. They are never sent upstream.
     pub(crate) retained: Retained,
 }
 
@@ -173,6 +174,7 @@ pub(crate) struct Tool {
     pub(crate) strict: Option<bool>,
     /// Anthropic's `eager_input_streaming`: arguments are streamed before they are validated.
     pub(crate) streams_input: Option<bool>,
+    /// Anthropic's `cache_control`, unparsed. It asks the provider to cache the prompt up to this tool.
     pub(crate) cache: Option<Json>,
 }
 

@@ -1,4 +1,8 @@
 //! The test cases that generate the feature table in `api/FEATURES.md`: a sample request or response for each feature.
+//!
+//! A *probe* is a sample and a check. The test translates the sample to another dialect, decodes the result, and runs
+//! the check to see whether the feature survived. Some checks accept an equivalent form, such as an instruction in the
+//! prompt in place of JSON mode. `PROBE` is a marker text to search for, and `UFJPQkU=` is the same text in base64.
 
 use super::{
     Codec, anthropic_messages, bedrock_converse, cohere_chat, gemini, openai_chat, openai_responses,
@@ -33,6 +37,8 @@ pub(super) struct Probe {
     pub(super) feature: &'static str,
     /// For chat, Responses, Messages, Gemini and Cohere clients, in this order.
     pub(super) samples: [&'static str; 5],
+    /// Whether the translated request still has the feature. It is `|_| true` if the canonical request cannot show the
+    /// feature, so that only a refusal is detected.
     pub(super) is_present: fn(&Request) -> bool,
 }
 
@@ -234,6 +240,8 @@ pub(super) static REQUESTS: [Probe; 34] = [
         r#""generationConfig":{"maxOutputTokens":9000,"thinkingConfig":{"thinkingBudget":2000}}"#,
         r#""max_tokens":9000,"thinking":{"type":"enabled","token_budget":2000}"#,
     ], |r| r.reasoning.effort.is_some() || r.reasoning.mode.is_some()),
+    // Each upstream accepts only its own vendor's signatures, so the samples have several. `c2ln` is "sig" in base64,
+    // and the values that start with `dG9sbGdhdGU6` are signatures in the gateway's own envelope.
     probe("signed thinking from earlier turns", [
         r#""messages":[{"role":"assistant","content":"x","thinking_blocks":[{"type":"thinking","thinking":"t","signature":"c2ln"},{"type":"thinking","thinking":"t","signature":"google:c2ln"},{"type":"thinking","thinking":"t","signature":"openai:rs:c2ln"}]}]"#,
         r#""input":[{"type":"reasoning","id":"a","summary":[],"encrypted_content":"dG9sbGdhdGU6c2lnbmF0dXJlOmMybG4="},{"type":"reasoning","id":"b","summary":[],"encrypted_content":"dG9sbGdhdGU6c2lnbmF0dXJlOmdvb2dsZTpjMmxu"},{"role":"assistant","content":"x"}]"#,
@@ -368,6 +376,7 @@ const USAGE: Usage = Usage {
     total: 16,
 };
 
+/// The log probabilities of one generated token, with two alternatives.
 fn chosen() -> Vec<ChosenToken> {
     let token_logprob = |text: &str, logprob| TokenLogprob { text: text.to_owned(), logprob };
     vec![ChosenToken {
@@ -376,6 +385,7 @@ fn chosen() -> Vec<ChosenToken> {
     }]
 }
 
+/// A text response that stopped for `reason`.
 fn ended(reason: StopReason) -> Reply {
     reply(text(), reason, USAGE)
 }

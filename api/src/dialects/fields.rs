@@ -46,6 +46,7 @@ pub(super) enum TextOrObject<'a> {
 /// A lazy iterator over the objects in a list.
 #[derive(Default)]
 pub(super) struct Objects<'a> {
+    /// Set instead of `elements` if the client sent one object in place of a list.
     single: Option<Fields<'a>>,
     elements: Option<(Elements<'a>, DroppedLog)>,
 }
@@ -93,6 +94,7 @@ impl<'a> Fields<'a> {
         Self { name_matcher: Some(matcher), ..self }
     }
 
+    /// Returns a function that tells whether a name in the body (`actual`) is the expected name.
     fn matcher(&self) -> impl Fn(&str, &str) -> bool + use<> {
         let matcher = self.name_matcher;
         move |actual, name| actual == name || matcher.is_some_and(|is_match| is_match(actual, name))
@@ -212,7 +214,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Consumes all remaining fields as raw JSON members, each preceded by a comma.
+    /// Consumes all remaining fields, and returns them as JSON text to append to an object, such as `,"a":1,"b":2`.
     pub(super) fn take_remaining(&mut self) -> String {
         let mut rest = String::new();
         for (member, json) in self.remaining.iter() {
@@ -223,7 +225,8 @@ impl<'a> Fields<'a> {
         rest
     }
 
-    /// Drops fields that only tune the request ("hints"), and reports those that have a value to the client.
+    /// Drops *hints*: fields that only tune the request, so that it can be served without them. Each hint that the
+    /// client set to a real value is logged, so that the client can be told that it was dropped.
     pub(super) fn drop_hints(&mut self, names: &[&str]) {
         let is_match = self.matcher();
         for (actual, json) in self.remaining.iter() {
@@ -268,12 +271,13 @@ impl<'a> Fields<'a> {
         self.remaining.iter().all(|(_, json)| json == "null")
     }
 
-    /// Drops or refuses the fields that were not consumed (see [`Dropped::unknown`]). A duplicate is refused, because
-    /// the gateway and the client may disagree on which one counts.
+    /// Drops or refuses each field that was not consumed, as [`Dropped::unknown`] decides. A second copy of a consumed
+    /// field is always refused, because the gateway and the client may disagree on which copy counts.
     pub(super) fn finish(self) -> Result<(), Untranslatable> {
         if self.is_empty() {
             return Ok(());
         }
+        // If alternative spellings are accepted, two spellings of one name are duplicates too.
         let key =
             |name: &str| if self.name_matcher.is_some() { dropped::normalize(name) } else { name.to_owned() };
         let consumed: BTreeSet<String> = self.remaining.consumed().map(key).collect();
@@ -286,8 +290,8 @@ impl<'a> Fields<'a> {
         Ok(())
     }
 
-    /// Refuses any field that was not consumed. For objects in which a field's name is the type of a tool or of
-    /// content.
+    /// Refuses any field that was not consumed. This is for objects such as Gemini's `{"googleSearch": {}}`, where a
+    /// field's name is the type of a tool or of content. Dropping such a field would lose the whole tool or content.
     pub(super) fn finish_strictly(self) -> Result<(), Untranslatable> {
         self.refuse_first().map_or(Ok(()), Err)
     }
@@ -330,6 +334,8 @@ impl<'a> Readable<'a> for String {
     }
 }
 
+/// Implements `Readable` through serde. `abridged` shortens a long string first, because serde's type error would quote
+/// all of it.
 macro_rules! readable {
     ($($type:ty),*) => {
         $(impl<'a> Readable<'a> for $type {
@@ -388,7 +394,7 @@ fn parse_error(error: &serde_json::Error, path: &JsonPath) -> Untranslatable {
     let error = error.to_string();
     // serde's position is relative to the value, not the body, so it would be misleading.
     let cause = error.split(" at line ").next().unwrap_or_default();
-    // The body is valid JSON, so nothing else can be wrong with an escape.
+    // The body is valid JSON, so an error about a hex escape can only mean an unpaired surrogate.
     let is_surrogate = cause.ends_with("hex escape");
     let cause =
         if is_surrogate { "it has an unpaired UTF-16 surrogate, such as half of an emoji" } else { cause };

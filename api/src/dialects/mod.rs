@@ -10,6 +10,10 @@
 //! module does no I/O and reads no clock. Names and message orders that the upstream would reject are repaired before
 //! encoding, in `exchange/adapt.rs`.
 //!
+//! The *canonical model* is the gateway's own, format-neutral representation. A *hint* is a field that only tunes a
+//! request, so that it can be dropped. *Thinking* is a model's reasoning, and its *signature* is an opaque token with
+//! which the vendor verifies thinking that a client sends back.
+//!
 //! A field that no table lists is dropped or refused by the rule in [`crate::dropped`].
 //!
 //! In the tables below, "the same" means that the feature is passed on in the upstream's equivalent field. Some rows
@@ -242,7 +246,7 @@ pub(crate) struct EncoderOptions {
     pub(crate) show_usage: bool,
     /// The response's creation time, used if the dialect has one and the upstream reports none.
     pub(crate) created_s: u64,
-    /// The data retained from the request.
+    /// The parts of the client's request that are needed to encode the response, such as its names for tools.
     pub(crate) retained: Arc<Retained>,
 }
 

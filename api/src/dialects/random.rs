@@ -1,4 +1,8 @@
 //! Generates seeded random requests and responses for the round-trip tests, mixing everything that a format supports.
+//!
+//! A test encodes a value, decodes it again, and expects the same value. So each generator leaves out what the given
+//! format cannot represent or would normalize, which explains most of the special cases below. The numbers are
+//! arbitrary unless a comment says otherwise.
 
 use serde_json::value::RawValue;
 
@@ -28,6 +32,7 @@ impl SeededRng {
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
     }
 
+    /// A number in `0..bound`.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         // These are the constants of Knuth's MMIX generator. Only the high bits are used, as they are more random.
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -38,6 +43,7 @@ impl SeededRng {
         self.below(2) == 0
     }
 
+    /// Returns a value from `make` half of the time.
     fn maybe<T>(&mut self, make: impl FnOnce(&mut Self) -> T) -> Option<T> {
         self.coin().then(|| make(self))
     }
@@ -50,6 +56,7 @@ impl SeededRng {
         choices[usize::try_from(self.below(choices.len() as u64)).unwrap()].clone()
     }
 
+    /// A short text with characters that are hard to encode. It starts with `t`, so it is never only whitespace.
     pub(crate) fn text(&mut self) -> String {
         let words = ["a", "\"quoted\"", "größe", "\n", "\\", "🦀", "</s>", "data: [DONE]", " ", "\u{1}"];
         let text: String = (0..=self.below(4)).map(|_| self.pick(&words)).collect();
@@ -120,16 +127,19 @@ pub(super) fn request(rng: &mut SeededRng, wire_format: WireFormat) -> Request {
     let (tool_choice, parallel_tool_calls) = tool_choice(rng, wire_format, !tools.is_empty());
     let reasoning = reasoning(rng, wire_format);
     let thinks = matches!(reasoning.mode, Some(ReasoningMode::Budget(_) | ReasoningMode::Adaptive));
+    // Both possible limits, about 9,000 and 5,000, leave room for the thinking budget of 2,000.
     let max_output = rng.maybe(|rng| 9_000 + rng.below(9));
     let model_in_path = matches!(wire_format, WireFormat::Gemini | WireFormat::Converse);
     let needs_limit = model_in_path || wire_format == WireFormat::Anthropic;
     let has_user_field = !model_in_path && wire_format != WireFormat::Cohere;
+    // The model and the stream flag do not survive if they are not in the body.
     let (model, stream) = if model_in_path { ("", false) } else { ("target", rng.coin()) };
     Request {
         model: model.to_owned(),
         stream,
         turns: turns(rng, wire_format),
         max_output: max_output.or(needs_limit.then_some(5_000)),
+        // Claude's encoder drops most sampling parameters while thinking.
         sampling: if thinks { Sampling::default() } else { sampling(rng, wire_format) },
         stop: if wire_format == WireFormat::Responses { Vec::new() } else { rng.list_of(3, SeededRng::text) },
         tools,
@@ -140,6 +150,7 @@ pub(super) fn request(rng: &mut SeededRng, wire_format: WireFormat) -> Request {
         user: rng.maybe(|rng| rng.identifier("user")).filter(|_| has_user_field),
         constraint: None,
         choices: None,
+        // The formats that have a user field also preserve these tiers.
         tier: rng.maybe(|rng| rng.pick(&[Tier::Auto, Tier::Standard])).filter(|_| has_user_field),
         logprobs: logprobs(rng, wire_format),
         extensions: Vec::new(),
@@ -188,6 +199,7 @@ fn cache(rng: &mut SeededRng, wire_format: WireFormat) -> Option<Json> {
     }
 }
 
+/// The values of `tool_choice` and `parallel_tool_calls`.
 fn tool_choice(
     rng: &mut SeededRng,
     wire_format: WireFormat,
@@ -356,6 +368,7 @@ fn user(rng: &mut SeededRng, wire_format: WireFormat) -> Vec<Turn> {
     let turn = |parts| Turn { role: Role::User, parts };
     match wire_format {
         WireFormat::Anthropic | WireFormat::Converse => vec![turn([results, user_parts].concat())],
+        // Gemini's results must answer real calls, so `turns` adds them after the assistant's turn.
         WireFormat::Gemini => vec![turn(user_parts)],
         WireFormat::Chat | WireFormat::Responses | WireFormat::Cohere => {
             results.into_iter().map(|result| turn(vec![result])).chain([turn(user_parts)]).collect()
@@ -374,6 +387,7 @@ fn file(rng: &mut SeededRng, wire_format: WireFormat) -> Part {
     };
     let content = match rng.below(kinds) {
         0 => Content::Image(data("image/png")),
+        // Kind 2, the document, is handled by the last two arms.
         3 => Content::Audio(Audio { media_type: "audio/wav".to_owned(), data: "AAECAw==".to_owned() }),
         1 if wire_format == WireFormat::Converse => Content::Image(data("image/jpeg")),
         1 => Content::Image(Source::Url("https://example.com/a.png?b=c,d".to_owned())),

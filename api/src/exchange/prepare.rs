@@ -142,19 +142,21 @@ pub fn prepare(
         .ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
     let translated = wire != client;
     let gathers = target.gathers && !peek.stream && can_gather(wire);
+    // From here on, `peek` describes the upstream request, which is a stream if the response is gathered.
     let upstream_peek =
         if gathers { Cow::Owned(Peek { stream: true, ..peek.clone() }) } else { Cow::Borrowed(peek) };
     let wants_usage = peek.wants_usage;
     let peek = &*upstream_peek;
     let fields = LazyCell::new(|| target.chat_fields()); // A request that is forwarded unchanged needs none.
 
-    // These APIs need an output cap, which a client of another API may not have set.
+    // Messages and Converse need an output cap, which a client of another API may not have set. `is_adapted` means that
+    // the client used Bedrock's Converse API, and that the gateway has already converted the body.
     let needs_cap = (translated || peek.is_adapted) && matches!(wire, Wire::Messages | Wire::Converse);
     let default_cap = (needs_cap && peek.output_cap.is_none())
         .then(|| default_max_tokens(target.model, target.model_max_output, target.output_cap));
 
-    // Either an encoder writes a new body, or the client's body is edited. `is_adapted` means that the gateway has
-    // already converted the request from Bedrock's Converse API.
+    // Either an encoder writes a new body, or the client's body is edited. A body converted from Converse may have chat
+    // fields that only the gateway knows, so it is encoded again even for a chat upstream.
     let is_encoded = translated || (peek.is_adapted && wire == Wire::ChatCompletions);
     let (mut draft, mut retained, encoding) = if is_encoded || wire == Wire::CountContents {
         let encoded = encode_body(client, wire, body, peek, target);
@@ -181,9 +183,9 @@ pub fn prepare(
         draft.mutate(target.edits);
     }
 
-    // A translated body already requests usage and has the cap, unless it was edited afterwards.
+    // `added` lists the fields that come from the gateway, so that a retry can leave out one that is rejected.
     let mut added = if is_encoded { added_by_translation(wire, peek, *fields) } else { Additions::default() };
-    // The client cannot know which settings are rejected by a model that it did not name.
+    // If the gateway chose the model, the client cannot know which settings it rejects, so they are adjusted.
     if !is_encoded && !names_model(peek, target.model) {
         let fitting = Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped };
         added = fit(fitting, wire, target);
@@ -192,11 +194,12 @@ pub fn prepare(
     if !is_encoded && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
         added.signatures = openai_chat::add_placeholders(&mut draft, body, target.model);
     }
+    // Request usage and write the cap. A translated body already has both, unless it was edited afterwards.
     if !translated || draft.is_changed() {
         if peek.stream && fields.include_usage {
             added.stream_options |= request_usage(&mut draft, wire);
         }
-        // Usually the client's cap is low enough, and the body is forwarded unchanged.
+        // The cap is skipped if the client's own is low enough and no edit can have changed it. This is the usual case.
         let is_within = |cap| peek.output_cap.is_some_and(|client_cap| client_cap <= cap);
         if let Some(cap) = target.output_cap.filter(|cap| draft.is_changed() || !is_within(*cap)) {
             write_cap(&mut draft, wire, *fields, peek, cap);
@@ -250,7 +253,8 @@ fn fit(mut body: Fitting<'_>, wire: Wire, target: &Target<'_>) -> Additions {
 
 /// Writes the gateway's output cap, without scanning the body if that is possible.
 fn write_cap(draft: &mut Draft, wire: Wire, fields: ChatFields, peek: &Peek, cap: u64) {
-    // Messages requests skip the fast path, because the thinking budget must stay below the cap.
+    // If the body is unchanged and has no cap field, the field can simply be added. That does not apply to Messages,
+    // where the thinking budget may have to be lowered to stay below the cap.
     let is_only_edit = !draft.is_changed() && !peek.has_output_cap_field && wire != Wire::Messages;
     match default_cap_field(wire, fields) {
         Some(field) if is_only_edit => draft.add(field, cap),
@@ -395,6 +399,7 @@ fn encode_body(
             ))
         }));
     }
+    // Only token counting requests have an envelope.
     if counting::envelope(client).is_some() {
         let request = counting::translate_request(client, wire, body, peek, target)?;
         return Some(request.map(|(body, retained)| (body, retained, Encoding::default())));
@@ -435,6 +440,7 @@ pub(super) fn translate(
     Some((from.decode_request)(body).and_then(|request| {
         // Some dialects have the model and the stream flag in the path instead of the body.
         let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
+        // Note the optional settings now, to report those that are missing from the encoded body.
         let hints = dropped_hints::requested(&request);
         adapt(&mut request, wire, target.schema, target.model)?;
         if client == Wire::Messages && peek.stream {
@@ -446,11 +452,11 @@ pub(super) fn translate(
             output_cap: target.output_cap,
             model_max_output: target.model_max_output,
             fields,
-            // Formats differ mostly in what they put around each turn.
+            // A guess at the encoded size, to avoid reallocation: 6% more, 64 bytes per turn, and 512 for settings.
             capacity: body.len() + body.len() / 16 + 64 * request.turns.len() + 512,
         };
         let encoded = (to.encode_request)(&request, &encode)?;
-        drop(request.turns); // The extensions copy the encoded body.
+        drop(request.turns); // Frees memory before `extensions::apply` copies the encoded body.
         let body = extensions::apply(encoded, &extensions);
         dropped_hints::record_missing(&hints, &body, &mut request.retained.dropped);
         Ok((body, request.retained))

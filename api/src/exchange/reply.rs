@@ -54,6 +54,7 @@ pub struct ResponseContext {
     encoding: Encoding,
     /// The input token count from the response headers.
     input_tokens: Option<u64>,
+    /// The usage of an image or audio request, in case the provider reports none.
     estimate: Option<MediaEstimate>,
     /// The client wants the stream as one JSON array.
     as_list: bool,
@@ -61,7 +62,8 @@ pub struct ResponseContext {
     gathers: bool,
     /// A stream was requested from the upstream.
     wants_stream: bool,
-    /// The response is translated later, when failover is no longer possible, so it must be readable.
+    /// The body is buffered and parsed even if it needs no translation here. It is converted for a Converse client
+    /// later, when failover is no longer possible, so an unreadable body must be detected now.
     is_validated: bool,
 }
 
@@ -91,6 +93,7 @@ pub struct ResponseProcessor {
     finished: bool,
 }
 
+/// The state for each [`Mode`]. `Mode::Stream` is `Stream` if the client uses the upstream's format, else `Translate`.
 enum BodyState {
     Pass(BodyBuffer),
     Collect(BodyBuffer),
@@ -215,6 +218,7 @@ impl ResponseContext {
 
     /// Starts processing a successful response. `streaming` means that its content type is `text/event-stream`.
     pub fn begin(&self, streaming: bool) -> ResponseProcessor {
+        // `None` means that the body is not handled as a stream, so it is passed on or collected.
         let body = match streaming {
             true if self.gathers => {
                 Gather::new(self.upstream).map(|gather| BodyState::Gather(Box::new(gather)))
@@ -259,6 +263,7 @@ impl ResponseContext {
         Some(BodyState::Translate(Box::new(stream.with_defaults(&self.id, &self.model))))
     }
 
+    /// The reader that meters a stream in the format `wire`. Returns `None` if the format has no passthrough stream.
     pub(super) fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
         use Wire::{
             AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,

@@ -44,7 +44,8 @@ pub struct Field<'a> {
     range: Range<usize>,
 }
 
-/// Members whose objects are a user's own data. `input` is also the array of a Responses request, which is not skipped.
+/// Members whose objects are a user's own data. Only objects are skipped, so the `input` object of a tool call is
+/// skipped, but the `input` array of a Responses request is searched.
 #[rustfmt::skip]
 const USER_DATA: [&str; 19] = [
     "metadata", "attributes", "filters", "parameters", "schema", "input_schema", "output_schema", "json_schema", "input",
@@ -61,7 +62,7 @@ const REFERENCES: [&str; 13] = [
 /// Members whose arrays are a user's own data.
 const USER_DATA_LISTS: [&str; 3] = ["input_examples", "functionDeclarations", "function_declarations"];
 
-/// No name that matters is longer, even if all its characters are escaped. Longer ones are not copied.
+/// Longer member names are ignored. Every name in this file is shorter, even if all its characters are escaped.
 const MAX_KEY_BYTES: usize = 256;
 
 /// A request may have this many fields, or one for every `BYTES_PER_FIELD` bytes if that is more. A [`Field`] takes
@@ -169,7 +170,8 @@ impl Search<'_> {
         let string = &self.text[range.clone()];
         let is_name = self.text.get(scan::skip_space(self.text, range.end)) == Some(&b':');
         if is_name {
-            // The user names the variables of a stored prompt, and their values can be files.
+            // The user chooses the names in `variables`, so they mean nothing here. Their values can be files, and are
+            // still searched. An empty key matches no rule.
             let is_variable = self.levels.last().is_some_and(|level| level.key == "variables");
             let is_irrelevant = is_variable || string.len() > MAX_KEY_BYTES;
             self.key = if is_irrelevant { Cow::Borrowed("") } else { unescape(string).unwrap_or_default() };
@@ -257,16 +259,19 @@ pub fn replace<'a>(text: &[u8], changes: impl Iterator<Item = (&'a Field<'a>, St
     Some(out)
 }
 
-/// What the quoted `string` in the member `key` may be.
+/// The role of the quoted `string` in the member `key`, or `None` if it has none. `levels` are its enclosing objects
+/// and arrays.
 fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Option<Role> {
     let level = levels.last()?;
-    // The text's own object is the root, the object that an event wraps, or an element of a list response.
+    // Whether the string is directly in the object that the text describes. That is the root, the object that an event
+    // wraps, as in `{"response": {…}}`, or an element of a list, as in `{"data": [{…}]}`.
     let is_own = match levels {
         [_] => true,
         [_, event] => matches!(&*event.key, "response" | "message" | "file"),
         [_, list, _] => list.is_array && matches!(&*list.key, "data" | "files" | "cachedContents"),
         _ => false,
     };
+    // The pair is the name of the enclosing object or array, and the member's own name.
     Some(match (&*level.key, key) {
         (_, "previous_response_id" | "conversation")
         | ("conversation", "id")
@@ -295,7 +300,7 @@ fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Optio
     })
 }
 
-/// Whether the value of the member `key` can be that of a stored object.
+/// Whether `value` can identify a stored object. Some members also take other values, such as `"container": "auto"`.
 fn is_stored(key: &str, value: &str) -> bool {
     match key {
         _ if value.is_empty() => false,
@@ -310,6 +315,7 @@ fn is_stored(key: &str, value: &str) -> bool {
 
 /// Whether `uri` is that of an upload at Google, in any version of its API, or the gateway's URI for one.
 fn is_google_file(uri: &str) -> bool {
+    // In `https://host:443/path`, the authority follows the second slash.
     let host = uri.split(['/', '?']).nth(2).and_then(|authority| authority.split(':').next());
     let is_google = host.is_some_and(|host| host.eq_ignore_ascii_case("generativelanguage.googleapis.com"));
     uri.starts_with("files/") || uri.contains("/v1beta/files/") || (is_google && uri.contains("/files/"))
@@ -321,7 +327,8 @@ fn is_google_resource(string: &[u8]) -> bool {
     is_uri || string.starts_with(b"\"files/") || string.starts_with(b"\"cachedContents/")
 }
 
-/// The role of `encrypted_content` in an item of this type. Anthropic's search results have such a field too.
+/// The role of `encrypted_content` in an object whose quoted `type` is `kind`. Other types, such as Anthropic's search
+/// results, have a member of that name too, and it is ignored there.
 fn encrypted_role(kind: &[u8]) -> Option<Role> {
     match kind {
         b"\"reasoning\"" => Some(Role::Reasoning),

@@ -49,7 +49,7 @@ pub(crate) struct ChoicesObserver {
     /// Copied from the first chunk that has an ID, for use in chunks that the gateway generates.
     id: String,
     created: u64,
-    /// Bitsets of the choices that have started and finished.
+    /// Bitsets of the choices that have started and finished. Bit `n` stands for the choice with index `n`.
     started: u128,
     finished: u128,
 }
@@ -75,13 +75,14 @@ impl ChoicesObserver {
 
     /// Whether at least one choice has started, and every choice that started has finished.
     const fn all_finished(&self) -> bool {
-        self.started != 0 && self.started == self.finished & self.started
+        let unfinished = self.started & !self.finished;
+        self.started != 0 && unfinished == 0
     }
 
     /// The indexes of unfinished choices, or index 0 if no choice has started.
     fn open_choices(&self) -> impl Iterator<Item = u32> {
         let open_bits = if self.started == 0 { 1 } else { self.started & !self.finished };
-        (0..u128::BITS).filter(move |index| open_bits >> index & 1 == 1)
+        (0..u128::BITS).filter(move |index| (open_bits >> index) & 1 == 1)
     }
 }
 
@@ -113,7 +114,8 @@ impl StreamObserver for ChoicesObserver {
         let reports_failure = is_error_event || is_error_type(&chunk.object) || chunk.choices.has_failed();
         let is_usage_chunk = has_usage && chunk.choices.is_empty_list;
         let action = if chunk.error.is_set {
-            // OpenAI's SDKs raise an error for a top-level `error`, and for no other failure.
+            // OpenAI's SDKs raise an error for a top-level `error`, so this chunk can pass as it is. They would
+            // overlook any other form of failure, which therefore needs an error event from the gateway.
             EventAction::Pass
         } else if reports_failure {
             EventAction::Fail
@@ -131,6 +133,7 @@ impl StreamObserver for ChoicesObserver {
         action
     }
 
+    /// Some servers omit `[DONE]`. It is supplied if all choices have finished.
     fn missing_end(&self) -> Option<Bytes> {
         self.all_finished().then(|| encode_event("", DONE))
     }
@@ -180,6 +183,7 @@ pub(super) struct Chunk<'a> {
     #[serde(default)]
     choices: Choices,
     usage: Option<OpenAiTokens>,
+    /// Groq reports usage here.
     x_groq: Option<GroqMetadata>,
     service_tier: Option<TermValue>,
     #[serde(default)]
@@ -193,7 +197,7 @@ impl Chunk<'_> {
         self.usage.is_some()
     }
 
-    /// `json` is the text of the chunk.
+    /// Adds the chunk's model, output size, failure and usage to `stats`. `json` is the text of the chunk.
     pub(super) fn record(&self, json: &[u8], stats: &mut ResponseStats) {
         stats.record_model(&self.model);
         stats.record_tier(self.service_tier);
@@ -216,6 +220,7 @@ struct Choices {
     is_empty_list: bool,
     has_audio: bool,
     output_bytes: u64,
+    /// Bitsets of the choices that appear in this chunk, and of those that have a finish reason.
     started: u128,
     finished: u128,
     /// A choice has an `error`.
@@ -329,6 +334,7 @@ impl<'de> Visitor<'de> for ChoicesVisitor {
             choices.has_error |= choice.error.is_set;
             if let Some(reason) = &choice.finish_reason {
                 choices.finished |= bit;
+                // Some finish reasons report an error. The first one is kept.
                 choices.failure = choices.failure.or_else(|| stop_reason(reason).err().map(Box::new));
             }
             choices.output_bytes += choice.output_bytes();

@@ -1,7 +1,10 @@
 //! Finds the texts of a JSON body.
 //!
+//! A *visitor*, such as a guardrail, sees each text as a [`Span`], and may return replacements for parts of it.
+//!
 //! Every string is a text, unless it is a member that the APIs define as opaque. A field that a provider adds is
-//! therefore read without a change here, and no dialect has code of its own.
+//! therefore read without a change here, and no dialect has code of its own. *Signed* text is a model's thinking that
+//! the provider verifies when it is sent back. The visitor sees it, but cannot change it.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -86,6 +89,7 @@ struct Walker<'w, 'v> {
     logprobs: Vec<Replacement>,
     /// The visitor's replacements, escaped and with offsets in `json`.
     replacements: Vec<Replacement>,
+    /// Whether the body has content that the visitor could not see, such as a URL to fetch or a binary file.
     has_unreadable: bool,
 }
 
@@ -95,13 +99,13 @@ pub(super) fn visit_api(body: &str, skipped: &[Range<usize>], visit: &mut Visito
     Walker::run(body, Place::default(), skipped, visit).ok().map(Walker::finish)
 }
 
-/// Like [`visit_api`], but IDs and keywords are read too.
+/// Like [`visit_api`], for the body of an unknown API. No member is opaque, so IDs are read too.
 pub(super) fn visit_foreign(body: &str, visit: &mut Visitor<'_>) -> Option<Visited> {
     let root = Place { is_foreign: true, ..Place::default() };
     Walker::run(body, root, &[], visit).ok().map(Walker::finish)
 }
 
-/// Like [`visit_api`], for JSON in which nothing is opaque.
+/// Like [`visit_api`], for the content of a JSON file. All of it is free-form, so names and numbers are read too.
 pub(super) fn visit_file(body: &str, visit: &mut Visitor<'_>) -> Option<Visited> {
     let root = Place { is_free_form: true, ..Place::default() };
     Walker::run(body, root, &[], visit).ok().map(Walker::finish)
@@ -144,7 +148,7 @@ impl Place<'_> {
             is_in_item: self.is_in_item,
             is_in_file: self.is_in_file,
             is_foreign: self.is_foreign,
-            is_signed: self.is_signed || !self.is_free_form && SIGNED.contains(&name),
+            is_signed: self.is_signed || (!self.is_free_form && SIGNED.contains(&name)),
             is_free_form: self.is_free_form || is_arguments || is_result || FREE_FORM.contains(&name),
         }
     }
@@ -198,8 +202,8 @@ impl<'w, 'v> Walker<'w, 'v> {
             return place;
         }
         let is_signed = scan::members(&self.json.as_bytes()[self.at..]).any(|member| {
-            member.is("type") && member.value == br#""reasoning""#
-                || member.is("thought") && member.value == b"true"
+            (member.is("type") && member.value == br#""reasoning""#)
+                || (member.is("thought") && member.value == b"true")
         });
         Place { is_in_item: true, is_signed: place.is_signed || is_signed, ..place }
     }
@@ -236,6 +240,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         match self.peek() {
             _ if place.depth > MAX_DEPTH => Err(InvalidBody),
             Some(b'"') if self.skipped.iter().any(|range| range.start == self.at) => self.skip().map(drop),
+            // Log probabilities are not visited. They are emptied later if any text is replaced.
             Some(first @ (b'{' | b'[')) if !place.is_free_form && LOGPROBS.contains(&place.name) => {
                 let range = self.skip()?;
                 let text = if first == b'[' { "[]" } else { "null" }.to_owned();
@@ -357,10 +362,11 @@ impl<'w, 'v> Walker<'w, 'v> {
     fn read_file(&mut self, file: InlineFile, end: usize, place: Place<'_>) -> Option<Replacement> {
         let InlineFile { start, bytes, is_file, may_be_text } = file;
         let Place { message, is_signed, .. } = place;
+        // `is_file` is false if the string only looks like base64. Its content is then visited as keywords.
         let mut visit = |span: Span<'_>| {
             (self.visit)(Span { message, is_signed, is_keyword: span.is_keyword || !is_file, ..span })
         };
-        // Files can nest, but each level is smaller by a quarter.
+        // A file can contain another. The recursion ends, because decoding base64 shrinks each level by a quarter.
         let visited = match bytes {
             Some(bytes) => super::files::visit(&bytes, &mut visit),
             None => Visited { body: None, has_unreadable: true },

@@ -80,6 +80,8 @@ impl Import {
     pub fn read(text: &str, today: &str) -> Result<Self, String> {
         let json: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
             .map_err(|error| format!("not valid JSON: {error}"))?;
+        // genai-prices is a list of providers, possibly under `providers`. LiteLLM is an object with one member per
+        // model.
         let import = match (json.get("providers").unwrap_or(&json).as_array(), json.as_object()) {
             (Some(providers), _) => genai_prices::read(providers, today),
             (None, Some(models)) => litellm::read(models),
@@ -139,12 +141,12 @@ impl Catalog {
     pub fn from_entries(entries: &[Value], today: &str) -> Self {
         let mut models: Vec<Model> = Vec::new();
         for json in entries {
-            let head = serde_json::from_value(json!([json["vendor"], json["models"]]));
-            let (Ok((vendor, patterns)), Ok(mut entry)) =
-                (head, serde_json::from_value::<Entry>(json.clone()))
-            else {
+            let Ok(vendor) = serde_json::from_value::<Vendor>(json["vendor"].clone()) else { continue };
+            let Ok(patterns) = serde_json::from_value::<Vec<String>>(json["models"].clone()) else {
                 continue;
             };
+            let Ok(mut entry) = serde_json::from_value::<Entry>(json.clone()) else { continue };
+            // Only a start date in the future is kept, so `None` means that the entry has started.
             entry.not_before = entry.not_before.filter(|day| day.as_str() > today);
             // A model's entries are adjacent and in date order. One that has already started replaces those before it.
             match models.last_mut().filter(|last| last.vendor == vendor && last.patterns == patterns) {
@@ -161,9 +163,10 @@ impl Catalog {
         self.models.iter().map(Model::to_entries).collect()
     }
 
-    /// Adds limits, capabilities, off-peak hours, missing service tiers and OpenAI's `hourCacheInput` price from
-    /// `other`. All other prices are unchanged.
+    /// Fills in what this catalog's models lack from a second source: limits, capabilities, off-peak hours, service
+    /// tiers and OpenAI's `hourCacheInput` price. All other prices are unchanged.
     pub fn supplement(&mut self, mut other: Self) {
+        // First remove from `other` the prices that must not be copied.
         for Model { vendor, entries, .. } in &mut other.models {
             for entry in entries {
                 entry.per_thousand_calls.clear();
@@ -191,6 +194,7 @@ impl Catalog {
                 entry.tokens.keep_long_input_prices(&listed.entries[0].tokens);
             }
             model.complete(&before);
+            // `old` is `None` for a new model.
             let Some((pattern, old)) = before.find_difference(&model) else {
                 unchanged.push(model);
                 continue;
@@ -228,6 +232,7 @@ impl Catalog {
     /// Returns the first pattern of `model` whose entries are different or missing in this catalog, and this catalog's
     /// model for that pattern.
     fn find_difference<'m>(&self, model: &'m Model) -> Option<(&'m str, Option<&Model>)> {
+        // Further announced changes in this catalog do not count as a difference.
         let is_same = |old: &Model| old.entries.starts_with(&model.entries);
         let mut listings =
             model.patterns.iter().map(|pattern| (pattern.as_str(), self.find(model.vendor, pattern)));
@@ -239,6 +244,7 @@ impl Catalog {
     fn find(&self, vendor: Vendor, pattern: &str) -> Option<&Model> {
         let models = self.models.iter().filter(|model| model.vendor == vendor);
         let patterns = models.flat_map(|model| model.patterns.iter().map(move |own| (own, model)));
+        // `own` is a pattern of this catalog. In the sort key below, `false` puts the exact match first.
         let matching = patterns
             .filter(|(own, _)| *own == pattern || (own.contains('*') && selector::matches(own, pattern)));
         matching
@@ -266,14 +272,16 @@ impl Model {
     fn complete(&mut self, other: &Catalog) {
         let find = |pattern: &String| {
             let stem = pattern.trim_end_matches('*');
-            // Bedrock's model IDs end with a version.
+            // Try the pattern, then its text without the trailing `*`, and then that with the version suffix of
+            // Bedrock's IDs.
             [pattern, stem, &format!("{stem}-v1:0")]
                 .into_iter()
                 .find_map(|name| other.find(self.vendor, name))
         };
         for known in self.patterns.iter().filter_map(find) {
             for entry in &mut self.entries {
-                // An entry without a date sorts before every dated entry.
+                // Use the entry of `other` that is in effect on the day when this one starts. `None` sorts before every
+                // date.
                 if let Some(on_same_day) =
                     known.entries.iter().rfind(|known| known.not_before <= entry.not_before)
                 {

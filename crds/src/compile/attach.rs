@@ -1,4 +1,7 @@
 //! Attaches routes to listeners by parent reference, `allowedRoutes` and hostname, as Gateway API specifies.
+//!
+//! An [`Attachment`] is one listener together with one host that both the listener and the route accept. A *default*
+//! Gateway is one that takes routes which do not name it. `Loaded` is a resource with its source location.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +37,8 @@ struct ListenerIndex<'a> {
     hostnames: BTreeMap<PortKey<'a>, BTreeSet<&'a HostPattern>>,
 }
 
-/// A port, and the Gateway if it has that port to itself.
+/// Identifies the listeners that compete for hostnames. It is the port, plus the Gateway if that Gateway has an address
+/// of its own.
 type PortKey<'a> = (u16, Option<&'a ResourceName>);
 
 fn port_key(listener: &Listener) -> PortKey<'_> {
@@ -110,10 +114,14 @@ impl Attachable for HttpRouteSpec {
     fn parents(&self) -> &[ParentReference] {
         &self.parent_refs
     }
-    /// In Kubernetes, a route without parents may be meant for no controller at all.
+    /// Without `useDefaultGateways`, a route that has no parents uses the default Gateways only if it comes from a
+    /// file. In Kubernetes, such a route may not be meant for Tollgate.
     fn uses_default_gateways(&self, loaded: &Loaded) -> bool {
         let is_implied = self.parent_refs.is_empty() && !loaded.is_from_api_server();
-        self.use_default_gateways.as_ref().map_or(is_implied, |Untyped(scope)| scope == ALL)
+        match &self.use_default_gateways {
+            Some(Untyped(scope)) => scope == ALL,
+            None => is_implied,
+        }
     }
     fn hosts(&self) -> &[Hostname] {
         &self.hostnames
@@ -128,6 +136,7 @@ fn attach<'a, Spec: Attachable>(
     spec: &Spec,
     problems: &mut Vec<Problem>,
 ) -> Vec<AttachedParent<'a>> {
+    // A route is never served without its SecurityPolicy, which may target it under any of these kinds.
     if index.has_unenforceable_policy(&["HTTPRoute", "AIGatewayRoute", loaded.kind], &loaded.name) {
         let expected = "a valid SecurityPolicy (the route is not served until its policy is fixed)";
         problems.push(loaded.problem("", "", expected));
@@ -269,6 +278,8 @@ impl<'a> ListenerIndex<'a> {
                 hosts.iter().filter_map(|host| listener_host.intersection(host)).map(Some).collect()
             }
         };
+        // A request goes to the listener with the most specific hostname. So a listener for `*.example.com` never gets
+        // `api.example.com` if another listener on the port has that name.
         let others = self.hostnames.get(&port_key(&entry.listener)).into_iter().flatten();
         let narrower: Vec<&HostPattern> = others
             .copied()

@@ -1,4 +1,7 @@
 //! Resolves upstream addresses from an Envoy Gateway Backend, a Service, or a plain host and port.
+//!
+//! An `Err(String)` in this file says what was expected, such as "a valid Backend". The caller reports it as a problem
+//! of the reference. `loaded` and `referrer` are the resource that contains the reference.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -21,6 +24,7 @@ use crate::snapshot::{Backend, Egress, Endpoint, LoadBalancing, Locality, Resour
 #[derive(Clone, Debug, Default)]
 pub(super) struct Upstream {
     pub(super) endpoints: Vec<Endpoint>,
+    /// The region and zone of each endpoint, in the same order.
     pub(super) localities: Vec<Locality>,
     pub(super) labels: BTreeMap<String, String>,
     pub(super) tls: Option<UpstreamTls>,
@@ -65,6 +69,7 @@ pub(super) struct UpstreamResolver<'a, 'i> {
     index: &'i Index<'a>,
     /// The compiled Backends. `Err` marks an invalid one, whose problems have been reported.
     backends: BTreeMap<&'a ResourceName, Result<Upstream, ()>>,
+    /// The BackendTLSPolicies by target: its kind, its name, and the optional `sectionName`.
     policies: BTreeMap<Target, CompiledTls>,
 }
 
@@ -102,6 +107,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), name);
         let group = &**group;
         let kind = &**kind;
+        // A reference into another namespace needs a ReferenceGrant. A Host is only an address, and has no namespace.
         if group != TOLLGATE_GROUP {
             let from = Referrer::new(AI_GROUP, "AIServiceBackend", own_ns);
             grants::check(self.index, from, group, kind, &target)?;
@@ -174,6 +180,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
             Some(Err(())) => return Err(format!("a valid Backend (see the problems reported for {name})")),
             Some(Ok(upstream)) => upstream.clone(),
         };
+        // The policies of one Backend are adjacent in the map, starting at this key.
         let first: Target = ("Backend", name.clone(), None);
         let policies = self.policies.range(first..);
         let policies = policies.take_while(|((kind, target, _), _)| *kind == "Backend" && target == name);
@@ -201,7 +208,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
     ) -> Result<Upstream, String> {
         let port = port.ok_or("a port in the reference to a Service")?;
         let (upstream, section) = services::resolve(self.index, name, port, referrer)?;
-        // Policies for other ports do not apply.
+        // The most specific policy applies: for the port's name, then for its number, then for the whole Service.
         let sections = [Some(section), Some(port.to_string()), None];
         let policy_tls =
             sections.into_iter().find_map(|section| self.policies.get(&("Service", name.clone(), section)));
@@ -234,12 +241,13 @@ fn has_port(endpoint: &Endpoint, section: &str) -> bool {
     matches!(endpoint, Endpoint::Host { port, .. } if port.to_string() == section)
 }
 
-/// Parses `host:port`. Unless a URL's scheme says otherwise, port 443 implies TLS, so that credentials are not sent to
-/// it in plaintext.
+/// Parses `host:port`. `is_https` is set if the address was written as a URL. Otherwise port 443 implies TLS, so that
+/// credentials are not sent to it in plaintext.
 fn parse_host(address: &str, is_https: Option<bool>) -> Result<Upstream, String> {
     let expected = || "host:port with a port from 1 to 65535".to_owned();
     let (host, port) = address.rsplit_once(':').ok_or_else(expected)?;
     let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(expected)?;
+    // An IPv6 address is written in brackets.
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let is_name = bare.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     if bare.is_empty() || !(is_name || bare.parse::<IpAddr>().is_ok()) {
@@ -273,6 +281,7 @@ fn compile_backend(
     for (i, endpoint) in endpoints.iter().flatten().enumerate() {
         let Some(address) = address(loaded, i, endpoint, problems) else { continue };
         found.push(address);
+        // The endpoint's own zone takes precedence over the Backend's labels.
         let own = Locality { zone: endpoint.zone.clone().unwrap_or_default(), ..Locality::default() };
         localities.push(own.or_from_labels(&loaded.metadata().labels));
     }

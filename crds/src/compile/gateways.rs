@@ -1,4 +1,7 @@
 //! Compiles Gateways into listeners: protocols, certificates, allowed routes and GatewayConfig settings.
+//!
+//! `loaded.problem` reports an error in a field, and `loaded.ignored` a field that has no effect. Both take a text that
+//! says what was expected. A function that returns `None` for invalid input has already reported why.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +36,11 @@ pub(super) struct CompiledGateway {
     pub(super) name: ResourceName,
     /// Whether routes that ask for a default Gateway attach to it.
     pub(super) is_default: bool,
+    /// Whether the Gateway is in a tenant's namespace, and not in one of the platform's.
     pub(super) is_tenant: bool,
+    /// The valid listeners.
     pub(super) entries: Vec<CompiledListener>,
+    /// The `globalLLMRequestCosts` of its GatewayConfig.
     pub(super) costs: Vec<Cost>,
     pub(super) forward_proxy: Option<Proxy>,
 }
@@ -100,7 +106,8 @@ pub(super) fn compile(
         .map(|config| (&config.loaded.name, compile_config(index, config, problems)))
         .collect();
     let mut gateways = Vec::new();
-    let mut claims = PortClaims::default();
+    // The ports and hostnames that earlier listeners have taken.
+    let mut shared_claims = PortClaims::default();
     let mut next_id = 0;
     let mut ordered: Vec<_> = index.gateways.iter().collect();
     ordered.sort_by_cached_key(|gateway| index.precedence(gateway.loaded));
@@ -109,7 +116,7 @@ pub(super) fn compile(
             // A Gateway with its own Service is checked only for conflicts among its own listeners.
             let mut own_claims = PortClaims::default();
             let claims =
-                if own_ports(index, gateway.loaded).is_some() { &mut own_claims } else { &mut claims };
+                if own_ports(index, gateway.loaded).is_some() { &mut own_claims } else { &mut shared_claims };
             compiled.entries.retain(|entry| claims.claim(index, gateway.loaded, &entry.listener, problems));
             for CompiledListener { listener, id, .. } in &mut compiled.entries {
                 client_policies.apply(listener);
@@ -173,8 +180,8 @@ fn compile_gateway(
         return None;
     }
     let class = ResourceName::new("", &**gateway_class_name);
-    // An undefined class is accepted, because files need not define one. The Kubernetes watcher has already dropped
-    // Gateways with an unknown class.
+    // Only a class that is defined but invalid stops the Gateway. An undefined class is accepted, because files need
+    // not define one, and the Kubernetes watcher has already dropped Gateways with an unknown class.
     if index.classes.find(&class).is_none() && index.is_rejected("GatewayClass", &class) {
         let expected = index.missing("GatewayClass", &class);
         problems.push(loaded.problem("spec.gatewayClassName", excerpt(gateway_class_name), expected));
@@ -225,6 +232,7 @@ fn report_unsupported(index: &Index<'_>, gateway: Entry<'_, GatewaySpec>, proble
     let Entry { loaded, spec } = gateway;
     let has_service = own_ports(index, loaded).is_some();
     let has_parameters = |Untyped(settings): &Untyped| !settings["parametersRef"].is_null();
+    // Each row has the field, whether it is set, and what was expected.
     let unsupported = [
         (
             "spec.infrastructure.parametersRef",
@@ -272,6 +280,7 @@ fn find_config(
             "the name of a valid GatewayConfig in the same namespace (the Gateway is not opened without it)";
         problems.push(loaded.problem(&field, excerpt(name), expected));
     }
+    // An inner `None` is a GatewayConfig whose own problem `compile_config` has reported.
     found.cloned().flatten()
 }
 
@@ -306,6 +315,7 @@ fn compile_listener(
         None => None,
     };
     let kinds = read_kinds(loaded, &path, spec, problems);
+    // The proxy, the client policy's settings and the route count are filled in later.
     let listener = Listener {
         gateway: loaded.name.clone(),
         name: name.to_string(),

@@ -10,7 +10,8 @@
 //!
 //! A full compilation is an update of the empty configuration.
 //!
-//! The base is everything except Consumers and Budgets. It is always compiled as a whole.
+//! The base is everything except Consumers and Budgets. It is always compiled as a whole. If `platformNamespaces` is
+//! set, each Kubernetes namespace that it does not list is a *tenant*. The *platform* is everything else.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub struct Compilation {
     secrets: Secrets,
     /// The number of Consumers by tenant namespace, or by `None` for the platform.
     consumer_counts: OrdMap<Option<String>, usize>,
-    /// Tracks namespaces for the warnings that apply if `platformNamespaces` is not set.
+    /// Without `platformNamespaces`, all namespaces are trusted alike. This tracks them, to warn about that.
     shared: SharedNamespaces,
     base: Arc<Base>,
     consumers: ConsumerSet,
@@ -61,12 +62,14 @@ pub struct Replacement {
 struct Pending {
     is_base_outdated: bool,
     secrets: Vec<Arc<Loaded>>,
+    /// The new resource for each changed name, or `None` if it was removed.
     consumers: Changes,
     budgets: Changes,
 }
 
 impl Compilation {
-    /// Returns the configuration after `changes`. It equals a full compilation, in the order of files and lines.
+    /// Returns the configuration after `changes`. The result is the same as that of compiling all resources from
+    /// scratch, sorted by file and line.
     #[must_use]
     pub fn update(&self, changes: &[Replacement], settings: &CompileSettings) -> Self {
         let mut pending = Pending::default();
@@ -108,7 +111,8 @@ impl Compilation {
                 continue;
             }
 
-            // Of the resources with one name, the first valid one applies.
+            // Of the resources with one name, the first valid one applies. `ptr_eq` is true if this one was just
+            // inserted.
             let first =
                 by_name.entry((loaded.kind, loaded.name.clone())).or_insert_with(|| Arc::clone(&loaded));
             if first.is_rejected() {
@@ -188,6 +192,7 @@ impl Compilation {
 
     /// Whether the same tenants have Consumers in both configurations.
     fn has_same_tenants_as(&self, other: &Self) -> bool {
+        // `ptr_eq` is a shortcut for a map that is unchanged. `flatten` skips the platform's key, which is `None`.
         self.consumer_counts.ptr_eq(&other.consumer_counts)
             || self.consumer_counts.keys().flatten().eq(other.consumer_counts.keys().flatten())
     }
@@ -227,7 +232,8 @@ impl Compilation {
 
     /// Removes resources, and notes in `pending` what must be compiled because of that.
     fn remove(&mut self, resources: &[&Arc<Loaded>], pending: &mut Pending) {
-        let mut others = HashSet::new();
+        // These are identified by address, because their names may repeat.
+        let mut removed_others = HashSet::new();
         for loaded in resources {
             self.shared.remove(loaded);
             match loaded.kind {
@@ -246,13 +252,13 @@ impl Compilation {
                     pending.budgets.insert(String::from(&loaded.name).into(), None);
                 }
                 _ => {
-                    others.insert(Arc::as_ptr(loaded));
+                    removed_others.insert(Arc::as_ptr(loaded));
                 }
             }
         }
 
-        if !others.is_empty() {
-            Arc::make_mut(&mut self.others).retain(|loaded| !others.contains(&Arc::as_ptr(loaded)));
+        if !removed_others.is_empty() {
+            Arc::make_mut(&mut self.others).retain(|loaded| !removed_others.contains(&Arc::as_ptr(loaded)));
             pending.is_base_outdated = true;
         }
     }
@@ -264,6 +270,7 @@ impl Compilation {
         let settings = self.settings.clone().unwrap_or_default();
         let old = Arc::clone(&self.base);
 
+        // A changed Secret affects the base only if the base refers to it.
         if is_base_outdated || secrets.iter().any(|secret| old.snapshot.references.contains(secret)) {
             let mut problems = Vec::new();
             let index = Index::new(&self.others, &self.secrets, &settings, &mut problems);
@@ -282,6 +289,7 @@ impl Compilation {
         let index = Index::new(&[], &self.secrets, &settings, &mut Vec::new());
         let changed_attributes = self.consumers.update(consumers, &index, &self.base, &mut self.table);
 
+        // If a team or another attribute appeared or disappeared, the Budgets that match it are checked again.
         self.budgets.mark_matching(&changed_attributes, &mut budgets);
         let context = BudgetContext::new(&index, &self.base, &self.consumers);
         self.budgets.update(budgets, &context, &mut self.table);

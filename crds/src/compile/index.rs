@@ -1,4 +1,7 @@
 //! Indexes all resources by kind and name. The first resource with a name is used, and duplicates are reported.
+//!
+//! `Loaded` is a parsed resource with its source location. A *rejected* resource is one that failed validation. An
+//! `expected` text completes a problem's message, as in "expected an existing Secret".
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +70,8 @@ pub(super) struct Index<'a> {
     slices: BTreeMap<ResourceName, Vec<&'a EndpointSliceContent>>,
     namespaces: Entries<'a, NamespaceContent>,
     pods: Entries<'a, PodContent>,
-    /// The Secrets, ConfigMaps, Services, slices, namespaces and pods that were looked up.
+    /// The Secrets, ConfigMaps, Services, slices, namespaces and pods that were looked up. A cluster has many of these,
+    /// and only a change to one that is recorded here requires a new compilation.
     references: RefCell<ReferenceSet>,
     pub(super) pools: Entries<'a, InferencePoolSpec>,
     pub(super) traffic_policies: Entries<'a, BackendTrafficPolicySpec>,
@@ -133,6 +137,7 @@ impl<'a> Index<'a> {
                 Resource::SecurityPolicy(spec) => index.access_policies.add(loaded, spec),
                 Resource::QuotaPolicy(spec) => index.quota_policies.add(loaded, spec),
                 Resource::McpRoute(spec) => index.mcp_routes.add(loaded, spec),
+                // These kinds are indexed elsewhere, where their duplicates are detected too.
                 Resource::Secret(_) | Resource::Consumer(_) | Resource::Budget(_) => true,
                 Resource::Capacity(spec) => index.capacities.add(loaded, spec),
                 Resource::ContentLog(spec) => index.content_logs.add(loaded, spec),
@@ -259,7 +264,8 @@ impl<'a> Index<'a> {
         self.references.borrow_mut().record(kind, name);
     }
 
-    /// Indexes a slice by its Service. The slice's own name is not used, so it never conflicts.
+    /// Indexes an EndpointSlice by its Service. Always returns true ("the name is new"), because its own name is
+    /// unused.
     fn add_slice(&mut self, loaded: &Loaded, slice: &'a EndpointSliceContent) -> bool {
         if let Some(service) = loaded.metadata().labels.get(SERVICE_LABEL) {
             let service = ResourceName::new(&*loaded.name.namespace, service);
@@ -278,6 +284,8 @@ impl<'a> Index<'a> {
         if self.rejected.contains(&(kind, name)) {
             expected_valid(kind, name)
         } else {
+            // A well-known backend such as `openai` is created automatically once its API key is set, so the text says
+            // how.
             let provider =
                 PROVIDERS.iter().find(|(known, _)| kind == "AIServiceBackend" && name.name == *known);
             let hint = match provider {
@@ -293,14 +301,14 @@ impl<'a> Index<'a> {
         self.rejected.iter().any(|(rejected, found)| *rejected == kind && *found == name)
     }
 
-    /// Whether the resource has an access policy that cannot be enforced.
+    /// Whether an access policy that cannot be enforced targets `name` as one of `kinds`, or its whole namespace.
     pub(super) fn has_unenforceable_policy(&self, kinds: &[&str], name: &ResourceName) -> bool {
         let everything = (String::new(), ResourceName::new(&*name.namespace, ""));
         let named = |kind: &&str| self.without_access.contains(&((*kind).to_owned(), name.clone()));
         self.without_access.contains(&everything) || kinds.iter().any(named)
     }
 
-    /// Disables the targets of a policy that cannot be enforced.
+    /// Disables the targets of a policy that cannot be enforced, so that they are never served without its protection.
     pub(super) fn disable_targets(&mut self, namespace: &str, policy: &RejectedPolicy) {
         if policy.kind == Protection::Access && policy.targets.is_empty() {
             // The targets are selectors or unreadable, so they could be anything in the namespace.

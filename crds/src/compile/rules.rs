@@ -1,4 +1,7 @@
 //! Compiles AIGatewayRoute rules: matches become route table entries, and backend references become candidates.
+//!
+//! A *candidate* is a backend with its settings for one rule, such as its weight and priority. Every match is a list of
+//! header conditions, because routes see the requested model as a header too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,6 +30,7 @@ use crate::snapshot::{
     Rule, TableBuilder, ValueMatch,
 };
 
+/// The route annotation that chooses whether a translation refuses or drops the request fields that it does not know.
 const UNKNOWN_FIELDS: &str = "tollgate.dev/unknown-fields";
 
 /// The request timeout of an HTTPRoute whose `timeouts` omit `request`.
@@ -72,12 +76,15 @@ pub(super) fn compile(
         if let Some(timeouts) = timeouts
             && timeouts.request.is_some()
         {
-            read_timeouts(route.loaded, &path, timeouts, problems); // Only to report problems.
+            // This call only reports problems. The values come from `timeouts::resolve` below, which also considers the
+            // traffic policy.
+            read_timeouts(route.loaded, &path, timeouts, problems);
         }
         let on_full = super::quota::on_full(route.loaded, name.as_deref(), problems);
         let conditions = read_matches(route, &path, matches, problems);
         let candidates = candidates(context, route, &path, backend_refs, &conditions, problems);
         let created_at_s = models_created_at.as_deref().and_then(parse_unix_seconds);
+        // How the rule's models appear in `/v1/models`, unless they are excluded.
         let listing = (!exclude_from_models_endpoint).then(|| Listing {
             owned_by: models_owned_by.clone().unwrap_or_else(|| DEFAULT_MODEL_OWNER.to_owned()),
             created_at_s: created_at_s.unwrap_or(route.loaded.created_at_s),
@@ -174,9 +181,10 @@ fn read_matches(
                     problems.push(route.loaded.ignored(&format!("{field}.name"), expected));
                 }
                 Ok(condition) => conditions.push(condition),
-                Err((name, expected)) => {
-                    let value = if name == "value" { &*header.value } else { &*header.name };
-                    problems.push(route.loaded.problem(&format!("{field}.{name}"), excerpt(value), expected));
+                Err((invalid_field, expected)) => {
+                    let value = if invalid_field == "value" { &*header.value } else { &*header.name };
+                    let field = format!("{field}.{invalid_field}");
+                    problems.push(route.loaded.problem(&field, excerpt(value), expected));
                     is_valid = false;
                 }
             }
@@ -202,6 +210,8 @@ pub(super) fn read_header(header: &HttpHeaderMatch) -> Result<HeaderMatch, (&'st
     Ok(HeaderMatch { name, value })
 }
 
+/// Compiles a rule's backend references, in the order in which they are tried. Fallbacks for prompts that exceed a
+/// context window come last.
 fn candidates(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_>,
@@ -250,6 +260,7 @@ fn candidate(
     let loaded = route.loaded;
     let own_ns = loaded.name.namespace.as_str();
     let target = backends::target(loaded, reference);
+    // The schema allows only `InferencePool` as an explicit kind.
     let (target_group, target_kind, exists) = match kind {
         Some(_) => (POOL_GROUP, "InferencePool", context.index.pools.find(&target).is_some()),
         None => (AI_GROUP, "AIServiceBackend", context.index.service_backends.find(&target).is_some()),
@@ -262,6 +273,7 @@ fn candidate(
         let usable = context.backends.get(&backends::backend_name(loaded, reference));
         usable.ok_or_else(|| format!("a valid {target_kind} (see the problems reported for {target})"))
     });
+    // The edits are read before any early return, so that their problems are reported too.
     let edits = edits::read(loaded, path, header_mutation.as_ref(), body_mutation.as_ref(), problems);
     let usable = match found {
         Ok(usable) => usable,

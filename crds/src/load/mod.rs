@@ -4,7 +4,11 @@
 //! text ─ split ─▶ documents ─ yaml ─▶ JSON value + line of every node ─ object ─▶ Loaded
 //! ```
 //!
-//! A document that fails at any step becomes a problem. The other documents still load.
+//! A document that fails at any step becomes a problem. The other documents still load. An invalid resource loads as a
+//! *placeholder*, which has only its kind and name, so that whatever depends on it can fail safely.
+//!
+//! *Shorthands*, or short forms, are abbreviations that an operator's files may use, such as `models` in a route's
+//! rule. They are expanded into standard fields.
 
 mod foreign;
 mod inline_backend;
@@ -159,6 +163,7 @@ fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loade
 }
 
 fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
+    // The source records each variable that it uses, so that it can be loaded again with the same values.
     let used = RefCell::new(BTreeMap::new());
     let recording_lookup = |name: &str| {
         let value = variables?(name)?;
@@ -166,6 +171,7 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
         Some(value)
     };
     let read = yaml::read(&source.text, source.line, variables.is_some().then_some(&recording_lookup));
+    // A syntax error leaves no tree. An unresolved variable leaves a tree and an error.
     let (mut tree, mut errors) = read.unwrap_or_else(|error| (None, vec![error]));
 
     let mut warnings = Vec::new();
@@ -178,7 +184,8 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
     }
     source.variables = variables.is_some().then(|| used.into_inner());
 
-    // A resource with an unresolved variable, in its own text or in its list, loads only as a placeholder.
+    // A resource with an unresolved variable loads only as a placeholder. `item` is set if the text is one item of a
+    // `kind: List`, and `sound` says that the list had no such error either.
     let is_complete = errors.is_empty() && source.item.is_none_or(|item| item.sound);
     let problem = |error: yaml::DocumentError| Problem {
         resource: source.label.clone(),
@@ -196,6 +203,7 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
     let origin = object::Origin { label: source.label.clone(), is_complete, source: &source };
     match tree {
         Some((value, mut lines)) => {
+            // The list used variables, whose values may be secret and are now part of the item's text.
             if source.item.is_some_and(|item| item.hidden) {
                 lines.mark_secret();
             }
@@ -227,8 +235,10 @@ impl Loaded {
         }
     }
 
-    /// The object as JSON, with variables substituted. It may contain secrets. A Consumer or Budget keeps it from now
-    /// on, so a loop over them should use [`Loaded::to_json`].
+    /// The object as JSON, with variables substituted. It may contain secrets.
+    ///
+    /// For a Consumer or Budget, this parses the source again and caches the result for good. A loop over many of them
+    /// should use [`Loaded::to_json`] instead.
     pub fn json(&self) -> &Value {
         &self.details().json
     }
@@ -262,6 +272,7 @@ impl Loaded {
             .expect("a source always loads the same resource")
     }
 
+    /// Only routes have `models`, and routes keep their details, so nothing is parsed here.
     fn models(&self) -> &[Vec<String>] {
         self.details.get().map_or(&[], |details| &details.models)
     }
@@ -299,12 +310,14 @@ impl Loaded {
     /// Consumer that an earlier release created.
     pub fn identity(&self) -> u64 {
         let Resource::Consumer(spec) = &self.resource else { return self.stored_identity };
+        // `spec.identity` is written as `id-` and a hexadecimal number.
         let declared =
             spec.identity.as_deref().and_then(|text| u64::from_str_radix(text.strip_prefix("id-")?, 16).ok());
         declared.unwrap_or(self.stored_identity)
     }
 
-    /// The first credential that a Consumer's own manifest defines.
+    /// A text that identifies the first credential in a Consumer's own manifest: a key's hash, or else a token's issuer
+    /// and subject joined by a NUL, or else a certificate's name.
     pub fn first_credential(&self) -> Option<String> {
         let Resource::Consumer(spec) = &self.resource else { return None };
         let key = spec.api_keys.iter().find_map(|key| key.hash.as_deref()).map(str::to_owned);

@@ -1,5 +1,9 @@
 //! Loads one document as a resource, or as several if it is a list: identifies the kind, then validates metadata and
 //! content.
+//!
+//! A `Shape` is a parsed schema, and `Lines` maps each field to its line in the file. An invalid object loads as a
+//! *placeholder*, which has only its kind and name, so that whatever depends on it can fail safely. *Shorthands*, or
+//! short forms, are abbreviations that only an operator's files may use.
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -100,6 +104,7 @@ pub(super) fn load(
                 label: label.clone(),
                 text: item.to_string().into(),
                 variables: None,
+                // The item's text already has the values of the list's variables, which may be secret.
                 item: Some(ListItem { hidden: origin.source.has_variables(), sound: origin.is_complete }),
             };
             let origin = Origin { label, is_complete: origin.is_complete, source: &source };
@@ -118,7 +123,8 @@ fn load_one(
     loaded: &mut Vec<Loaded>,
     problems: &mut Vec<Problem>,
 ) {
-    // These credentials look like the names of variables. They must be found before a key is replaced by its hash.
+    // Find the credentials that look like a variable which was never substituted, such as `$API_KEY`, to warn about
+    // them below. This must happen before the shorthands replace a key by its hash.
     let suspects = unexpanded::in_spec(&json["spec"]);
     // Only an operator's files have variables, and only they may use shorthands.
     let allows_shorthands = origin.source.variables.is_some();
@@ -137,8 +143,8 @@ fn load_one(
             return;
         }
     };
-    // Quotes are corrected in `fields`, which is validated next, and also in `json`. The cluster stores that JSON, and
-    // every node reads it without shorthands.
+    // An operator's files may have `"3"` for 3, and the like. This is corrected in `fields`, which is validated next.
+    // It is also corrected in `json`, because the cluster stores that, and nodes read it back strictly.
     if allows_shorthands && let Some(stored) = json.as_object_mut() {
         known.shape().correct_quotes(stored);
         known.shape().correct_quotes(&mut fields);
@@ -199,6 +205,7 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     if !errors.is_empty() {
         return Err(errors);
     }
+    // The status is discarded, except for the kinds whose status Tollgate reads. It is put back for those below.
     let status = fields.remove("status");
     let origin = origin.named(&kind, fields.get("metadata"));
     let known = find(&origin, lines, &api_version, &kind)?;
@@ -227,6 +234,7 @@ fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem>
     if kinds().iter().any(is_exact) {
         return None;
     }
+    // `intended` is the supported kind that the author probably meant.
     let Some(intended) = intended::kind(json) else {
         let names: Vec<_> = kinds().iter().map(|known| known.kind).collect();
         let expected = format!("one of {}", names.join(", "));
@@ -235,6 +243,7 @@ fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem>
         return is_short_form.then(|| origin.problem(lines, "kind", actual("kind"), &expected));
     };
     let origin = origin.named(intended.kind, json.get("metadata"));
+    // If the kind is right, the mistake is in the group.
     Some(if json["kind"] == intended.kind {
         origin.problem(lines, "apiVersion", actual("apiVersion"), &intended.api_version())
     } else {
@@ -296,6 +305,7 @@ fn content(
     };
 
     let mut errors = check(&mut value, known.shape(), "", &|path| lines.text(path));
+    // A Budget's unit is a name or a CEL mapping, so the schema's own message is replaced by one with examples.
     let is_unit = |error: &&mut SchemaError| known.definition.kind == "Budget" && error.path == "spec.unit";
     for error in errors.iter_mut().filter(is_unit) {
         "a unit such as requests or totalTokens, or cost with a limit such as 100 USD"

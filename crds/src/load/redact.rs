@@ -1,4 +1,8 @@
-//! Hides the secrets of a resource, by the marks in its schema, and restores them when that view is applied again.
+//! Hides the secrets of a resource for display, and restores them if a user applies the displayed resource again.
+//!
+//! The schema (`Shape`) marks each secret field with a [`Secrecy`]: `Value` is hidden from everyone, `AdminOnly` from
+//! everyone but admins, and `Url` has only its secret parts hidden. The *short form* of an AIServiceBackend has `url`
+//! and `apiKey` directly in its spec, and is not in the schema.
 //!
 //! A resource may be invalid, with a secret in a misspelled or misplaced field. A field that the schema does not know
 //! is therefore hidden if it stands beside a secret field, or has the name of one.
@@ -11,7 +15,7 @@ use super::{Loaded, ResourceSource, inline_backend, intended, lines, object, sca
 use crate::problem::Problem;
 use crate::schema::{Audience, REDACTED, Secrecy, Shape, ShapeKind, push_index, push_key, redact_url};
 
-/// The fields that no schema has, and that hold no secret.
+/// The top-level fields that every resource has. They are not in a kind's schema, and hold no secret.
 const HEAD_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 const PUBLIC_METADATA: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "uid"];
 /// The field names that count as secret where the schema does not know the field.
@@ -26,6 +30,7 @@ impl ResourceSource {
     pub fn redacted(&self, audience: Audience) -> Value {
         let Some(mut value) = self.to_raw_json() else { return Value::Null };
         let kind = kind_of(&value).unwrap_or_default();
+        // A hidden list item had variables substituted into its text, so any of its values may be secret.
         let is_all_secret =
             kind == "Secret" || self.item.is_some_and(|item| item.hidden) || !value.is_object();
         if is_all_secret {
@@ -78,6 +83,7 @@ struct View {
 impl View {
     /// Hides the secrets in the field `name`. `shape` is the field's schema, if it has one.
     fn redact(self, name: &str, value: &mut Value, shape: Option<&Shape>) {
+        // A schema that allows anything says nothing about secrets, so it counts as no schema.
         let shape = shape.filter(|shape| !matches!(shape.kind, ShapeKind::Any));
         let secrecy = match shape {
             // A key may have been written in place of its hash.
@@ -101,6 +107,7 @@ impl View {
             (None, Value::Object(fields)) => {
                 for (name, field) in fields {
                     match shape.and_then(|shape| shape.child(name)) {
+                        // An unknown field beside a secret one may be a misspelling of it.
                         None if shape.is_some_and(holds_secret) => self.hide(Secrecy::Value, field),
                         child => self.redact(name, field, child),
                     }
@@ -164,7 +171,8 @@ fn hide_all(value: &mut Value) {
     }
 }
 
-/// The short form of an AIServiceBackend is not in the schema. Its key may be misspelled or indented too little.
+/// Hides every field of an AIServiceBackend that is not known to be safe. The API key of the short form could be in any
+/// of them, if its name is misspelled or it is indented too little.
 fn hide_inline_backend(value: &mut Value) {
     for (name, field) in value.as_object_mut().into_iter().flatten() {
         match (name.as_str(), field) {
@@ -184,7 +192,7 @@ fn hide_inline_backend(value: &mut Value) {
     }
 }
 
-/// The fields that not even admins see, each as the last two names on its path.
+/// The fields that not even admins see, each as the last two names on its path, in the form `parent.name`.
 pub fn secret_fields() -> BTreeSet<String> {
     fn collect(parent: &str, name: &str, shape: &Shape, all: &mut BTreeSet<String>) {
         if shape.secrecy.is_some_and(|secrecy| secrecy != Secrecy::AdminOnly) {
@@ -202,7 +210,7 @@ pub fn secret_fields() -> BTreeSet<String> {
     all
 }
 
-/// The offending value of a problem, without what the mark of its field hides.
+/// Redacts `value` for a problem's message, if the field at `path` or one above it is marked as secret.
 pub(super) fn problem_value(kind: &str, path: &str, value: String) -> String {
     let mut shape = object::shape_of(kind);
     let secrecy = lines::segments(path).find_map(|segment| {
@@ -268,7 +276,8 @@ struct Restorer {
 }
 
 impl Restorer {
-    /// `inherited` is the mark of a field above. The error is the path of a value that `stored` does not have.
+    /// Restores the secrets in `value`, which is at `path`. `stored` is the same place in the stored resource, and
+    /// `inherited` is the secrecy of an enclosing field. The error is the path of a value that `stored` does not have.
     fn restore(
         self,
         path: String,
@@ -305,6 +314,7 @@ impl Restorer {
                     Some(secret) if self.has_variables => *text = secret.replace('$', "$$"),
                     Some(secret) => secret.clone_into(text),
                     None if secrecy == Secrecy::Url || text == REDACTED => return Err(path),
+                    // The text merely contains the placeholder's word, so it is a new secret.
                     None => {}
                 }
                 Ok(())

@@ -1,4 +1,7 @@
 //! Parses one YAML document into a JSON value and the line of every node. Depth and size limits stop alias bombs.
+//!
+//! An *anchor* (`&name`) labels a node, and an *alias* (`*name`) repeats it. Nested aliases can make a tiny document
+//! expand enormously. `Lines` has the same structure as the value, with the line number of each node.
 
 use std::collections::HashMap;
 
@@ -23,6 +26,9 @@ pub(super) type Tree = (Value, Lines);
 
 /// The maximum nesting depth: deeper than any resource, and safe for recursive code.
 const MAX_DEPTH: usize = 64;
+/// The parser's anchor ID for a node that has no anchor.
+const NO_ANCHOR: usize = 0;
+
 /// The maximum number of nodes in a document, with aliases expanded.
 const MAX_NODES: usize = 500_000;
 
@@ -76,9 +82,11 @@ fn expected(line: &str) -> &'static str {
 struct Reader<'v> {
     first_line: usize,
     variables: Variables<'v>,
+    /// The lists and mappings that have begun but not ended, outermost first.
     open: Vec<OpenCollection>,
     /// The value and node count of each anchor, by anchor ID.
     anchors: HashMap<usize, (Tree, usize)>,
+    /// The number of nodes so far, with aliases expanded.
     nodes: usize,
     root: Option<Tree>,
     errors: Vec<DocumentError>,
@@ -127,7 +135,7 @@ impl Reader<'_> {
                 };
                 let before = self.nodes;
                 self.count(size, line)?;
-                self.complete(tree, 0, line, before)
+                self.complete(tree, NO_ANCHOR, line, before)
             }
             Event::SequenceStart(anchor, _) => {
                 self.begin(anchor, line, OpenKind::List(Vec::new(), Vec::new()))
@@ -177,7 +185,7 @@ impl Reader<'_> {
         line: usize,
         nodes_before: usize,
     ) -> Result<(), DocumentError> {
-        if anchor > 0 {
+        if anchor != NO_ANCHOR {
             self.anchors.insert(anchor, (tree.clone(), self.nodes - nodes_before));
         }
         let (value, own_lines) = tree;
@@ -233,6 +241,7 @@ impl Reader<'_> {
         line: usize,
     ) -> Result<Tree, DocumentError> {
         self.count(1, line)?;
+        // Quotes or the tag `!!str` make a scalar a string. Otherwise its type is inferred from its text.
         let is_string = match tag {
             None => style != ScalarStyle::Plain,
             Some(tag) if tag.is_yaml_core_schema() => tag.suffix == "str",
@@ -248,10 +257,12 @@ impl Reader<'_> {
             }
             Ok(Substituted { text, has_variable }) => {
                 let value = scalar::plain(&text);
+                // A variable's text is kept, in case the schema expects a string where YAML saw a number.
                 Ok((value, Lines { text: has_variable.then_some(text), ..lines(has_variable) }))
             }
             Err(error) => {
                 let field = self.path();
+                // Parsing continues with a null, so that all variable errors are reported at once.
                 self.errors.push(DocumentError { line, field, value: error.value, expected: error.expected });
                 Ok((Value::Null, lines(true)))
             }
@@ -295,6 +306,7 @@ fn merge(fields: &mut Map<String, Value>, lines: &mut Vec<(String, Lines)>, (val
             }
         }
         (Value::Array(items), Children::List(item_lines)) => {
+            // `<<: [*a, *b]` merges several mappings.
             items.into_iter().zip(item_lines).for_each(|tree| merge(fields, lines, tree));
         }
         (other, _) => {

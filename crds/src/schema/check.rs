@@ -1,5 +1,7 @@
 //! Validates a value against a schema the way a Kubernetes API server does: drops nulls, applies defaults, rejects
 //! unknown fields, and evaluates CEL rules only on otherwise valid values. Reports all errors, not only the first.
+//!
+//! A `Shape` is a parsed schema. An error's `expected` text completes a message, as in "expected a mapping".
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -43,6 +45,7 @@ pub(crate) fn check(
 }
 
 struct Checker<'t> {
+    /// The path of the value that is being checked. It grows and shrinks as the checker descends and returns.
     path: String,
     errors: Vec<SchemaError>,
     texts: SourceTexts<'t>,
@@ -70,20 +73,23 @@ impl Checker<'_> {
                 *value = Value::String(number.to_string());
             }
             (ShapeKind::String(text), value @ (Value::Number(_) | Value::Bool(_))) => {
-                // A number or boolean stands where a string belongs. If quotes would fix it, only that is reported.
-                // Otherwise the errors of its text are reported.
+                // A number or boolean stands where a string belongs. It is checked as if it had been quoted. If it then
+                // passes, or is an amount that `convert` accepts, the only error is the missing quotes. Otherwise the
+                // errors from that check stay.
                 self.text(&value.to_string(), text);
                 if self.errors.len() == before || shape.kind.convert(value).is_some() {
                     self.errors.truncate(before);
                     self.report(summarize(value), "a string (put it in quotes)".to_owned());
                 }
             }
+            // The opposite mistake, such as `"3"` where an integer belongs.
             (kind, value) if kind.convert(value).is_some() => {
                 self.report(value.to_string(), kind.expected() + " without quotes");
             }
             (kind, value) => self.report(summarize(value), kind.expected()),
         }
-        if self.errors.len() == before && !shape.rules.is_empty() {
+        let is_valid_so_far = self.errors.len() == before;
+        if is_valid_so_far && !shape.rules.is_empty() {
             self.rules(value, &shape.rules);
         }
     }
@@ -144,6 +150,7 @@ impl Checker<'_> {
             let end = self.path.len();
             push_index(&mut self.path, index);
             self.value(item, &shape.item);
+            // The text that must differ between items, and the `expected` text in case it does not.
             let key = match &shape.unique {
                 Uniqueness::None => None,
                 Uniqueness::Items => Some((item.to_string(), "unique entries".to_owned())),
@@ -214,7 +221,8 @@ impl Checker<'_> {
 }
 
 impl Shape {
-    /// Adds and removes the quotes that change no meaning in a mapping's fields.
+    /// Adds or removes quotes throughout a mapping, wherever the schema expects another type and the meaning is clear.
+    /// For example, `"3"` becomes 3 in an integer field.
     pub(crate) fn correct_quotes(&self, fields: &mut Map<String, Value>) {
         let ShapeKind::Object(object) = &self.kind else { return };
         for (name, value) in fields {
@@ -232,7 +240,11 @@ impl Shape {
                     list.item.correct_value(item);
                 }
             }
-            (kind, value) => *value = kind.convert(value).unwrap_or_else(|| value.take()),
+            (kind, value) => {
+                if let Some(converted) = kind.convert(value) {
+                    *value = converted;
+                }
+            }
         }
     }
 }
@@ -247,8 +259,8 @@ impl ShapeKind {
             }
             (Self::Boolean, Value::String(text)) => text.parse::<bool>().ok().map(Value::from),
             (Self::String(StringShape { pattern: Some(pattern), .. }), Value::Number(number)) => {
-                // The schema has no type for amounts, so the field's pattern is probed with a decimal number and a
-                // letter.
+                // The schema has no type for amounts. A field counts as one if its pattern accepts a decimal number and
+                // rejects a letter.
                 let is_amount = pattern.get().is_match("0.5") && !pattern.get().is_match("a");
                 if !is_amount {
                     return None;

@@ -120,7 +120,8 @@ impl Expression {
         }
     }
 
-    /// Evaluates with zero, few and many tokens: types do not depend on the counts, but the branch taken does.
+    /// Evaluates the expression with zero, few and many tokens, so that different branches are taken. Fails on any type
+    /// error, or if no sample produces a value.
     fn try_samples(&self) -> Result<(), String> {
         let mut last_error = None;
         let mut any_succeeded = false;
@@ -158,6 +159,7 @@ impl Expression {
             if let Expr::Call(call) = &node.expr
                 && call.func_name == CONDITIONAL_OPERATOR
             {
+                // The first argument is the condition.
                 for arm in call.args.iter().skip(1) {
                     if let Err(error) = context.resolve(arm)
                         && let EvalError::Type(text) = EvalError::from(&error)
@@ -243,17 +245,18 @@ fn check_complexity(text: &str) -> Result<(), String> {
     if text.len() > MAX_EXPRESSION_BYTES {
         return Err(format!("the expression has {} bytes, the limit is {MAX_EXPRESSION_BYTES}", text.len()));
     }
-    // String literals are skipped only if their quotes are unambiguous: no escapes or triple quotes. Otherwise the
-    // characters inside literals also count as operators and brackets.
-    let simple = !text.contains('\\') && !text.contains("\"\"\"") && !text.contains("'''");
+    // Characters inside string literals are not counted, but only if the literals are easy to delimit: the text has no
+    // escapes or triple quotes. Otherwise every character counts.
+    let skips_literals = !text.contains('\\') && !text.contains("\"\"\"") && !text.contains("'''");
     let mut depth = 0_usize;
     let mut max_depth = 0;
     let mut operators = 0_usize;
+    // The quote character of the string literal that is open, if any.
     let mut quote = None;
     let mut previous = b' ';
     for byte in text.bytes() {
         match byte {
-            b'"' | b'\'' if simple => match quote {
+            b'"' | b'\'' if skips_literals => match quote {
                 None => quote = Some(byte),
                 Some(open) if open == byte => quote = None,
                 Some(_) => {}
@@ -273,6 +276,7 @@ fn check_complexity(text: &str) -> Result<(), String> {
         max_depth = max_depth.max(depth);
         previous = byte;
     }
+    // `in` is the only operator that is a word.
     operators += text.split_ascii_whitespace().filter(|word| *word == "in").count();
     if max_depth * BRACKET_COMPLEXITY + operators > MAX_COMPLEXITY {
         return Err(format!(

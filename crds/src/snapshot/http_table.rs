@@ -2,6 +2,9 @@
 //!
 //! Hosts are matched as in [`super::RouteTable`]. Within a host, Gateway API's precedence applies: exact path, longest
 //! prefix, method, most headers, most query parameters, oldest route, route name, rule order.
+//!
+//! A *match* is one element of a rule's `matches`: conditions that must all hold. A *candidate* is one of a rule's
+//! backends, with its weight.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -111,7 +114,8 @@ pub struct MatchedHttpRule {
     pub rule: Arc<HttpRule>,
     /// The length of the matched path prefix, in bytes.
     pub prefix: usize,
-    /// The specificity of the route's hostname. See `RouteTable::host_specificity`.
+    /// How specific the matched hostname is, for comparison with a match in the table of model routes. See
+    /// `RouteTable::host_specificity`.
     pub host_specificity: usize,
 }
 
@@ -140,7 +144,7 @@ struct Entry {
     rule: Arc<HttpRule>,
 }
 
-/// A match to insert into the table. Entries are ordered by route, rule and match.
+/// A match to insert into the table, with its rule and the listeners and hosts that the route is attached to.
 pub(crate) type NewHttpEntry = (HttpMatch, Arc<HttpRule>, Arc<[Attachment]>);
 
 /// The precedence of a match. The fields are compared in order, and the greater rank wins.
@@ -155,6 +159,7 @@ struct MatchRank {
 }
 
 impl HttpTable {
+    /// `entries` must be in order of route, rule and match. The sort is stable, so that order breaks ties in rank.
     pub(crate) fn new(mut entries: Vec<NewHttpEntry>) -> Self {
         entries.sort_by_key(|(matches, ..)| Reverse(matches.rank()));
         let mut table = Self { hosts: HostMap::default(), is_empty: entries.is_empty() };
@@ -187,7 +192,7 @@ impl HttpTable {
         None
     }
 
-    /// Returns the rule of each match, with each listener that it is attached to.
+    /// Returns a pair for every match and every listener that serves it: the listener, and the match's rule.
     pub fn attachments(&self) -> Vec<(ListenerId, &Rule)> {
         let entries = self.hosts.patterns().into_values().flatten();
         entries.flat_map(|entry| entry.listener_ids.iter().map(|id| (*id, &*entry.rule.rule))).collect()
@@ -228,10 +233,10 @@ impl HttpMatch {
     /// Returns the length of the matched path prefix, or `None` if the request does not match.
     fn match_request(&self, request: &HttpMatchInput<'_>) -> Option<usize> {
         let prefix = self.path.match_path(request.path)?;
-        let method = self.method.as_ref().is_none_or(|method| method == request.method);
+        let method_matches = self.method.as_ref().is_none_or(|method| method == request.method);
         // A request to an HTTPRoute has no model, so the model name is empty.
-        let headers = || self.headers.iter().all(|header| header.matches("", request.headers));
-        let query = || {
+        let headers_match = || self.headers.iter().all(|header| header.matches("", request.headers));
+        let query_matches = || {
             self.query.iter().all(|(name, expected)| {
                 // Gateway API: if a parameter is repeated, only its first value is matched.
                 let mut pairs = form_urlencoded::parse(request.query.as_bytes());
@@ -240,7 +245,7 @@ impl HttpMatch {
                     .is_some_and(|(_, value)| expected.matches(value.as_bytes()))
             })
         };
-        (method && headers() && query()).then_some(prefix)
+        (method_matches && headers_match() && query_matches()).then_some(prefix)
     }
 }
 
@@ -259,7 +264,8 @@ impl PathCondition {
 }
 
 impl PathChange {
-    /// Rewrites `path`, of which the first `prefix` bytes were matched.
+    /// Rewrites `path`, of which the first `prefix` bytes were matched. For example, replacing the prefix `/old` by
+    /// `/new` turns `/old/a` into `/new/a`, and `/old` into `/new`. The result is never empty.
     pub fn apply(&self, path: &str, prefix: usize) -> String {
         match self {
             Self::Full(full) => full.clone(),

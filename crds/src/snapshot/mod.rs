@@ -1,6 +1,9 @@
 //! The compiled configuration: all references are resolved, defaults are applied, and everything is validated.
 //!
 //! A request uses one snapshot from start to end. Snapshots are immutable, and only [`crate::compile`] creates them.
+//!
+//! Capitalized names such as Guardrail and SignIn are kinds of resources. A *tenant* is a namespace with limited
+//! rights, as opposed to the namespaces of the platform's operator.
 
 mod backend;
 mod billing_account;
@@ -125,11 +128,11 @@ pub struct Snapshot {
     pub guardrails: Arc<[Arc<Guardrail>]>,
     /// The ContentLogs, including invalid ones that refuse requests.
     pub content_logs: Arc<[Arc<ContentLog>]>,
-    /// Where the Consumers and issuers of tenants are valid.
+    /// Limits where each tenant's Consumers and token issuers can authenticate.
     pub tenants: Arc<TenantTable>,
-    /// The providers' reports that the ledger can be compared with.
+    /// The provider accounts whose usage reports can be compared with the ledger.
     pub billing_accounts: Arc<[BillingAccount]>,
-    /// How people sign in, if they can.
+    /// The OpenID Connect settings with which people sign in. `None` if there is no valid SignIn.
     pub sign_in: Option<Arc<SignIn>>,
     /// The issuers of all SignIns, valid or not. `None` stands for an issuer that cannot be read.
     pub sign_in_issuers: Vec<Option<String>>,
@@ -157,7 +160,7 @@ pub struct Listener {
     pub name: String,
     /// The port that clients connect to.
     pub port: u16,
-    /// Where their connections arrive at a node.
+    /// Whether the listener shares the node's port with other Gateways, or has a port of its own behind its Service.
     pub address: ListenerAddress,
     /// Plaintext or TLS.
     pub protocol: Protocol,
@@ -223,7 +226,8 @@ pub struct Rule {
     pub objects: ObjectPolicy,
     /// Whether a translation refuses the request fields that it does not know, instead of dropping them.
     pub refuses_unknown_fields: bool,
-    /// What a request does if its backend has no capacity now. If `None`, the Capacity decides.
+    /// Whether a request waits or moves to another backend when its backend is at its Capacity's limit. If `None`, the
+    /// Capacity's own setting applies.
     pub on_full: Option<crate::OnFull>,
     /// The rule's index in this snapshot. Indexes are contiguous.
     pub index: usize,

@@ -5,6 +5,9 @@
 //! ```
 //!
 //! A session holds claims and no role, so a rule that is removed stops applying at once.
+//!
+//! The roles, from lowest to highest, are member, team admin, read-only and admin. Read-only sees every team, but
+//! cannot change anything or call models.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -130,6 +133,7 @@ impl SignIn {
     /// Reads a person from verified claims. An error is a message for that person.
     pub fn person(&self, claims: &Value, chosen_team: Option<String>) -> Result<Person, String> {
         let first = |name: &str| texts(claim(claims, name)).into_iter().next();
+        // OpenID Connect allows a subject of up to 255 characters, which is about twice the limit for names.
         let subject = first("sub").filter(|subject| subject.len() <= 2 * MAX_NAME_BYTES);
         let subject = subject.ok_or("the claim `sub` is missing or too long")?;
         let mut user = first(&self.user_claim).ok_or_else(|| {
@@ -193,8 +197,10 @@ impl SignIn {
         teams.sort();
         teams.dedup();
 
-        // Choosing a team lets a person who is also read-only act as its team admin or member.
+        // The person's roles in the team that they act for, highest first.
         let in_team = || all.iter().filter(|(_, other)| *other == team).map(|(role, _)| *role);
+        // Normally the highest role applies. But a person who chooses a team acts in their role in that team, even if
+        // they are also read-only, which ranks higher. An admin always stays an admin.
         let role = match chosen_team {
             Some(chosen) if !teams.contains(chosen) => {
                 return Err(format!("{user} is not in the team {chosen}"));
@@ -206,7 +212,9 @@ impl SignIn {
         };
         let may_call_models = role == Role::Admin || in_team().any(|role| role != Role::ReadOnly);
 
-        // A permission for one's own or one team's content must not grow with a role from another rule.
+        // `read_content` permits reading logged prompts and responses, as far as the rule's own role reaches. So it
+        // counts only if that role covers all teams (read-only or admin), or is exactly the role and team in use.
+        // Otherwise a member's permission for their own content would widen when another rule makes them a team admin.
         let read_content = self
             .rules
             .iter()
@@ -220,6 +228,7 @@ impl SignIn {
 
     /// The groups that some rule matches: those of the chosen team first, then by role.
     fn matched_groups(&self, groups: Vec<String>, chosen_team: Option<&str>) -> Vec<String> {
+        // The rank is the best pair of "gives the chosen team" and role. It is `None` if no rule matches the group.
         let rank = |group: &str| {
             let rules = self.rules.iter().filter(|rule| rule.matches_group(group));
             rules
@@ -262,7 +271,8 @@ impl RoleRule {
         self.group.as_ref().is_some_and(|pattern| matches(pattern, group))
     }
 
-    /// The rule's team, with `*` replaced by the text that it matched in `group`.
+    /// The rule's team, with `*` replaced by the text that it matched in `group`. For example, the group pattern
+    /// `team-*` and the team `*` give the group `team-search` the team `search`.
     fn team_for(&self, group: &str) -> Option<String> {
         let team = self.team.as_ref()?;
         if !team.contains('*') {
@@ -275,7 +285,8 @@ impl RoleRule {
     }
 }
 
-/// Names are used as ledger filters, in which `*` would match the rows of others.
+/// Whether `text` is valid as a user, team or organization. Names are used as ledger filters, in which `*` would match
+/// the rows of others.
 fn is_name(text: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&text.len()) && !text.contains(|c: char| c == '*' || c.is_control())
 }

@@ -9,6 +9,10 @@
 //!
 //! A lookup reads only the tables that match the host and, in each, the entries for the requested model and those
 //! without an exact model.
+//!
+//! An *entry* is one match of one rule, and its *rank* is its position in Gateway API's precedence order. The first
+//! matching entry normally wins. The exception is *specificity*: if a rule is written with `models`, a more specific
+//! name wins whatever its rank, so `gpt-4*` beats `gpt-*`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -34,7 +38,8 @@ pub struct RouteTable {
     rules: Vec<Arc<Rule>>,
     /// By index, the rules that are not excluded from the model list.
     listings: HashMap<usize, Listing, RandomState>,
-    /// The models of rejected routes. See `TableBuilder::block_models`.
+    /// The model patterns of invalid routes. Their requests are refused, and do not fall through to a less specific
+    /// rule.
     blocked_models: Vec<(Specificity, ValueMatch)>,
     #[cfg(test)]
     pub(crate) checked_count: std::sync::atomic::AtomicUsize,
@@ -46,6 +51,7 @@ struct HostTable {
     by_model: HashMap<String, Vec<Entry>, RandomState>,
     /// The entries without an exact model.
     other: Vec<Entry>,
+    /// The models that `/v1/models` lists for this host.
     listed: Vec<ModelListEntry>,
 }
 
@@ -54,6 +60,7 @@ struct HostTable {
 struct Entry {
     /// The position in precedence order. Lower ranks are tried first.
     rank: usize,
+    /// How specific the condition on the model is. `None` unless that is the entry's only condition.
     specificity: Option<Specificity>,
     listener_ids: Arc<[ListenerId]>,
     headers: Arc<[HeaderMatch]>,
@@ -252,6 +259,7 @@ impl HostTable {
 }
 
 impl Entry {
+    /// Whether this entry's model is so much more specific that it wins over `earlier`, which has the better rank.
     fn overrides(&self, earlier: &Self) -> bool {
         self.specificity.zip(earlier.specificity).is_some_and(|(own, earlier)| own.overrides(earlier))
     }
@@ -307,6 +315,7 @@ impl TableBuilder {
         self.entries.sort_by_cached_key(|entry| {
             // `models: ["*"]` matches every request, so it ranks below any real condition.
             let is_any = Specificity::of(&entry.headers, entry.syntax).is_some_and(Specificity::is_any_model);
+            // Entries with more conditions come first.
             (std::cmp::Reverse(entry.headers.len()), is_any)
         });
         let mut table =
@@ -331,6 +340,7 @@ fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
     let access = &entry.rule.access;
     for Attachment { listener_id, .. } in entry.attachments.iter() {
         let requirements = table.auth_requirements.entry(*listener_id).or_default();
+        // Rules with the same policy share one `Arc`, so duplicates are found by address.
         let address = access.as_ref().map(Arc::as_ptr);
         if !requirements.iter().any(|other| other.as_ref().map(Arc::as_ptr) == address) {
             requirements.push(access.clone());

@@ -1,6 +1,9 @@
 //! Manual budget adjustments: top-ups for the current window, and resets. Each is a quota state entry with a reason and
 //! an operator, recorded separately from spending. A strict budget therefore never spends more than its limit plus its
 //! adjustments. Requests with the same ID are idempotent.
+//!
+//! The API calls a top-up "give". A request's `for` field, `whom` in the struct and `selector` below, picks buckets by
+//! their `per` values. The *operator* is the caller. One with a *scope*, such as a team admin, sees only some buckets.
 
 mod delegation;
 mod new_bucket;
@@ -71,9 +74,11 @@ pub(super) async fn adjust(
     catch_up(member).await.map_err(|error| outcome_unknown(&error))?;
     wait_until_reconciled(&admin.gateway.config, member).await;
 
+    // The buckets that the caller may see, without any further filter.
     let selection = Selection::new(&admin, &principal, Vec::new());
     let config = admin.gateway.config.latest();
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
+    // No entries are returned for a retry, which goes straight to reading the recorded one.
     let entries = member.node.replica().with_state(|state| {
         entries(Adjuster { quota_state: state.quota(), operator }, &request, &id, clock::stamp())
     })?;
@@ -138,6 +143,7 @@ fn entries(
     }
 
     let (budget_id, budget) = find(quota_state, operator, &request.budget)?;
+    // The quota state's clock never goes back, so a node whose clock is behind uses that time.
     let context = BudgetContext { quota_state, operator, budget_id, budget, now: now.max(quota_state.now()) };
     let changes = match &request.amount {
         Some(amount) => vec![top_up(context, request.whom.as_deref(), amount)?],
@@ -199,6 +205,7 @@ fn top_up(
     let hint =
         if is_scoped { "; people count as part of your team after their first key or request" } else { "" };
     let key = match (budget.per.is_empty(), selector) {
+        // A budget without `per` has a single bucket.
         (true, None) => Key::default(),
         (_, selector) => match select_buckets(context, selector).as_deref() {
             Ok([one]) => one.name.key.clone(),
@@ -242,16 +249,18 @@ fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<
             && now < bucket.window.end
             && operator.selection.has_bucket(budget, &bucket.name.key)
     };
+    // The range covers all buckets, so there is no next page.
     let (open, _) = quota_state.buckets_at(now, 0..u32::MAX);
     let all: Vec<BucketView> = open.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };
 
+    // A selector may name one bucket's key, be a filter, or repeat a key in the form that listings show.
     let named = new_bucket::key(context, selector);
     let (found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
         let key = &bucket.name.key;
         named.as_ref() == Some(key)
             || key.matches_filter(&budget.per, selector)
-            || !budget.per.is_empty() && key.describe(&budget.per) == selector
+            || (!budget.per.is_empty() && key.describe(&budget.per) == selector)
     });
     if found.is_empty() { Err(selector_error(budget, Some(selector), &others)) } else { Ok(found) }
 }
@@ -301,6 +310,7 @@ pub(super) async fn log(AdminRequest { admin, principal, .. }: AdminRequest) -> 
     catch_up(member)
         .await
         .map_err(|reason| ApiError::unavailable(format!("cannot read the latest state: {reason}")))?;
+    // A caller with a scope sees only the changes to their own buckets. `None` means that the caller sees all.
     let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
     let entries = member.node.replica().with_state(|state| {
         let quota_state = state.quota();

@@ -1,4 +1,8 @@
 //! Lists resources with their problems, and applies changes atomically.
+//!
+//! The *store* is the replicated configuration, and each change gives it a new *revision*. A revision is *active* on a
+//! node once the node has compiled it and serves requests with it. A stored resource has the version as it was last
+//! `written`, and may also have a last `good` version, which serves while the written one is invalid.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -77,6 +81,7 @@ pub(super) async fn put(
     change(&admin, &ChangeRequest::Apply(manifests), options, &operator).await
 }
 
+/// Deletes the resources that the request body lists.
 pub(super) async fn delete_listed(
     AdminRequest { admin, operator, uri, body, .. }: AdminRequest,
 ) -> JsonResult<ChangeResult> {
@@ -106,7 +111,11 @@ pub(super) type Edit<'a> =
 
 /// The resources in a request body.
 pub(super) enum Manifests {
-    Text { name: String, text: String },
+    Text {
+        name: String,
+        text: String,
+    },
+    /// Resources in the form in which they are stored: each with its file name, line and variables.
     Written(Vec<ResourceSource>),
 }
 
@@ -114,6 +123,7 @@ pub(super) enum Manifests {
 #[derive(Clone, Copy)]
 pub(super) struct ChangeOptions {
     is_dry_run: bool,
+    /// Whether resources that come from configuration files may be changed too.
     scope: EditScope,
     /// If set, the change fails unless the store has this revision.
     revision: Option<u64>,
@@ -210,19 +220,24 @@ pub(super) async fn change(
             ));
         }
 
+        // Validates resources against the current ones, and returns the edits to the store.
         let applied = |request| {
             let request = ApplyRequest { scope, ..request };
             store.with_context(&current, |context| apply(&current.resources, request, context))
         };
+        // Warnings for the caller, in addition to those from validation.
         let mut notes = Vec::new();
         let edits = match request {
             ChangeRequest::Apply(body) => {
                 let mut request = body.load()?;
+                // The body may be the output of `get`, with redacted secrets, and may lack the keys that were created
+                // through the API. Both are taken from the stored resources.
                 request.restore_secrets(&current.resources);
                 notes = created_keys::keep(&mut request, &current.resources);
                 applied(request)
             }
             ChangeRequest::Edit(edit) => {
+                // An edit reads the compiled snapshot, which must therefore be as new as the store.
                 if !wait_until_active(admin, current.revision).await {
                     return Err(ApiError::unavailable(
                         "nothing was changed: this node is loading its configuration",
@@ -235,7 +250,8 @@ pub(super) async fn change(
         };
         let mut edits = edits.map_err(|problems| rejected(&problems))?;
 
-        // Recording a deleted key keeps its holder from adding it again. An `Edit` writes such records itself.
+        // If non-admins can add keys, each deleted key is recorded, so that its holder cannot add it again. An `Edit`
+        // writes such records itself.
         if !matches!(request, ChangeRequest::Edit(_))
             && has_self_service(&admin.gateway.config.latest().snapshot)
         {
@@ -246,6 +262,7 @@ pub(super) async fn change(
             ));
         }
 
+        // Nothing is written. The response previews the change, with its effect on budgets.
         if is_dry_run || edits.changes.is_empty() {
             let Json(result) = change_result(current.revision, &edits, notes, options);
             return Ok(Json(ChangeResult { budgets: budget_effects::of(admin, &edits), ..result }));
@@ -308,7 +325,7 @@ pub(super) async fn list(
 ) -> JsonResult<ResourceList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
 
-    // `Listing` ignores unknown parameters, so the rest of the query is checked here.
+    // `Listing` has read its own parameters. Of the remaining ones, `only` accepts `kind` and refuses any other.
     let is_listing = |pair: &str| ["limit=", "page=", "search="].iter().any(|name| pair.starts_with(name));
     let others = uri.query().unwrap_or_default().split('&').filter(|pair| !is_listing(pair));
     let kind = only(Some(&others.collect::<Vec<_>>().join("&")), "kind", |_, kind| Ok(kind.to_owned()));

@@ -33,7 +33,7 @@ pub const NEEDS: &str = "kube-apiserver, etcd and kubectl on PATH or in KUBEBUIL
 /// Third-party CRDs, which `tollgate crds` does not print.
 const THIRD_PARTY_CRDS: &str = include_str!("kubernetes_kinds.yaml");
 const TOKEN: &str = "a-token-of-the-tests";
-/// The token of a user with restricted permissions.
+/// The token of the user `little`, who has restricted permissions.
 const RESTRICTED_TOKEN: &str = "another-token-of-the-tests";
 /// That user's role, which has no access to Secrets, Services or Pods.
 const RESTRICTED_ROLE: &str = "\
@@ -66,7 +66,9 @@ pub struct Kubernetes {
     directory: TempDir,
     /// The etcd process.
     database: Child,
+    /// An HTTP client for etcd's JSON API.
     etcd: Client,
+    /// The API server's port.
     port: u16,
     /// The kube-apiserver process, or `None` while it is paused.
     server: Option<Child>,
@@ -78,6 +80,7 @@ impl Programs {
     fn find() -> Result<Self, String> {
         let directory =
             std::env::var_os(ASSETS_VARIABLE).filter(|directory| !directory.is_empty()).map(PathBuf::from);
+        // A program is taken from its own variable, or else from the assets directory, `PATH` or conda-forge.
         let find = |(program, variable): (&str, &str)| {
             let named = std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from);
             let named = named.map(|path| (variable, path));
@@ -106,6 +109,7 @@ impl Kubernetes {
     pub async fn start() -> Result<Self, String> {
         let programs = Programs::find()?;
         let directory = tempfile::tempdir().unwrap();
+        // etcd needs a port for clients and one for peers. The third is the API server's.
         let [clients, peers, port] = [(); 3].map(|()| ports::reserve());
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let clients = url(clients);
@@ -120,6 +124,7 @@ impl Kubernetes {
             .stderr(log(directory.path(), "etcd.log"))
             .spawn()
             .unwrap();
+        // Each line of a static token file has the token, the user's name, its ID, and optionally its groups.
         let tokens = format!("{TOKEN},admin,1,\"system:masters\"\n{RESTRICTED_TOKEN},little,2\n");
         fs::write(directory.path().join("tokens"), tokens).unwrap();
         let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
@@ -169,6 +174,7 @@ impl Kubernetes {
     /// Restarts the API server with empty storage, at the same address and with the CRDs installed.
     pub async fn rebuild(&mut self) {
         self.pause();
+        // `0` is the character after `/`, so this range covers every key that starts with `/`.
         self.etcd_request(
             "deleterange",
             &json!({"key": BASE64.encode("/"), "range_end": BASE64.encode("0")}),
@@ -275,17 +281,20 @@ impl Kubernetes {
 
     /// Waits until the object's latest generation has a condition with this type and status, and returns the condition.
     pub async fn condition(&self, (kind, name): (&str, &str), expected: (&str, &str)) -> Value {
+        let (expected_type, expected_status) = expected;
         until(&format!("{kind} {name} to be {expected:?}"), async || {
             let object = self.object(kind, name);
             let mut conditions = object["status"]["conditions"].as_array()?.iter();
-            let found = conditions.find(|item| item["type"] == expected.0 && item["status"] == expected.1)?;
+            let found =
+                conditions.find(|item| item["type"] == expected_type && item["status"] == expected_status)?;
             let is_new = found["observedGeneration"] == object["metadata"]["generation"];
             is_new.then(|| found.clone())
         })
         .await
     }
 
-    /// Deletes an object directly in etcd, bypassing the API server, and compacts etcd's history.
+    /// Deletes an object directly in etcd, bypassing the API server, and compacts etcd's history. A watch that resumes
+    /// afterwards cannot replay the deletion, and must list the objects again.
     pub async fn delete_and_compact(&self, path: &str) {
         // List all keys, to find the one that ends in `path`.
         let all = json!({"key": BASE64.encode("/"), "range_end": BASE64.encode("0"), "keys_only": true});

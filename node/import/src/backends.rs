@@ -1,7 +1,8 @@
-//! Converts the connection parameters of a deployment into an AIServiceBackend. Deployments with the same address and
-//! credentials share one.
+//! Converts the connection parameters of a *deployment*, an entry of LiteLLM's `model_list`, into an AIServiceBackend.
+//! Deployments with the same address and credentials share one.
 //!
-//! A *template* is a string that may refer to environment variables; see `variables`.
+//! A *template* is a string that may refer to environment variables, such as `${API_BASE}/v1`. The generated manifests
+//! keep these references where possible, so that the node substitutes them when it loads the file.
 
 use http::Uri;
 use serde_json::{Value, json};
@@ -28,7 +29,8 @@ pub(super) struct Connection {
     pub(super) secret: Option<Value>,
     /// The spec of a Backend, if the connection has TLS settings of its own.
     pub(super) address: Option<Value>,
-    /// LiteLLM charges nothing for a model that it has no price for, which is right only on one's own server.
+    /// Whether the server is the operator's own. LiteLLM charges nothing for a model that it has no price for, and that
+    /// is right only for such a server.
     pub(super) is_self_hosted: bool,
 }
 
@@ -183,7 +185,8 @@ pub(super) fn connect(
     let base = base_url(import, provider, params)?;
     let mut spec = address(import, &base, provider.suffix, schema)?;
     spec["apiKey"] = api_key(import, provider, params).into();
-    // Prices of hosted models would be needed if the URL were a provider's, and those use HTTPS.
+    // An OpenAI-compatible server at its own `http://` URL counts as self-hosted, because commercial providers use
+    // HTTPS.
     let is_plain_http = import.variables.evaluate(&base).is_some_and(|url| url.starts_with("http://"));
     let is_self_hosted = provider.api == Api::Local || (is_openai && has_own_url && is_plain_http);
     Ok(Connection { spec, is_self_hosted, ..Connection::default() })
@@ -198,13 +201,17 @@ pub(super) fn base_url(
     let variables = import.variables;
     let names = &provider.url_variables;
     let own = params.template("api_base").or_else(|| params.template("base_url"));
-    // Prompts for a private server must not go to the provider whose API it has.
+    // `default` is the address to use while the URL's variable is unset. If the deployment names its own server, that
+    // must not be the provider's public address, or private prompts would be sent there.
     let default = match provider.default_url {
         Some(url) if own.is_none() || provider.api == Api::Local => url,
         Some(_) | None => UNSET_URL,
     };
-    // The URL is the first of: the deployment's own, the provider's default (which its variables override), a variable
-    // that is set, and the provider's first variable even though it is unset.
+    // The URL is the first of these that exists:
+    // 1. The deployment's own.
+    // 2. The provider's default, which the provider's variables can override.
+    // 3. One of the provider's variables that is set.
+    // 4. The provider's first variable, even though it is unset.
     let implied = || provider.default_url.map(|default| variables.first_or(names, default));
     let url = own.or_else(implied).or_else(|| variables.first_set(names));
     let url =
@@ -219,7 +226,9 @@ pub(super) fn api_key(import: &mut Import<'_>, provider: &Provider, params: &mut
     let own = params.template("api_key");
     let key = match (own.or_else(|| variables.first_set(names)), names.first()) {
         (Some(key), _) => key,
+        // No key is set yet, so refer to the provider's usual variable, as in `${OPENAI_API_KEY}`.
         (None, Some(name)) if provider.api != Api::Local => format!("${{{name}}}"),
+        // A local server may need no key, so its variable is optional.
         (None, _) => variables.first_or(names, UNSET),
     };
     variables.or_default(&key, UNSET, &mut import.report)
@@ -231,17 +240,19 @@ pub(super) fn parse_url(import: &Import<'_>, template: &str) -> Result<Uri, Depl
     // The authority must be a host with an optional valid port, and no user name.
     let is_plain = |uri: &Uri| {
         let is_name = |letter: char| letter.is_ascii_alphanumeric() || "-._[]:".contains(letter);
-        let has_port = |text: &str| Some(text) == uri.host() || uri.port_u16().is_some_and(|port| port > 0);
+        let has_valid_or_no_port =
+            |text: &str| Some(text) == uri.host() || uri.port_u16().is_some_and(|port| port > 0);
         matches!(uri.scheme_str(), Some("http" | "https"))
             && uri.host().is_some_and(|host| !host.is_empty())
             && uri
                 .authority()
-                .is_some_and(|host| host.as_str().chars().all(is_name) && has_port(host.as_str()))
+                .is_some_and(|host| host.as_str().chars().all(is_name) && has_valid_or_no_port(host.as_str()))
     };
     uri.filter(is_plain).ok_or(DeploymentError::InvalidUrl)
 }
 
-/// The template of a URL with another path. It keeps the variables of `template` if the path only grows.
+/// Returns `template` with its path replaced by `path`. `uri` is the template's current value. If the new URL only
+/// appends to that value, the variables are kept, as in `${BASE}/v1`. Otherwise the result is a literal URL.
 pub(super) fn with_path(import: &Import<'_>, template: &str, uri: &Uri, path: &str) -> String {
     let origin = format!(
         "{}://{}",
@@ -256,7 +267,8 @@ pub(super) fn with_path(import: &Import<'_>, template: &str, uri: &Uri, path: &s
     }
 }
 
-/// The `url` and `schema` of a backend whose API is below `base` and `suffix`.
+/// The `url` and `schema` of a backend. `base` is the template of its base URL, and `suffix` is a path that the
+/// provider's API needs after it, unless `base` already ends with that.
 pub(super) fn address(
     import: &Import<'_>,
     base: &str,
@@ -272,17 +284,20 @@ pub(super) fn address(
     let path = if path.ends_with(suffix) { path.to_owned() } else { format!("{path}{suffix}") };
     // LiteLLM appends the endpoint to the URL as it is, but a backend's prefix defaults to /v1. A URL without a path
     // therefore needs an explicit prefix, unless it is only the placeholder for an unset variable.
-    let is_certain = !base.contains(UNSET_URL);
+    let is_url_set = !base.contains(UNSET_URL);
     let root = if schema == "GCPVertexAI" { "/v1beta" } else { "/" };
-    let prefix = if path.is_empty() && is_certain { Some(root) } else { None };
+    let prefix = if path.is_empty() && is_url_set { Some(root) } else { None };
     let url = with_path(import, base, &uri, &path);
-    // With `prefix`, a variable must not get a path later.
+    // The explicit prefix is right only while the URL has no path. The variables are therefore replaced by their
+    // current values, so that a later change to them cannot add one.
     let url = if prefix.is_some() { import.variables.fix(&url).unwrap_or(url) } else { url };
+    // OpenAI is the default schema, so it is not written.
     let name = (schema != "OpenAI").then_some(schema);
     Ok(json!({"url": url, "schema": {"name": name, "prefix": prefix}}))
 }
 
-/// What completes a short model name (`resolve_fireworks_resource_name` in `llms/fireworks_ai/common_utils.py`).
+/// The prefix that turns a short Fireworks model name into its full resource name. It follows LiteLLM's
+/// `resolve_fireworks_resource_name` in `llms/fireworks_ai/common_utils.py`.
 pub(super) fn fireworks_prefix(model: &str) -> &'static str {
     let starts_with = |prefixes: &[&str]| prefixes.iter().any(|prefix| model.starts_with(prefix));
     if model == "*" || model.contains('#') || starts_with(&["accounts/", "FW-"]) {

@@ -1,4 +1,8 @@
 //! Reads `model_list`. LiteLLM calls each of its entries a deployment.
+//!
+//! `Fields` holds the unread fields of a YAML mapping. Reading a field removes it, `peek` does not, and `finish`
+//! reports those that are left as not imported. Paths of Python files refer to LiteLLM's source. `rpm` and `tpm` are
+//! requests and tokens per minute.
 
 use serde_json::Value;
 
@@ -51,8 +55,10 @@ pub(super) struct Deployments {
 struct Shared<'a> {
     /// The name and values of each entry of `credential_list`.
     credentials: Vec<(String, Fields<'a>)>,
+    /// The defaults for each deployment's `litellm_params`.
     defaults: Fields<'a>,
     provider_budgets: Fields<'a>,
+    /// Whether `rpm` and `tpm` are limits, and not only load balancing weights.
     enforces_rates: bool,
 }
 
@@ -77,7 +83,7 @@ pub(super) fn read<'a>(
     if let Some(setting) = import.variables.first_set(&["SSL_VERIFY"]) {
         shared.defaults.set_default("ssl_verify", &setting.into());
     }
-    // These module settings are the defaults of every call (`main.py`).
+    // These `litellm_settings` are defaults for every call (`main.py`).
     for name in ["api_base", "api_key", "api_version", "headers", "organization", "ssl_verify"] {
         if let Some(value) = sections.library.take(name) {
             shared.defaults.set_default(name, &value);
@@ -88,6 +94,7 @@ pub(super) fn read<'a>(
     let mut unused: Vec<String> = shared.credentials.iter().map(|(name, _)| name.clone()).collect();
     for entry in config.children("model_list", &mut import.report) {
         let credential = entry.peek("litellm_params").map(|params| &params["litellm_credential_name"]);
+        // The credentials that this entry names are in use.
         unused.retain(|name| credential.is_none_or(|used| used != name));
         for entry in expand_catch_all(import, entry) {
             let path =
@@ -156,6 +163,7 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
     // Each pair is the name that clients request and the model that it stands for.
     let mut pairs: Vec<(String, String)> = prefixed.map(|name| (name.clone(), name)).collect();
     if entry.peek("model_name").is_some_and(|name| name == "*") {
+        // `*` also covers names without a provider prefix.
         let bare = [("claude-*", "anthropic/claude-*"), ("gemini-*", "gemini/gemini-*"), ("*", "openai/*")];
         pairs.extend(bare.map(|(name, model)| (name.to_owned(), model.to_owned())));
     }
@@ -227,6 +235,7 @@ fn read_one<'a>(
 
     let mut reference = mutations::read(import, provider, &mut params);
     reference["name"] = backend.into();
+    // The model is overridden only if the backend knows it under another name.
     reference["model"] = (model != name).then_some(model).into();
     info.take("mode"); // A backend serves every endpoint of its API.
     let deployment = Deployment {
@@ -303,9 +312,10 @@ fn find_provider(
         Some(_) | None => written.to_owned(),
     };
     let named = |name| providers::named(name).ok_or(DeploymentError::UnknownProvider);
-    // The first value is the provider that the name implies, if known. The second is the name split at its prefix.
+    // `providers::split` finds the provider from a known prefix or a well-known model name. `split_once` shows whether
+    // the name has any prefix at all.
     match (providers::split(&model), model.split_once('/')) {
-        // A key for a Gemini model without a prefix can only be one of the Gemini API.
+        // A Gemini model without a prefix normally means Vertex AI. With an API key, it can only be the Gemini API.
         (Some((provider, name)), None) if provider.api == Api::Vertex && params.peek("api_key").is_some() => {
             Ok((named("gemini")?, name.to_owned()))
         }

@@ -4,6 +4,10 @@
 //!
 //! A *virtual key* is an API key that LiteLLM has issued. Each row of the database yields Budgets for its limits and a
 //! [`Grant`] for everything else that it allows. A key's Consumer gets the intersection of all grants that apply to it.
+//!
+//! A row may also link to a row of LiteLLM's budget table, its *linked budget*, which has further limits. `Fields`
+//! holds the unread columns of a row: reading one removes it, and `finish` reports the rest as not imported. A `Scope`
+//! says which requests a Budget matches. A row's *label* is its readable name.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +27,8 @@ use super::settings::KeyPolicy;
 const PERSONAL_LABEL: &str = "litellm-key";
 const PERSONAL_VALUE: &str = "personal";
 
-/// A key's own value replaces that of its linked budget (`LiteLLM_VerificationTokenView` in
-/// `types/proxy/auth/user_api_key_auth.py`).
+/// If a key has one of these columns, its value replaces that of the key's linked budget
+/// (`LiteLLM_VerificationTokenView` in `types/proxy/auth/user_api_key_auth.py`).
 const REPLACED_BY_KEYS: [&str; 5] = ["max_budget", "rpm_limit", "tpm_limit", "tpd_limit", "model_max_budget"];
 
 /// The IDs of the rows that a key belongs to.
@@ -58,6 +62,7 @@ pub(super) fn write(
         Converter { import, database, models, grants: BTreeMap::new(), has_end_user_limits: false };
     converter.write_owners(policy)?;
     converter.write_end_users()?;
+    // The master key is not a virtual key, so its row is skipped.
     for (hash, row) in database.keys.rows.iter().filter(|(hash, _)| policy.master_hash.as_ref() != Some(hash))
     {
         converter.write_key(hash, row, policy)?;
@@ -101,6 +106,7 @@ impl<'a> Converter<'_, 'a> {
                 }
                 // This role can read the admin API, but cannot call models (`proxy/auth/route_checks.py`).
                 let is_viewer = fields.peek("user_role").is_some_and(|role| role == "proxy_admin_viewer");
+                // This is the ordinary role, so it needs no mention in the report.
                 if fields.peek("user_role").is_some_and(|role| role == "internal_user") {
                     fields.take("user_role");
                 }
@@ -112,9 +118,12 @@ impl<'a> Converter<'_, 'a> {
         Ok(())
     }
 
-    /// The limits of a user within a team: those of the membership, or else the team's default for members. The
-    /// default's spending limit also applies if the membership has only other limits, and 0 means none there
-    /// (`resolve_effective_team_member_budget`).
+    /// Writes the Budgets of a user within a team, once per pair, and returns the grant. As in LiteLLM's
+    /// `resolve_effective_team_member_budget`:
+    ///
+    /// - A membership without its own linked budget uses the team's default budget for members.
+    /// - A membership whose own budget has no `max_budget` takes that from the default.
+    /// - In the default, a `max_budget` of 0 means no limit.
     fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, DatabaseError> {
         let Database { teams, users, memberships, .. } = self.database;
         let id = format!("{team}/{user}");
@@ -123,10 +132,13 @@ impl<'a> Converter<'_, 'a> {
         }
         let mut row = memberships.rows.get(&id).cloned().unwrap_or_default();
         let budget = |id: &Value| self.database.budgets.rows.get(id.as_str()?);
+        // The membership's own linked budget.
         let own = row.get("budget_id").and_then(budget);
-        // `own` is the membership's budget, and `default` is the team's budget for members if it has a spending limit.
+        // The columns of the linked budget that must have no effect.
         let mut ignored = Vec::new();
         if let Some(id) = teams.rows.get(team).and_then(|team| team.get("team_member_budget_id")) {
+            // `default` is the team's budget for members, but only if it has a spending limit. The row is wrapped only
+            // to parse a number, so it needs no name.
             let is_limit =
                 |row: &&Row| self.fields("", "", row).number("max_budget").is_some_and(|usd| usd > 0.0);
             let default = budget(id).filter(is_limit);
@@ -139,7 +151,7 @@ impl<'a> Converter<'_, 'a> {
                 && let Some(default) = default
                 && !own.contains_key("max_budget")
             {
-                // The member's own budget resets their spend, if it has a duration.
+                // The limit comes from the default. The duration comes from the member's own budget, if that has one.
                 for column in ["max_budget", "budget_duration"] {
                     if let Some(value) = own.get(column).or(default.get(column)) {
                         row.insert(column.to_owned(), value.clone());
@@ -227,7 +239,9 @@ impl<'a> Converter<'_, 'a> {
                 grant.models = Allowed::intersect(&[&grant.models, &allowed]);
             }
             if let Some(limit) = fields.number("max_parallel_requests").map(count) {
+                // The lowest concurrency limit applies.
                 grant.at_once = Some(grant.at_once.map_or(limit, |other| other.min(limit)));
+                // The row is not a key's, but that of a team or another owner.
                 if scope.spec["match"]["consumer"].is_null() {
                     let path = fields.path_of("max_parallel_requests");
                     self.import.report.add(
@@ -328,6 +342,7 @@ impl<'a> Converter<'_, 'a> {
             REPLACED_BY_KEYS.into_iter().filter(|column| row.contains_key(*column)).collect();
         let scope = Scope::new(format!("key-{name}"), &json!({"consumer": name}));
         grants.push((Holder::Other, self.write_row(fields, scope, &replaced)?));
+        // Resolving the aliases may change the grants' model lists.
         let aliases = aliases.resolve(&mut grants);
         let grants: Vec<Grant> = grants.into_iter().map(|(_, grant)| grant).collect();
         let limited_to = match limited_to(self.import, &grants, &path, policy) {

@@ -1,4 +1,8 @@
 //! Converts model groups, aliases and fallbacks into route rules. A model group is all deployments with one name.
+//!
+//! A *deployment* is an entry of LiteLLM's `model_list`. Each name that clients can request becomes one rule. Its
+//! backends are the name's own group at the first priorities, followed by the groups of its fallbacks. Paths of Python
+//! files refer to LiteLLM's source. `count` rounds a number to an integer.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +21,8 @@ use super::settings::Sections;
 const MAX_RULES: usize = 15;
 const MAX_BACKENDS: usize = 128;
 const MAX_WEIGHT: f64 = 1e6;
+/// Caps an absurd number of retries, which has no other limit.
+const MAX_RETRIES: f64 = 1e6;
 /// The retries of a rule without a BackendTrafficPolicy.
 const DEFAULT_RETRIES: u64 = 3;
 
@@ -91,6 +97,7 @@ impl<'a> Router<'a> {
             for mut given in ["model_group_alias", "model_alias_map"].map(|name| section.child(name)) {
                 for alias in given.names().into_iter().filter(|alias| !alias.is_empty()) {
                     let mut details = given.child(&alias);
+                    // An alias is either the target's name, or a mapping with `model` and `hidden`.
                     if let Some(target) = given.text(&alias).or_else(|| details.text("model")) {
                         aliases.entry(alias).or_insert(Alias { target, is_hidden: details.flag("hidden") });
                     }
@@ -154,8 +161,12 @@ impl<'a> Router<'a> {
         names
     }
 
-    /// The deployments that serve a name, each with the model that it receives. The most specific pattern wins, and a
-    /// name without a prefix is tried with its provider's (`litellm_core_utils/pattern_match_deployments.py`).
+    /// The deployments that serve a name, each with the model that it receives. As in LiteLLM's
+    /// `litellm_core_utils/pattern_match_deployments.py`, three lookups are tried in order:
+    ///
+    /// 1. The group with this exact name, or else with the longest pattern that matches it.
+    /// 2. The same with the provider's prefix, such as `openai/gpt-5` for `gpt-5`.
+    /// 3. The deployments that have the name as their model string or ID.
     fn group(&self, name: &str) -> Vec<(&'a Deployment, String)> {
         let name = self.aliases.get(name).map_or(name, |alias| &alias.target);
         let serving = |name: &str| {
@@ -205,8 +216,8 @@ impl<'a> Router<'a> {
 
         let first = &candidates[0];
         let has_one_priority = candidates.iter().all(|one| one.reference["priority"].is_null());
-        // A Budget can pass a request on only if the rule has a second priority, so the first deployment is repeated
-        // there.
+        // When a deployment's Budget is exhausted, the request moves on only if the rule has a second priority. So the
+        // first deployment is repeated at priority 1.
         if has_one_priority && candidates.iter().chain(&larger).any(|one| one.deployment.is_limited) {
             let mut again = Candidate { deployment: first.deployment, reference: first.reference.clone() };
             again.reference["priority"] = 1.into();
@@ -224,7 +235,7 @@ impl<'a> Router<'a> {
         // Tollgate counts each fallback as a retry, so the rule needs enough retries to reach its last candidate.
         let needed = candidates.len() as u64 - 1;
         let given =
-            candidates[0].deployment.retries.or(self.retries).map(|retries| count(retries.min(MAX_WEIGHT)));
+            candidates[0].deployment.retries.or(self.retries).map(|retries| count(retries.min(MAX_RETRIES)));
         let retries = match given {
             Some(given) => Some(given.max(needed)),
             None if needed > DEFAULT_RETRIES => Some(needed),
@@ -247,7 +258,7 @@ impl<'a> Router<'a> {
         candidates: &[Candidate<'_>],
     ) -> (Option<String>, Option<String>) {
         let longest = |own: fn(&Deployment) -> Option<f64>, default: Option<f64>| {
-            // A deployment without a timeout must not get the shorter one of another.
+            // If any deployment has no timeout, the result is `None`, so that it does not get another's shorter one.
             let all: Option<Vec<f64>> =
                 candidates.iter().map(|one| own(one.deployment).or(default)).collect();
             all?.into_iter().reduce(f64::max).map(|seconds| format_duration(count(seconds.ceil())))
@@ -273,6 +284,7 @@ impl Deployment {
 
 /// Appends a group at the next priorities: one for each `order` (`utils.py`, `get_order_filtered_deployments`).
 fn add_group<'a>(candidates: &mut Vec<Candidate<'a>>, group: &[(&'a Deployment, String)], requested: &str) {
+    // Deployments without an `order` come last.
     let mut orders: Vec<u64> = group.iter().map(|(one, _)| one.order.map_or(u64::MAX, count)).collect();
     orders.sort_unstable();
     orders.dedup();
@@ -289,12 +301,14 @@ fn add_group<'a>(candidates: &mut Vec<Candidate<'a>>, group: &[(&'a Deployment, 
             {
                 let mut reference = deployment.reference.clone();
                 reference["model"] = (model != requested).then_some(model.as_str()).into();
+                // A deployment that an earlier group has already added with this model is not added again.
                 let is_same = |known: &Candidate<'_>| {
                     std::ptr::eq(known.deployment, *deployment)
                         && known.reference["model"] == reference["model"]
                 };
                 if !candidates.iter().any(is_same) {
                     reference["priority"] = priority.into();
+                    // The weight is omitted if it is the default, or if there is nothing to balance against.
                     reference["weight"] = (*weight > 1 && tier.len() > 1).then_some(*weight).into();
                     candidates.push(Candidate { deployment, reference });
                 }
@@ -314,7 +328,8 @@ fn weights(shares: &[Shares]) -> Vec<u64> {
             // Fractions and very large values are scaled to whole weights. A positive value never rounds to 0.
             let fits = largest <= MAX_WEIGHT && values.iter().all(|value| value.fract() == 0.0);
             let scaled = |value: f64| if fits { value } else { value / largest * MAX_WEIGHT };
-            return values.into_iter().map(|value| count(scaled(value)).max((value > 0.0).into())).collect();
+            let weight = |value: f64| if value > 0.0 { count(scaled(value)).max(1) } else { 0 };
+            return values.into_iter().map(weight).collect();
         }
     }
     vec![1; shares.len()]
@@ -335,5 +350,6 @@ fn substitute(pattern: &str, name: &str, model: &str) -> String {
         captures.iter().flat_map(|all| all.iter().skip(1).flatten()).map(|found| found.as_str());
     let mut literals = model.split('*');
     let first = literals.next().unwrap_or_default().to_owned();
+    // A `*` of `model` without a counterpart in `pattern` gets the whole name.
     literals.fold(first, |model, literal| model + matched.next().unwrap_or(name) + literal)
 }

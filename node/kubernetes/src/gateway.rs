@@ -2,6 +2,8 @@
 //! (Accepted, Conflicted, Programmed, ResolvedRefs) and number of attached routes.
 //!
 //! Problems have no codes, so Gateway API's reasons are derived from their field paths and texts.
+//! `frontend` is the Gateway's `spec.tls.frontend`, which says how client certificates are validated. `Condition::new`
+//! takes two reasons: one for a true condition, and one for a false one.
 
 use serde_json::{Value, json};
 use tollgate_config::entry::name_of;
@@ -102,6 +104,7 @@ impl<'a> GatewayState<'a> {
             accepted.message.clone(),
         );
         let valid = self.listeners.iter().filter(|state| state.problems.is_empty());
+        // For each valid listener, why it is unreachable, or `None` if clients can reach it.
         let mut reasons = valid.map(|state| self.unreachable_reason(view, state.listener));
         if accepted.is_true && reasons.clone().all(|reason| reason.is_some()) {
             programmed.is_true = false;
@@ -193,24 +196,25 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
         if messages.is_empty() { default_message.to_owned() } else { truncate_message(&messages.join("; ")) }
     };
 
-    let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
+    let all_references_permitted =
+        references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
     // One invalid CA reference invalidates them all.
-    let authority = references.iter().find(|problem| problem.field.contains("caCertificateRefs"));
-    // The reason to report if Accepted is false.
-    let accepted = if problems.iter().any(|problem| problem.field.ends_with(".protocol")) {
+    let ca_problem = references.iter().find(|problem| problem.field.contains("caCertificateRefs"));
+
+    let not_accepted_reason = if problems.iter().any(|problem| problem.field.ends_with(".protocol")) {
         "UnsupportedProtocol"
-    } else if authority.is_some() {
+    } else if ca_problem.is_some() {
         "NoValidCACertificate"
     } else {
         "Invalid"
     };
-    // The reason to report if ResolvedRefs is false.
-    let invalid = if references.iter().any(|problem| problem.field.contains(".kinds")) {
+
+    let unresolved_reason = if references.iter().any(|problem| problem.field.contains(".kinds")) {
         "InvalidRouteKinds"
-    } else if !granted {
+    } else if !all_references_permitted {
         "RefNotPermitted"
     } else {
-        match authority {
+        match ca_problem {
             Some(problem) if problem.expected.contains("of the core group") => "InvalidCACertificateKind",
             Some(_) => "InvalidCACertificateRef",
             None => "InvalidCertificateRef",
@@ -225,7 +229,8 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     let conflict_message =
         messages(if is_conflicted { &others } else { &[] }, "no port or hostname conflicts");
 
-    let invalid_by: Vec<&Problem> = others.iter().chain(authority).copied().collect();
+    // An unresolved reference leaves a listener accepted, unless it is a reference to a CA.
+    let invalid_by: Vec<&Problem> = others.iter().chain(ca_problem).copied().collect();
     let accepted_message = messages(&invalid_by, "the listener is valid");
     let is_programmed = gateway_valid && problems.is_empty();
     let programmed_message =
@@ -233,9 +238,19 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     let resolved_message = messages(&references, "all references are resolved");
     [
         Condition::new("Conflicted", is_conflicted, (conflict, "NoConflicts"), conflict_message),
-        Condition::new("Accepted", invalid_by.is_empty(), ("Accepted", accepted), accepted_message),
+        Condition::new(
+            "Accepted",
+            invalid_by.is_empty(),
+            ("Accepted", not_accepted_reason),
+            accepted_message,
+        ),
         Condition::new("Programmed", is_programmed, ("Programmed", "Invalid"), programmed_message),
-        Condition::new("ResolvedRefs", references.is_empty(), ("ResolvedRefs", invalid), resolved_message),
+        Condition::new(
+            "ResolvedRefs",
+            references.is_empty(),
+            ("ResolvedRefs", unresolved_reason),
+            resolved_message,
+        ),
     ]
 }
 
@@ -247,14 +262,18 @@ fn concerns_listener(problem: &Problem, index: usize, listener: &Value, frontend
     if let Some(settings) = problem.field.strip_prefix("spec.tls.frontend.")
         && settings.contains("caCertificateRefs")
     {
-        let own = frontend["perPort"]
+        let port_entry = frontend["perPort"]
             .as_array()
             .into_iter()
             .flatten()
             .position(|one| one["port"] == listener["port"]);
+        let used_settings = match port_entry {
+            Some(at) => format!("perPort[{at}]"),
+            None => "default".to_owned(),
+        };
         return listener["protocol"] == "HTTPS"
             && listener["tls"]["frontendValidation"].is_null()
-            && settings.starts_with(&own.map_or("default".to_owned(), |at| format!("perPort[{at}]")));
+            && settings.starts_with(&used_settings);
     }
     let name = listener["name"].as_str().unwrap_or_default();
     let by_name = || {
@@ -280,19 +299,19 @@ fn attached_routes(
         return served.attached_routes;
     }
 
-    // A listener whose only problems are unresolved references still has attached routes.
+    // Gateway API still counts routes as attached if a listener's only problems are unresolved references. The compiler
+    // rejects those routes because the listener is not served, so that one problem is ignored below.
     let only_unresolved =
         !problems.is_empty() && problems.iter().all(|problem| is_reference_problem(problem));
     let is_attached = |route: &&std::sync::Arc<Object>| {
         let name = name_of(&route.key);
         let is_rejected = |index: usize| {
             let field = format!("spec.parentRefs[{index}]");
-            let counts = |problem: &Problem| {
-                !(only_unresolved && problem.expected.contains("listener that is served"))
-            };
+            let is_ignored =
+                |problem: &Problem| only_unresolved && problem.expected.contains("listener that is served");
             view.compile_problems
                 .iter()
-                .any(|problem| problem.resource == name && problem.field == field && counts(problem))
+                .any(|problem| problem.resource == name && problem.field == field && !is_ignored(problem))
         };
         ownership.parents(route).any(|(index, parent)| {
             let namespace = parent["namespace"].as_str().unwrap_or(&route.key.namespace);

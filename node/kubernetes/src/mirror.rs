@@ -16,7 +16,8 @@
 //! 7. No route is added while a kind that restricts clients is still being listed, because it would be open meanwhile.
 //!
 //! The *config cluster* supplies all resources. Any other is a *standby*, and supplies only its *local* objects:
-//! Services, EndpointSlices, Pods and InferencePools.
+//! Services, EndpointSlices, Pods and InferencePools. The *store* is Tollgate's replicated configuration, and the
+//! *watcher* is the node that is appointed to mirror a cluster into it.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -196,6 +197,7 @@ impl Mirror {
     pub(super) fn is_authoritative(&self, kind: &str, resources: &ResourceMap) -> bool {
         match self.kinds.get(kind).map(|watched| watched.state) {
             Some(SyncState::Synced) => true,
+            // A kind may be missing only briefly. That is waited out, unless no stored object is at stake.
             Some(SyncState::Missing(misses)) => {
                 misses >= MISSES_UNTIL_ABSENT
                     || !resource_map::of_kind(resources, kind).any(|(_, stored)| is_mirrored(stored))
@@ -214,8 +216,8 @@ impl Mirror {
         if self.kinds.values().any(|watched| watched.state == SyncState::Unknown) {
             return None;
         }
-        // References rarely change, so first plan with only the objects that the previous plan referred to. If the new
-        // plan refers to other objects, plan again with all objects.
+        // A full plan is slow, so a narrower one is tried first: of only the changed keys if those are known, or else
+        // without the dependencies that the previous plan did not refer to. If the references differ, all are planned.
         let previous = self.referred.take();
         let keys = self.changed_keys(resources);
         let narrow = previous.as_ref().and_then(|previous| {
@@ -235,7 +237,8 @@ impl Mirror {
         Some(plan)
     }
 
-    /// Plans `keys`, and the Secrets that they start or stop referring to. Returns `None` if other references change.
+    /// Plans only `keys`. If that starts or stops a reference to a Secret, it adds the Secret and plans again, until no
+    /// new Secret appears. Returns `None` if other references change, which requires a full plan.
     fn plan_keys(
         &self,
         resources: &ResourceMap,
@@ -258,7 +261,8 @@ impl Mirror {
         }
     }
 
-    /// The objects that may differ between the mirror and the store, if these are only Consumers, Budgets and Secrets.
+    /// The objects that may differ between the mirror and the store. Returns `None` unless all are of the *numerous*
+    /// kinds: Consumers, Budgets and Secrets.
     fn changed_keys(&mut self, resources: &ResourceMap) -> Option<BTreeSet<ResourceKey>> {
         let SincePlan { resources: before, foreign, mut keys } = self.since_plan.take()?;
         keys.extend(resource_map::differences(&before, resources).map(|change| change.key.clone()));
@@ -316,7 +320,7 @@ impl Mirror {
         scope: Scope<'_>,
     ) -> (Plan, ReferenceSet) {
         let desired = self.desired_objects(resources, scope);
-        // Lazy, because it is needed only if a stored object has changed.
+        // The names of the invalid stored resources. They are computed only if a stored object has changed.
         let bad = LazyCell::new(|| self.compile(resources, known).invalid);
         let mut plan = Plan::default();
         let mut after = resources.clone();
@@ -348,6 +352,7 @@ impl Mirror {
                 || !self.manages(&key.kind)
                 || (!is_synced && resources.contains_key(key))
         });
+        // The compiler reports its own problems, so they are not repeated.
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
 
         // Finally, order the changes: a resource is written after those that it refers to, and deleted before them.
@@ -398,6 +403,7 @@ impl Mirror {
         let managed = self.kinds.iter().filter(|(kind, _)| self.manages(kind));
         let all = managed.flat_map(|(_, watched)| watched.objects.values());
 
+        // Rule 7: new routes wait until the kinds that restrict clients are listed.
         let lacks_guards = GUARD_KINDS
             .iter()
             .any(|kind| self.kinds.get(kind).is_some_and(|watched| watched.state == SyncState::Stalled));
@@ -450,6 +456,7 @@ impl Plan {
         if is_same_uid && object.origin.resource_version < origin.resource_version {
             self.rolled_back.push(object.key.clone());
         }
+        // The last valid version is kept as a fallback. The revision 0 marks an entry that is not stored yet.
         let good = last_good(stored, is_bad());
         self.check_size(&Arc::new(StoredResource::parse(0, Entry { good, ..incoming.entry.clone() })))
     }

@@ -1,7 +1,11 @@
 //! Runs the Kubernetes controller for one appointment as watcher. No state carries over between appointments.
 //!
-//! The watcher is the node that mirrors a Kubernetes cluster into the store. This session is unrelated to a node
-//! session.
+//! The *watcher* is the node that is appointed to copy a Kubernetes cluster's objects into the *store*, Tollgate's
+//! replicated configuration. Watch events update an in-memory [`Mirror`]. On each tick, the session *diffs* the mirror
+//! against the store, writes the resulting plan, and computes the statuses to write back to Kubernetes.
+//!
+//! One cluster, the *config cluster*, supplies all resources. Any other is a *standby*, and supplies only its *local*
+//! objects, such as Services. A session here is unrelated to the glossary's node session.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -74,6 +78,7 @@ struct Session<'s> {
     reported_at: Instant,
     /// The addresses in the last computed statuses.
     exposure: Exposure,
+    /// Passes the changes to the Gateways' Services to the task that writes them.
     service_changes: watch::Sender<Vec<ServiceChange>>,
     /// Durations of the last diff and the last status computation.
     diff_duration: Duration,
@@ -141,11 +146,12 @@ pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
                     break;
                 }
                 session.sync_store().await;
+                // Answer the pending requests for a preview of this cluster's promotion to config cluster.
                 for reply in shared.differences.take() {
                     let _request_timed_out = reply.send(session.difference().await);
                 }
-                if let Some(received) = session.pending_updates() {
-                    updates_tx.send_replace(received);
+                if let Some(updates) = session.pending_updates() {
+                    updates_tx.send_replace(updates);
                 }
             }
         }
@@ -183,6 +189,7 @@ impl Session<'_> {
         let stored = self.shared.store.view();
         let is_due = match self.pending_events {
             Some(events) => events.last_at.elapsed() >= DEBOUNCE || events.first_at.elapsed() >= max_delay,
+            // Without events, a diff is due only if the store has changed, or the last write failed.
             None => self.diffed_revision != Some(stored.revision),
         };
         if !is_due {
@@ -208,12 +215,12 @@ impl Session<'_> {
         }
 
         if let Err(error) = self.write(&stored, &plan).await {
-            self.retry_at = Some(Instant::now() + RETRY_DELAY);
             self.diffed_revision = None;
             if let StoreWriteError::Conflict(reason) = &error {
+                // A conflict is retried at the next tick, without a delay.
                 tracing::info!("store conflict, syncing Kubernetes resources again: {reason}");
-                self.retry_at = None;
             } else {
+                self.retry_at = Some(Instant::now() + RETRY_DELAY);
                 tracing::error!("cannot store Kubernetes resources, retrying: {error}");
             }
         }
@@ -244,7 +251,8 @@ impl Session<'_> {
         ))
     }
 
-    /// Fails unless the API server is still that of the registered cluster. The lists of a rebuilt one are empty.
+    /// Fails unless the API server still belongs to the registered cluster. A rebuilt cluster has empty lists, and
+    /// mirroring those would delete the stored resources.
     async fn check_cluster(&self, stored: &StoreView) -> Result<(), DifferenceError> {
         let Some(cluster) = stored.registry.clusters.get(&self.appointment.cluster()) else { return Ok(()) };
         if self.shared.connection.cluster_id().await? != cluster.id {
@@ -292,9 +300,11 @@ impl Session<'_> {
     /// With `--service-per-gateway`, passes the needed changes of Services to their writer.
     fn plan_services(&self, view: &StoreView) {
         let options = &self.shared.options;
-        let shared = options.gateway_service.as_ref().and_then(|name| self.mirror.service(name));
-        if let Some((options, shared)) = options.service_per_gateway.as_ref().zip(shared) {
-            let changes = services::changes(options, shared, &self.mirror, view);
+        let shared_service = options.gateway_service.as_ref().and_then(|name| self.mirror.service(name));
+        if let Some(options) = &options.service_per_gateway
+            && let Some(shared_service) = shared_service
+        {
+            let changes = services::changes(options, shared_service, &self.mirror, view);
             self.service_changes.send_if_modified(|pending| {
                 let is_new = *pending != changes;
                 *pending = changes;
@@ -316,6 +326,7 @@ impl Session<'_> {
             let appointment = self.appointment;
             let task = async move {
                 match appointment {
+                    // Before data format 5, the Raft leader is the watcher, and there is only one Kubernetes cluster.
                     Appointment::Leader { term } => store.write_as_leader(&batch, term, STORE_TIMEOUT).await,
                     Appointment::Watcher { cluster, .. } => {
                         store.write_as_watcher(&batch, &view, cluster, STORE_TIMEOUT).await

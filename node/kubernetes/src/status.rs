@@ -8,6 +8,9 @@
 //! | HTTPRoute, InferencePool | see [`parents`] |
 //! | BackendTLSPolicy, BackendTrafficPolicy, ClientTrafficPolicy, SecurityPolicy | Accepted and ResolvedRefs per affected Gateway |
 //! | Envoy AI Gateway's and Tollgate's kinds | one condition, Accepted or NotAccepted, as in Envoy AI Gateway |
+//!
+//! The *mirror* has the objects as they are on the API server, and the *store* has those that Tollgate has replicated.
+//! The *config cluster* supplies all resources. A *standby* cluster has copies, whose statuses say whether they match.
 
 use serde_json::{Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
@@ -114,8 +117,8 @@ pub(super) struct Validation<'a> {
     copy_of: Option<&'a str>,
 }
 
-/// Returns the status updates for the owned objects, except for the kinds of the [`StatusQueue`], which it takes from
-/// there.
+/// Returns the status updates for the objects that this controller owns. Most kinds are checked in full on each call.
+/// The `QUEUED_KINDS` can have very many objects, so `queue` supplies only the changed ones, a batch at a time.
 pub(crate) fn status_updates(view: &StatusInputs<'_>, queue: &mut StatusQueue) -> Vec<StatusUpdate> {
     let ownership = Ownership::compute(view.mirror, view.resources);
     let mut updates = Vec::new();
@@ -160,10 +163,11 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
         | "SecurityPolicy" => (policy_status(view, ownership, object, &validation), version),
         _ => (view.conditions_status(object, &[validation.accepted_or_not()]), None),
     };
+    // For these four kinds, conditions that Tollgate did not write are tolerated.
     let is_exact =
         !matches!(object.key.kind.as_str(), "GatewayClass" | "Backend" | "Gateway" | "GatewayConfig");
-    // Skip the write if the status is already there. Unless `is_exact` is set, the object may have further conditions,
-    // so an outdated mark of insecure mode needs its own check.
+    // Skip the write if the status is already there. Because extra conditions may be tolerated, a Gateway's outdated
+    // `InsecureFrontendValidationMode` condition needs a check of its own.
     if contains_status(&without_pruned_fields(&status, object), &object.status, is_exact)
         && gateway::is_marked_insecure(&status) == gateway::is_marked_insecure(&object.status)
     {
@@ -175,10 +179,11 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
     Some(StatusUpdate { key, api_version, uid, status, resource_version })
 }
 
-/// Removes the fields that older CRDs prune, so that the status compares equal after a write: `controllerName` of
-/// InferencePools and `supportedFeatures` of GatewayClasses.
+/// Removes the fields that older CRDs lack: `controllerName` of InferencePools and `supportedFeatures` of
+/// GatewayClasses. The API server drops them, so the status would never compare equal, and would be written forever.
 fn without_pruned_fields(status: &Value, object: &Object) -> Value {
     let mut status = status.clone();
+    // Conditions without `supportedFeatures` show that a write has happened, and that the field was dropped.
     let has_conditions = || object.status["conditions"].as_array().is_some_and(|entries| !entries.is_empty());
     if object.key.kind == "GatewayClass" && object.status["supportedFeatures"].is_null() && has_conditions() {
         status.as_object_mut().map(|status| status.remove("supportedFeatures"));
@@ -199,7 +204,8 @@ fn is_written_by_envoy(object: &Object) -> bool {
 }
 
 impl<'a> StatusInputs<'a> {
-    /// Collects an object's problems. Returns `None` if its current version has not been compiled yet.
+    /// Collects an object's problems. Returns `None` if its current version has not been compiled yet. In a standby
+    /// cluster, `mismatch` says how the object differs from the config cluster's.
     fn validation(&self, object: &Object, mismatch: Option<&'a Problem>) -> Option<Validation<'a>> {
         let name = name_of(&object.key);
         let stored = self.resources.get(&object.key);
@@ -215,6 +221,7 @@ impl<'a> StatusInputs<'a> {
             problems.extend(for_object(self.compile_problems));
         }
 
+        // Local kinds, such as InferencePools, belong to each cluster itself, so they are never copies.
         let standby_of = if is_local_kind(&object.key.kind) { None } else { self.standby_of };
         let is_stored = || {
             let versions = stored.zip(object.resource.as_ref());
@@ -231,10 +238,10 @@ impl<'a> StatusInputs<'a> {
             problems.into_iter().partition(|problem| problem.severity == Severity::Rejected);
         // An older version serves if the new one could not be stored, or if the last valid one was kept. A standby copy
         // that differs from the config cluster's is not such a case.
-        let older = stored
+        let has_older_version = stored
             .is_some_and(|stored| is_mirrored(stored) && (has_store_problems || stored.entry.good.is_some()));
-        let serves_older_version =
-            older && !rejected.is_empty() && !(has_store_problems && standby_of.is_some());
+        let is_differing_copy = has_store_problems && standby_of.is_some();
+        let serves_older_version = has_older_version && !rejected.is_empty() && !is_differing_copy;
         Some(Validation {
             serves_older_version,
             copy_of: if has_store_problems { None } else { standby_of },
@@ -365,6 +372,7 @@ fn policy_conditions(policy: &Object, validation: &Validation<'_>) -> [Condition
         ("Accepted", if find(&is_conflict).is_some() { "Conflicted" } else { "Invalid" }),
     );
 
+    // The reason to report if ResolvedRefs is false.
     let mut reason = "RefNotFound";
     if policy.key.kind == "BackendTLSPolicy"
         && find(&|problem| problem.field.contains("caCertificateRefs")).is_some()
@@ -414,6 +422,7 @@ fn affected_gateways<'a>(ownership: &'a Ownership, object: &'a Object) -> Vec<(&
 fn contains_status(desired: &Value, current: &Value, is_exact: bool) -> bool {
     match (desired, current) {
         (Value::Object(desired), Value::Object(current)) => desired.iter().all(|(name, desired)| {
+            // Only a list of conditions may have extra entries.
             let is_exact = is_exact || name != "conditions";
             current.get(name).is_some_and(|current| contains_status(desired, current, is_exact))
         }),

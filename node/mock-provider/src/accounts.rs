@@ -1,5 +1,9 @@
-//! Stored objects. With `--accounts`, the part of an API key before its first `.` is an account, and an account knows
-//! only its own responses, conversations, files, batches, vector stores, caches and encrypted reasoning.
+//! Simulates the objects that providers store. With `--accounts`, the part of an API key before its first `.` is an
+//! account, and an account knows only its own responses, conversations, files, batches, vector stores, caches and
+//! encrypted reasoning.
+//!
+//! A *collection* is the path segment for one type of object, such as `files`. IDs are built from `request.number`,
+//! which counts the requests that the server has received.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -54,6 +58,7 @@ impl Accounts {
         };
         let path: Vec<&str> =
             request.uri.path().split('/').skip_while(|segment| !is_collection(segment)).collect();
+        // An empty path has no collection. The other two are model requests, which are served elsewhere.
         if matches!(path[..], [] | ["responses"] | ["responses", "input_tokens"]) {
             return None;
         }
@@ -70,6 +75,7 @@ impl Accounts {
         self.check(request, &body)?;
         let account = account(request);
         let mut all = self.lock();
+        // Requests for a whole collection return here. For the others, `at` is the index of the object.
         let at = match (request.method.as_str(), path) {
             ("GET", [collection]) => return Ok(list(&all, request, collection)),
             ("POST", [collection]) => {
@@ -102,7 +108,8 @@ impl Accounts {
         }
     }
 
-    /// The Gemini API. An upload's content is not kept, and its URL is in [`upload_url`].
+    /// Serves the Gemini API. An upload takes two requests: the first creates the file and gets an [`upload_url`], and
+    /// the second sends the content there, with `upload_id` in the query. The content is not kept.
     fn serve_google(&self, request: &RecordedRequest, path: &[&str]) -> Result<Value, ApiError> {
         let account = account(request);
         let mut all = self.lock();
@@ -145,6 +152,7 @@ impl Accounts {
             }
             (method, ..) => {
                 let at = position(&all, &account, &path.join("/"))?;
+                // A deletion returns `null`, which is the content of every Gemini object.
                 Ok(if method == "DELETE" { all.remove(at).content } else { all[at].object.clone() })
             }
         }
@@ -152,6 +160,7 @@ impl Accounts {
 
     /// Fails if a body names an object that the request's account does not have.
     pub(crate) fn check(&self, request: &RecordedRequest, body: &Value) -> Result<(), ApiError> {
+        // An array is searched element by element. A scalar has no elements.
         let Value::Object(members) = body else {
             return array_items(body).try_for_each(|element| self.check(request, element));
         };
@@ -191,6 +200,7 @@ impl Accounts {
         {
             let content = format!("gAAAA{}", request.number);
             output.insert(0, json!({"type": "reasoning", "summary": [], "encrypted_content": content}));
+            // It is stored as if it were an ID, so that `check` accepts it from this account only.
             self.lock().push(stored(json!({"id": content}), None));
         }
 
@@ -275,7 +285,7 @@ fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
     Stored { account: account(request), collection: collection.to_owned(), object, content, done_at: None }
 }
 
-/// Returns the content of the first file in a multipart form.
+/// Returns the content of the first file in a multipart form. The form's first line is its boundary.
 fn file_content(form: &str) -> &str {
     let delimiter = format!("\r\n{}", form.lines().next().unwrap_or_default());
     let content = form.split_once("filename=").and_then(|(_, rest)| rest.split_once("\r\n\r\n"));

@@ -14,8 +14,10 @@ pub(crate) struct GenerationOptions {
     pub(crate) seed: u64,
     /// The length of a text response, in tokens.
     pub(crate) tokens: u64,
+    /// The number of tokens in each event of a stream.
     pub(crate) chunk_tokens: usize,
     pub(crate) persona: Persona,
+    /// Work that is billed but not shown, such as hidden reasoning.
     pub(crate) hidden: HiddenWork,
 }
 
@@ -120,7 +122,8 @@ impl Part {
     }
 }
 
-/// Generates a completion. The result depends only on the request and the seed.
+/// Generates a completion. The result depends only on the request and the seed. `fingerprint` is a hash of the
+/// request's body, so that different requests get different text.
 pub(crate) fn generate(
     request: &ModelRequest,
     generation: &GenerationOptions,
@@ -133,13 +136,14 @@ pub(crate) fn generate(
         parts.push(Part::Reasoning(prose(mix(seed, 1), request.reasoning)));
     }
     let calls = chosen_calls(request);
-    let mut finish = FinishReason::Tools;
-    if calls.is_empty() {
+    let finish = if calls.is_empty() {
         let (text, stop) =
             truncate_at_stop(generate_text(request, generation, seed), &request.stop_sequences);
         parts.push(Part::Text(text));
-        finish = stop.map_or(FinishReason::Stop, FinishReason::StopSequence);
-    }
+        stop.map_or(FinishReason::Stop, FinishReason::StopSequence)
+    } else {
+        FinishReason::Tools
+    };
     for (index, (tool, arguments)) in calls.into_iter().enumerate() {
         parts.push(Part::Call(call(tool, arguments, mix(seed, 100 + index as u64))));
     }
@@ -152,6 +156,7 @@ pub(crate) fn generate(
 
 /// Returns the tool calls to make: those written out in the user's message, or else calls with example arguments.
 fn chosen_calls(request: &ModelRequest) -> Vec<(&Tool, Map<String, Value>)> {
+    // After a tool result, the model answers in text, so that a client's tool loop ends.
     if request.after_tool_result || request.tools.is_empty() {
         return Vec::new();
     }
@@ -179,6 +184,7 @@ fn explicit_calls(request: &ModelRequest) -> Vec<(&Tool, Map<String, Value>)> {
     let mut calls = Vec::new();
     let mut rest = request.user_message.as_str();
     while let Some(at) = rest.find('{') {
+        // The last word before the `{`, which may be a tool's name.
         let word = rest[..at].rsplit(is_name_separator).find(|word| !word.is_empty()).unwrap_or_default();
         rest = &rest[at..];
         // Skip only the `{`, unless it starts the arguments of a call.
@@ -239,6 +245,7 @@ fn generate_text(request: &ModelRequest, generation: &GenerationOptions, seed: u
         Persona::Demo => tokens::split(&greeting(&request.user_message)),
         Persona::Filler => {
             // Generate at most one token past the cap, so that a large `--tokens` does not slow down small requests.
+            // The extra token lets `truncate_to_cap` see that the cap was exceeded.
             let max_tokens = request.output_cap.unwrap_or(generation.tokens).saturating_add(1);
             prose(mix(seed, 2), generation.tokens.min(max_tokens))
         }
@@ -265,6 +272,7 @@ fn truncate_at_stop(text: Vec<String>, stops: &[String]) -> (Vec<String>, Option
 /// Truncates the completion to `cap` tokens, even in the middle of a part.
 fn truncate_to_cap(completion: Completion, cap: u64) -> Completion {
     let total = completion.silent_tokens + completion.output_tokens();
+    // Hidden reasoning comes first, so it uses the cap before any visible part.
     let silent_tokens = completion.silent_tokens.min(cap);
     let mut left = cap - silent_tokens;
     let mut kept = Vec::new();

@@ -1,5 +1,8 @@
 //! Serves the bill through the usage, cost and key endpoints of OpenAI and Anthropic. Pages are short, so that
 //! clients must follow them. Only keys that contain `admin` may read reports.
+//!
+//! The *bill* is the simulated provider's own record of usage, and `Books` is its content. A `Charge` is the usage of
+//! one key and model on one day, and a `Fee` is a fixed amount. Days are counted from 1970-01-01.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -17,6 +20,8 @@ const DAY_S: i64 = 86_400;
 const MAX_DAYS: i64 = 9_999;
 const MAX_ANTHROPIC_DAYS: i64 = 31;
 const PROJECT: &str = "proj_simulated";
+/// Each provider's names for the four values of a charge's `tokens` and `usd`: uncached input, cached input, cache
+/// writes and output.
 const OPENAI_TYPES: [&str; 4] = ["input", "input_cached", "input_cache_write_30m", "output"];
 const ANTHROPIC_TYPES: [&str; 4] = [
     "uncached_input_tokens",
@@ -52,6 +57,7 @@ pub(crate) fn respond(bill: &Bill, request: &RecordedRequest) -> Option<(StatusC
     if !key.contains("admin") {
         return Some(error(StatusCode::UNAUTHORIZED, &format!("Incorrect API key provided: {key}")));
     }
+    // A test can queue statuses for the next report requests. 200 lets one succeed.
     if let Some(status) = books.statuses.pop_front()
         && status != 200
     {
@@ -104,7 +110,8 @@ impl Query {
         self.0.iter().find(|(known, _)| known == name).map(|(_, value)| &**value)
     }
 
-    /// Returns `value` if the report is grouped by `name`, and null otherwise.
+    /// Returns `value` if the query has `group_by=name`, and null otherwise. The real reports fill in a field only if
+    /// they are grouped by it.
     fn grouped(&self, name: &str, value: impl Into<Value>) -> Value {
         let is_grouped = self.0.iter().any(|(known, group)| known.starts_with("group_by") && group == name);
         if is_grouped { value.into() } else { Value::Null }
@@ -119,6 +126,7 @@ impl Query {
     ) -> Option<Range<i64>> {
         let start_s = parse_seconds(self.get(start_name)?)?;
         let end_s = parse_seconds(self.get(end_name)?)?;
+        // The start is rounded down to a whole day, and the end is rounded up.
         let days = start_s / DAY_S..(end_s + DAY_S - 1) / DAY_S;
         if days.is_empty() || days.end - days.start > MAX_DAYS {
             return None;
@@ -126,7 +134,8 @@ impl Query {
         Some(days)
     }
 
-    /// Returns the page of `rows` that the parameter `page` selects.
+    /// Returns the page of `rows` that the parameter `page` selects. Its value is a cursor such as `page+3`, with the
+    /// index of the page's first row.
     fn page(&self, rows: Vec<Value>) -> Value {
         let start = self.get("page").and_then(|page| page.strip_prefix("page+")?.parse().ok()).unwrap_or(0);
         let next = (start + PAGE_ROWS < rows.len()).then(|| format!("page+{}", start + PAGE_ROWS));

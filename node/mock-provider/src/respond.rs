@@ -1,4 +1,8 @@
 //! Handles one request, from reading its body to sending the response headers.
+//!
+//! A request is tried in this order: as a control request, a billing report, a request for a stored object, and a model
+//! request. For the last, a *script* decides whether the request succeeds or how it fails. A *fault* is a failure in
+//! the middle of a response. A *tracker* counts one request in the server's statistics and on its bill.
 
 use std::io;
 use std::sync::Arc;
@@ -77,8 +81,11 @@ pub(crate) async fn respond(
     server.stats.record(request.clone());
     let exchange = Exchange { server: &server, request: &request, reset_flag };
     if let Some(result) = exchange.stored_object() {
-        let mut response =
-            result.map_or_else(|error| exchange.refusal(&error), |body| plain(StatusCode::OK, JSON, body));
+        let mut response = match result {
+            Ok(body) => plain(StatusCode::OK, JSON, body),
+            Err(error) => exchange.refusal(&error),
+        };
+        // Google's resumable upload takes two requests. The first gets the URL, and the second the final status.
         let url = accounts::upload_url(&request).and_then(|url| HeaderValue::try_from(url).ok());
         if let Some(url) = url {
             response.headers_mut().insert("x-goog-upload-url", url);
@@ -107,6 +114,7 @@ pub(crate) async fn respond(
 struct Exchange<'a> {
     server: &'a Server,
     request: &'a RecordedRequest,
+    /// Setting this makes the connection end with a TCP reset.
     reset_flag: ResetFlag,
 }
 
@@ -190,7 +198,7 @@ impl Exchange<'_> {
             Ok((throttle::apply(self.server, body, &reply.usage, duration)?, reply))
         };
         let (headers, reply) = match self.reply(&accepted, &options).and_then(throttled) {
-            Ok(accepted) => accepted,
+            Ok(headers_and_reply) => headers_and_reply,
             Err(error) => {
                 tracker.end(Outcome::Failed);
                 return Ok(self.refusal(&error));
@@ -198,6 +206,7 @@ impl Exchange<'_> {
         };
 
         self.record_input(&mut tracker, &accepted.model, &reply.usage, false);
+        // Some providers finish and bill a response even if the client disconnects.
         if options.ignores_disconnect {
             tracker.bill_in_advance(&reply.usage);
         }
@@ -283,6 +292,7 @@ impl Exchange<'_> {
     async fn send(&self, reply: Reply, mut config: PlaybackConfig) -> Response<ResponseBody> {
         let (bytes, content_type) = match reply.payload {
             Payload::Events(mut events) => {
+                // Hidden reasoning takes time, during which the stream sends nothing.
                 insert_silence(&mut events, reply.usage.silent);
                 self.delay(&config.options, Duration::ZERO).await;
                 let content_type = events.content_type;
@@ -300,12 +310,14 @@ impl Exchange<'_> {
                 config.tracker.end(Outcome::Failed);
                 self.refusal(&ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "simulated failure"))
             }
+            // Half of the body is sent as if it were complete, so it is not valid JSON.
             Some(FaultKind::Garbage) => {
                 config.tracker.record_output(&reply.usage);
                 config.tracker.end(Outcome::Failed);
                 let half = bytes.slice(..bytes.len() / 2);
                 self.ok(content_type, ResponseBody::Plain(Full::new(half)))
             }
+            // The normal case: no fault, and the body is sent in one piece.
             None if config.options.chunk_bytes.is_none() => {
                 let body = ResponseBody::Complete { bytes, usage: reply.usage, tracker: config.tracker };
                 let mut response = self.ok(content_type, body);

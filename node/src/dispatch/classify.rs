@@ -62,9 +62,11 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// Whether a matching HTTPRoute takes this request, whatever its hostname. Released versions left these paths to
-    /// HTTPRoutes, so existing routes must keep them. A path with one of the gateway's IDs is the exception, because no
-    /// other upstream could serve it.
+    /// Whether a matching HTTPRoute always takes this request, even if an AIGatewayRoute has a more specific hostname.
+    ///
+    /// This holds for the paths that earlier releases did not serve themselves. Operators may proxy those with an
+    /// HTTPRoute, which must keep working. A path with an object ID that the gateway issued is the exception, because
+    /// no other upstream knows that ID.
     fn yields_to_http_routes(&self, path: &str) -> bool {
         match self {
             Self::Object(route) => !endpoint::has_gateway_id(route),
@@ -102,6 +104,7 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
     let route = listener.and_then(|listener| http_route(config, listener, request, &target));
     let cors = cors::allowed_origin(config, listener, route.as_ref(), request.headers());
 
+    // The second value is `None` without a matching rule, and otherwise that rule's optional MCP endpoint.
     let mut mcp_errors = None;
     let target = match (&cors, route.as_ref().map(|route| &route.rule.mcp)) {
         (Some(cors), _) if cors::is_preflight(request.method(), request.headers()) => {
@@ -153,7 +156,8 @@ fn http_route<B>(
     if is_model_request
         && let Some(model_specificity) = config.snapshot.routes.host_specificity(listener, host)
     {
-        // A tenant's HTTPRoute must not take model requests by naming a more specific host.
+        // The model route wins unless the HTTPRoute's hostname is more specific. It always wins over a tenant's
+        // HTTPRoute, so that a tenant cannot capture model requests.
         if model_specificity >= found.host_specificity
             || config.snapshot.tenants.has_route(&found.rule.rule.route)
         {
@@ -182,17 +186,20 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
     if let Some(endpoint) = provider_endpoint {
         return require_method(method, path, Method::POST, Target::Model(endpoint.into()));
     }
+    // An adapter converts a cloud SDK's request, such as Bedrock's Converse, into one for a standard endpoint.
     if let Some(adapter) = Adapter::of_path(path) {
         let endpoint = adapter.endpoint;
         let adapter = Some(Arc::new(adapter));
         let target = Target::Model(ModelTarget { endpoint, path_params: None, adapter });
         return require_method(method, path, Method::POST, target);
     }
+    // Google's file uploads have the version after `/upload`, as in `/upload/v1beta/files`.
     if let Some(rest) = path.strip_prefix("/upload").filter(|rest| rest.starts_with("/v1")) {
         let rest = strip_version(strip_google(rest).unwrap_or(rest));
         return object_endpoint(request, Some(Dialect::Gemini), &format!("/upload{rest}"));
     }
 
+    // Remove the remaining prefixes, so that `/openai/v1/responses` and `/v1/responses` both become `/responses`.
     let rest = strip_version(if is_azure(rest) { &rest[AZURE_PREFIX.len()..] } else { rest });
     let (google, rest) = match strip_google(rest) {
         Some(rest) => (true, rest),
@@ -232,9 +239,10 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
             Some(model_id) if model_id.ends_with(":batchGenerateContent") => {
                 return object_endpoint(request, Some(Dialect::Gemini), rest);
             }
-            Some(model_id) => match gemini_target(model_id).filter(|_| !anthropic) {
-                Some(upstream) => (Method::POST, Target::Model(upstream)),
-                None => (
+            Some(model_id) => match gemini_target(model_id) {
+                Some(target) if !anthropic => (Method::POST, Target::Model(target)),
+                // Without one of Google's verbs, the path asks for the description of one model.
+                Some(_) | None => (
                     Method::GET,
                     Target::Models { dialect, query: ModelQuery::One(percent_decode(model_id)) },
                 ),
@@ -245,7 +253,8 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
     require_method(method, path, expected, target)
 }
 
-/// `rest` is the path without its version prefix. OpenAI and Anthropic have the same paths for files.
+/// Matches the endpoints for stored objects, such as files. `rest` is the path without its version prefix. If the path
+/// implies no `dialect`, the headers decide, because OpenAI and Anthropic have the same paths for files.
 fn object_endpoint<B>(request: &Request<B>, dialect: Option<Dialect>, rest: &str) -> Result<Target, Refusal> {
     let method = request.method();
     let path = request.uri().path().to_owned();
@@ -291,7 +300,7 @@ fn gemini_target(suffix: &str) -> Option<ModelTarget> {
 /// Strips the Gemini API's `/v1beta` prefix, or Vertex AI's version, project and publisher. None for other paths.
 fn strip_google(path: &str) -> Option<&str> {
     const PUBLISHER: &str = "/publishers/google";
-    // `contains` is much cheaper than `find`.
+    // Most paths lack the text, and `contains` rules that out much faster than `find`.
     if path.contains(PUBLISHER)
         && let Some(at) = path.find(PUBLISHER)
     {

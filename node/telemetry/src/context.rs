@@ -2,6 +2,8 @@
 //!
 //! Dropping the context writes the access log line and the metrics. Every request is therefore recorded exactly once,
 //! whether it was served, refused or abandoned by its client.
+//!
+//! A *candidate* is one of the backends of the matched route rule, and is identified by its index in that rule.
 
 pub(crate) mod capacity_wait;
 pub mod guardrails;
@@ -93,6 +95,7 @@ pub struct FailedAttempt {
 
 /// The telemetry data of one request. Each pipeline step sets the fields that it knows.
 pub struct RequestContext {
+    /// Where the context is recorded when it is dropped. If `None`, dropping it records nothing.
     telemetry: Option<Arc<Telemetry>>,
     dialect: Dialect,
     request_id: Arc<str>,
@@ -102,20 +105,25 @@ pub struct RequestContext {
     pub client: std::net::IpAddr,
     pub method: http::Method,
     pub path: String,
+    /// The kind of operation, for logs and metrics. Empty until the endpoint is known.
     pub operation: &'static str,
     pub consumer: Option<Consumer>,
     pub api_key: Option<Arc<str>>,
-    /// The consumer and its agent session, if anything depends on sessions.
+    /// Identifies the consumer and the session, such as an agent's run, that the request names. It is set only if a
+    /// feature such as a per-session budget needs it.
     pub session: Option<Arc<str>>,
-    /// Like `session`, but set only for the request log, when nothing else depends on sessions.
+    /// The same value when no feature needs it. It then serves only the request log.
     pub named_session: Option<Arc<str>>,
     /// The user that a trusted application acts for, if it was read.
     pub end_user: Option<String>,
     pub capacity_wait: Option<Box<CapacityWait>>,
     pub guardrails: Results,
-    /// Set if Guardrails read the response, or the span gets content.
+    /// Set if the response is still to be read by Guardrails, or collected for the trace span. Recording the request
+    /// waits for that.
     pub pending_check: Option<Arc<PendingCheck>>,
+    /// The model that the client requested.
     pub original_model: String,
+    /// The model that was sent to the backend, if it differs.
     request_model: Option<String>,
     pub response_model: Option<String>,
     pub rule: Option<Arc<Rule>>,
@@ -145,6 +153,7 @@ pub struct RequestContext {
     /// The client has disconnected, and the response is read only for its usage.
     pub is_abandoned: bool,
     pub reply_bytes: u64,
+    /// The token counts, and whether the provider reported them or the gateway estimated them.
     pub usage: Option<(Usage, Certainty)>,
     pub timing: OutputTiming,
     /// The cost of all attempts as the ledger records it, if the model has a price.
@@ -212,6 +221,7 @@ impl RequestContext {
 
     /// Drops the context without recording it.
     pub fn discard(mut self) {
+        // Without `telemetry`, `Drop` has nowhere to record it.
         self.telemetry = None;
     }
 
@@ -289,8 +299,9 @@ impl RequestContext {
     pub fn finish<B: Body>(mut self, mut response: Response<B>) -> Response<B> {
         self.status = response.status();
         self.reply_bytes = response.body().size_hint().exact().unwrap_or(0);
+        // `ClientGone` is the initial value. If no step has changed it, the gateway answered the request itself.
         if self.end == EndReason::ClientGone {
-            self.end = EndReason::Complete; // The gateway generated this response itself.
+            self.end = EndReason::Complete;
         }
         let id = HeaderValue::from_str(&self.request_id).expect("a request ID is a valid header value");
         let headers = response.headers_mut();
@@ -342,6 +353,7 @@ impl RequestContext {
             client_retry: None,
             attributes: Attributes::default(),
             streamed: false,
+            // A context that is dropped before any step sets these belongs to a client that disconnected.
             status: CLIENT_GONE,
             end: EndReason::ClientGone,
             client_message: String::new(),
@@ -395,6 +407,7 @@ fn copy_header(value: Option<&HeaderValue>) -> Option<Box<str>> {
 }
 
 fn new_request_id() -> Arc<str> {
+    // The 32 zeros after `req_` are overwritten with random hex digits.
     let mut id = *b"req_00000000000000000000000000000000";
     hex::encode_to_slice(rand::random::<[u8; 16]>(), &mut id[4..]).expect("16 bytes have 32 digits");
     std::str::from_utf8(&id).expect("hex digits are UTF-8").into()

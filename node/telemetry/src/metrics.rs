@@ -1,5 +1,5 @@
-//! The registry of Prometheus metrics, with their names and buckets. `models` and `mcp` record those of requests,
-//! and `tollgate_cluster::cluster_metrics` those of the cluster.
+//! The registry of Prometheus metrics, with their names and histogram buckets. The modules `models` and `mcp` record
+//! the metrics of requests, and `tollgate_cluster::cluster_metrics` records those of the cluster.
 
 mod mcp;
 mod model_names;
@@ -129,6 +129,7 @@ pub struct Metrics {
     recorder: Arc<PrometheusRecorder>,
     admission: Histogram,
     models: ModelMetrics,
+    /// The labels that the operator has added to the metrics of requests, such as the value of a header.
     extra_labels: ExtraLabels,
 }
 
@@ -171,6 +172,7 @@ impl Metrics {
             let matcher = Matcher::Full(name.to_owned());
             builder = builder.set_buckets_for_metric(matcher, values)?;
         }
+        // The names of the cluster's histograms end in `.seconds`.
         let cluster_matcher = Matcher::Suffix(".seconds".to_owned());
         let recorder = builder.set_buckets_for_metric(cluster_matcher, &CLUSTER_BUCKETS_S)?.build_recorder();
         for (name, help) in [
@@ -209,6 +211,7 @@ impl Metrics {
         for (name, help) in descriptions.into_iter().chain(cluster_descriptions.iter().copied()) {
             let name = KeyName::from_const_str(name);
             let help = SharedString::const_str(help);
+            // The exporter stores descriptions by name alone, so this call also serves for counters.
             recorder.describe_gauge(name, None, help);
         }
         mcp::describe(&recorder);
@@ -271,7 +274,9 @@ impl Metrics {
         let extra = self.extra_labels.values(context);
         if let EndReason::Refused(reason) = context.end {
             let mut labels = vec![Label::from_static_parts("reason", reason)];
-            labels.extend(self.extra_labels.labels(&self.extra_labels.admit(&reason, &extra, context)));
+            // `admit` bounds the number of distinct label sets, by replacing values with `_other` beyond the limit.
+            let admitted = self.extra_labels.admit(&reason, &extra, context);
+            labels.extend(self.extra_labels.labels(&admitted));
             let key = Key::from_parts(REFUSALS, labels);
             self.recorder.register_counter(&key, &METADATA).increment(1);
         }

@@ -29,9 +29,9 @@ pub(super) const IPV4: &str = r"\b[0-9]{1,3}(?:\.[0-9]{1,3}){3,}\b";
 /// Three or more hexadecimal numbers between colons, such as `2001:db8::1`.
 pub(super) const IPV6: &str = r"\b[0-9A-Fa-f]{3,4}(?:::?[0-9A-Fa-f]{1,4}){2,}\b";
 
-/// Limits on the search for a card number's end. A number has at most 19 digits in five groups, and a non-breaking
-/// separator takes up to three bytes.
+/// The search for a card number's end tries this many spaces. A card number has at most five groups.
 const MAX_CARD_WORDS: usize = 6;
+/// The max length of a card number: 19 digits and four separators. A non-breaking separator takes up to three bytes.
 const MAX_CARD_BYTES: usize = 32;
 /// The max length of the part of an e-mail address before the `@` (RFC 5321).
 const MAX_LOCAL_PART_BYTES: usize = 64;
@@ -43,7 +43,7 @@ const FILE_EXTENSIONS: [&str; 10] =
     ["png", "jpg", "jpeg", "gif", "svg", "webp", "js", "css", "json", "service"];
 
 impl Candidate<'_> {
-    /// Whether the candidate continues a number, a path or a name.
+    /// Whether the candidate continues a number, a path or a name, as in `id_4111…` or `orders/4111…`.
     fn is_attached(self) -> bool {
         match self.before.as_bytes() {
             [.., last, b'.' | b'-' | b'/' | b'+'] => last.is_ascii_alphanumeric(),
@@ -64,7 +64,12 @@ impl Candidate<'_> {
     }
 }
 
-/// The runs of digits in `text`.
+/// The offset of the value in a run. [`NUMBER`] includes a leading `(`, which only a phone number can contain.
+fn skip_parenthesis(run: &str) -> usize {
+    usize::from(run.starts_with('('))
+}
+
+/// The groups of digits in `text`.
 fn groups(text: &str) -> Vec<&str> {
     text.split(|c: char| !c.is_ascii_digit()).filter(|group| !group.is_empty()).collect()
 }
@@ -83,8 +88,8 @@ pub(super) fn email(candidate: Candidate<'_>) -> Option<Range<usize>> {
     candidate.whole_if(local.len() <= MAX_LOCAL_PART_BYTES && !is_login && !is_product && !is_file_name)
 }
 
-/// Checks a whole run of numbers. If that fails, checks each word of the run that has two hyphens, because the run may
-/// be a row of a table.
+/// Applies `check` to a whole run. If that finds nothing, the run may be a row of a table with several values, such as
+/// `12 123-45-6789 34`. Each word that has two hyphens is then checked by itself.
 fn whole_or_word(candidate: Candidate<'_>, check: Check) -> Option<Range<usize>> {
     if let Some(value) = check(candidate) {
         return Some(value);
@@ -142,9 +147,8 @@ fn leading_card(candidate: Candidate<'_>) -> Option<Range<usize>> {
     if candidate.is_attached() {
         return None;
     }
-    let start = usize::from(candidate.text.starts_with('('));
+    let start = skip_parenthesis(candidate.text);
     let text = &candidate.text[start..];
-
     let word_ends = text.match_indices(' ').map(|(at, _)| at).take(MAX_CARD_WORDS).chain([text.len()]);
     let card_ends =
         word_ends.filter(|end| *end <= MAX_CARD_BYTES && is_card_number(&text[..*end], candidate));
@@ -194,7 +198,7 @@ pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
 /// Accepts a candidate that is exactly one social security number. Unless it follows a word such as "SSN", it must be
 /// written with hyphens, as in `123-45-6789`.
 fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
-    let start = usize::from(candidate.text.starts_with('('));
+    let start = skip_parenthesis(candidate.text);
     let text = &candidate.text[start..];
     let groups = groups(text);
     let is_named = candidate.follows(labels::SSN);
@@ -218,6 +222,7 @@ fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     is_assigned.then_some(start..candidate.text.len())
 }
 
+/// Finds a phone number.
 pub(super) fn phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
     whole_or_word(candidate, whole_phone)
 }
@@ -225,6 +230,7 @@ pub(super) fn phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
 /// Accepts a candidate that is exactly one phone number, with an optional extension.
 fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let has_unmatched_parenthesis = candidate.text.starts_with('(') && !candidate.text.contains(')');
+    // An unmatched `(` belongs to the surrounding sentence, so it is skipped.
     let start = usize::from(has_unmatched_parenthesis);
     // An extension starts with `x` or `ext`.
     let number = candidate.text[start..].split(['x', 'e']).next()?;
@@ -273,7 +279,9 @@ fn is_national_phone(number: &str, candidate: Candidate<'_>) -> bool {
         && (2..=5).contains(&shape.len())
         && (10..=12).contains(&digit_count)
         && shape.iter().all(|length| *length > 1);
-    is_american || has_trunk_prefix || ((7..=15).contains(&digit_count) && candidate.follows(labels::PHONE))
+    // After a label, any length from a local number to the maximum of E.164 is enough.
+    let has_phone_length = (7..=15).contains(&digit_count);
+    is_american || has_trunk_prefix || (has_phone_length && candidate.follows(labels::PHONE))
 }
 
 /// Finds the shortest valid IBAN (ISO 13616) at the start of the candidate, because the pattern may also have matched
@@ -281,8 +289,8 @@ fn is_national_phone(number: &str, candidate: Candidate<'_>) -> bool {
 pub(super) fn iban(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>> {
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let ends = text.match_indices(is_separator).map(|(at, _)| at).chain([text.len()]);
-    // The scanner searches only near hints, such as three digits close together. Requiring one in the value itself
-    // makes the result independent of the text around it.
+    // For speed, the scanner searches only near *hints*: cheap signs of a value, such as three digits close together. A
+    // value without a hint would be found only if one happened to be nearby, so it is never accepted.
     ends.filter(|end| *end >= MIN_IBAN_BYTES && hints::is_in(&text[..*end]))
         .find(|end| text[..*end].replace(is_separator, "").to_ascii_uppercase().parse::<iban::Iban>().is_ok())
         .map(|end| 0..end)

@@ -71,6 +71,7 @@ struct WireTool<'a> {
     cache_control: Option<&'a Json>,
 }
 
+/// A tool's input schema: the client's, or [`NO_PARAMETERS`].
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Schema<'a> {
@@ -167,6 +168,8 @@ pub(in crate::dialects) fn budget_and_sampling(
     Ok(fit_to_model(request, &encode_message::conversation(&request.turns)?, target))
 }
 
+/// Decides `max_tokens`, the thinking settings and the sampling parameters, within what the model accepts. A [`Budget`]
+/// here is the first two of these, and has nothing to do with the gateway's budgets.
 fn fit_to_model(
     request: &Request,
     conversation: &Conversation<'_>,
@@ -179,9 +182,11 @@ fn fit_to_model(
     (budget, sampling)
 }
 
-/// The thinking settings to send. An effort is a hint, so it is dropped where Anthropic would reject thinking: with a
-/// forced tool, and on budget-based models after a tool call made without thinking. An explicit `thinking` from the
-/// client is kept.
+/// The thinking settings to send.
+///
+/// If the client set `thinking` explicitly, it is kept. If the client set only an effort, the effort is dropped in the
+/// two cases in which Anthropic rejects thinking: when a tool call is forced, and, on models with a thinking budget,
+/// when the conversation continues a tool call that was made without thinking.
 fn reasoning(request: &Request, conversation: &Conversation<'_>, model: &str) -> Reasoning {
     if request.reasoning.mode.is_some() {
         return request.reasoning.clone();
@@ -216,6 +221,7 @@ pub(in crate::dialects) fn sampling(
     if supported == SamplingSupport::None {
         return Sampling::default();
     }
+    // While thinking, Anthropic accepts no `temperature` or `top_k`, and only a high `top_p`.
     if budget.is_thinking() {
         let top_p = top_p.filter(|top_p| *top_p >= MIN_TOP_P_WHILE_THINKING);
         return Sampling { top_p, ..Sampling::default() };
@@ -251,6 +257,7 @@ pub(in crate::dialects) fn tool_choice(request: &Request) -> Option<WireChoice<'
     }
     let one_at_a_time = request.parallel_tool_calls == Some(false);
     let (r#type, name) = match &request.tool_choice {
+        // The client chose nothing, and Anthropic's default already allows parallel calls.
         None if !one_at_a_time => return None,
         None | Some(ToolChoice::Auto) => ("auto", None),
         // The `none` choice has no `disable_parallel_tool_use` field.
@@ -277,6 +284,7 @@ pub(in crate::dialects) fn thinking<'a>(
     Some(WireThinking { r#type, budget_tokens, display: reasoning.display.as_deref() })
 }
 
+/// Returns `None` for JSON without a schema, which [`system`] requests in the prompt instead.
 fn format(format: &OutputFormat) -> Option<Format<'_>> {
     match format {
         OutputFormat::JsonSchema(schema) => Some(Format { r#type: "json_schema", schema: &schema.schema }),

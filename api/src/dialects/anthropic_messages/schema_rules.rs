@@ -133,6 +133,8 @@ struct AdaptedSchema {
 /// Adapts a schema. Property order is preserved, because the response follows it.
 fn adapt(schema: &Json) -> Result<AdaptedSchema, UnsupportedSchema> {
     let mut adapter = SchemaAdapter::default();
+    // Here and below, `abridged` shortens a string that stands in place of an object, so that serde's error stays
+    // small.
     let root: Members<'_> =
         serde_json::from_str(abridged(schema.get())).map_err(|_| UnsupportedSchema::Invalid)?;
     for definitions in ["$defs", "definitions"] {
@@ -147,7 +149,8 @@ fn adapt(schema: &Json) -> Result<AdaptedSchema, UnsupportedSchema> {
         return Err(UnsupportedSchema::Recursive);
     }
     let text = adapter.schema(schema.0.as_ref(), 0)?;
-    // An unchanged schema keeps its bytes. Texts are compared, so that only one tree exists at a time.
+    // If nothing but formatting changed, the client's bytes are kept. Both versions are compared as sorted JSON text,
+    // because two parsed trees at once would take much more memory.
     let normalized = |text: &str| {
         let mut value: Value = serde_json::from_str(text).ok()?;
         value.sort_all_objects();
@@ -206,7 +209,8 @@ impl<'a> SchemaAdapter<'a> {
     fn is_recursive(&self) -> bool {
         let mut targets: BTreeMap<&str, Vec<String>> =
             self.definitions.iter().map(|(name, schema)| (name.as_str(), references(schema.get()))).collect();
-        // Kahn's algorithm: remove the definitions to which nothing refers. Only a cycle remains.
+        // Kahn's algorithm: repeatedly remove the definitions to which nothing refers. If any remain, there is a cycle.
+        // `referrers` counts the references to each definition.
         let mut referrers: BTreeMap<&str, usize> = targets.keys().map(|name| (*name, 0)).collect();
         for target in targets.values().flatten() {
             if let Some(count) = referrers.get_mut(target.as_str()) {
@@ -241,6 +245,7 @@ impl<'a> SchemaAdapter<'a> {
         let has_properties = members.get("properties").is_some();
         let is_object = has_properties || is_type(&members, "object");
         let is_closed = members.get("additionalProperties").is_some_and(|open| open.get() == "false");
+        // An open object without listed properties is a free-form map. Closing it would allow only `{}`.
         if is_object && !is_closed && !has_properties {
             return Err(UnsupportedSchema::ArbitraryProperties);
         }
@@ -254,9 +259,9 @@ impl<'a> SchemaAdapter<'a> {
                 }
                 // The alternatives of a union state their own types.
                 "type" if has_union && !is_object => {}
-                "properties" | "$defs" | "definitions" => builder.add(name, &self.named(value, depth)?),
+                "properties" | "$defs" | "definitions" => builder.add(name, &self.adapt_map(value, depth)?),
                 "items" | "anyOf" | "oneOf" | "allOf" | "prefixItems" => {
-                    let adapted = self.one_or_several(value, depth)?;
+                    let adapted = self.adapt_one_or_many(value, depth)?;
                     let name = if name == "oneOf" { "anyOf" } else { name.as_str() };
                     self.unions += usize::from(name == "anyOf");
                     builder.add(name, &adapted);
@@ -278,6 +283,7 @@ impl<'a> SchemaAdapter<'a> {
                 "not" | "if" | "then" | "else" | "dependentSchemas" => {
                     return Err(UnsupportedSchema::Conditional);
                 }
+                // Claude enforces only some values of the next three keywords. Other values move to the description.
                 "minItems" if matches!(value.get(), "0" | "1") => builder.add(name, value.get()),
                 "format" if SUPPORTED_FORMATS.iter().any(|known| value.get() == format!("\"{known}\"")) => {
                     builder.add(name, value.get());
@@ -300,6 +306,7 @@ impl<'a> SchemaAdapter<'a> {
         Ok(builder.finish())
     }
 
+    /// Accepts only a `$ref` to one of the schema's own definitions. `#` refers to the whole schema.
     fn check_reference(&self, value: &RawValue) -> Result<(), UnsupportedSchema> {
         let target: String = serde_json::from_str(value.get()).map_err(|_| UnsupportedSchema::Invalid)?;
         if target == "#" {
@@ -312,7 +319,7 @@ impl<'a> SchemaAdapter<'a> {
     }
 
     /// Adapts a map of named schemas.
-    fn named(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
+    fn adapt_map(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
         let Members(named) =
             serde_json::from_str(abridged(value.get())).map_err(|_| UnsupportedSchema::Invalid)?;
         let mut builder = SchemaBuilder::default();
@@ -323,7 +330,7 @@ impl<'a> SchemaAdapter<'a> {
     }
 
     /// Adapts the value of a keyword that holds either one schema or a list of schemas.
-    fn one_or_several(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
+    fn adapt_one_or_many(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
         let Ok(schemas) = serde_json::from_str::<Vec<&'a RawValue>>(abridged(value.get())) else {
             return self.schema(value, depth + 1);
         };

@@ -1,6 +1,7 @@
 //! Encodes a canonical request for a Converse upstream. `encode_message` handles the messages.
 //!
-//! Parameters that Converse lacks go into `additionalModelRequestFields`, in the model vendor's format.
+//! Parameters that Converse lacks go into `additionalModelRequestFields`, in the model vendor's format. The model's
+//! [`Family`] determines that format. In this file, a [`Budget`] is the output token limit and the thinking settings.
 
 use std::borrow::Cow;
 
@@ -182,8 +183,9 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let family = Family::of(target.model);
     let conversation = encode_message::conversation(&request.turns, family)?;
     let (budget, sampling) = budget_and_sampling(request, target, family)?;
-    let (tool_config, tool_choice) = tools(request, family)?;
-    // `maxTokens` is optional in Converse. A thinking budget requires it, and Claude gets the same as on its own API.
+    let (tool_config, vendor_tool_choice) = tools(request, family)?;
+    // `maxTokens` is optional in Converse, so it is normally sent only if the client or the gateway set a limit. It is
+    // always sent with a thinking budget, which requires it, and for Claude, which then behaves as on Anthropic's API.
     let has_thinking_budget = matches!(budget.mode, Some(ReasoningMode::Budget(_)));
     let max_tokens = if family == Family::Claude || has_thinking_budget {
         Some(budget.max_tokens)
@@ -206,7 +208,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         },
         additional_model_request_fields: Additional {
             thinking: anthropic_messages::encode_thinking(&budget, &request.reasoning),
-            tool_choice,
+            tool_choice: vendor_tool_choice,
             ..additional(request, sampling.top_k, family)
         },
         service_tier: request.tier.and_then(|tier| match tier {
@@ -229,16 +231,19 @@ fn budget_and_sampling(
         return anthropic_messages::budget_and_sampling(request, target);
     }
     // Only a model that accepts Anthropic's fields gets `thinking`. `additional` encodes the effort for the others.
-    let requested = request.reasoning.mode.filter(|mode| *mode != ReasoningMode::Off);
-    let mode = requested.filter(|_| family.accepts_anthropic_fields());
+    let sends_thinking =
+        family.accepts_anthropic_fields() && request.reasoning.mode != Some(ReasoningMode::Off);
+    let mode = if sends_thinking { request.reasoning.mode } else { None };
     let limits = OutputLimits::of(request, target);
     let budget = anthropic_messages::fit(&Reasoning { mode, ..Reasoning::default() }, limits);
     let sampling = anthropic_messages::sampling(&request.sampling, &budget, SamplingSupport::All);
     Ok((budget, sampling))
 }
 
-/// Encodes the tools and tool choice. Converse cannot express `none` or disable parallel calls, so Claude models get
-/// Anthropic's `tool_choice` for these.
+/// Returns Converse's `toolConfig`, and a `tool_choice` for `additionalModelRequestFields` if one is needed.
+///
+/// Converse can neither forbid tool calls nor disable parallel calls. A model that accepts Anthropic's fields gets
+/// Anthropic's `tool_choice` for these two settings.
 fn tools(
     request: &Request,
     family: Family,
@@ -258,6 +263,7 @@ fn tools(
         return Err(Untranslatable::unsupported("parallel_tool_calls", reason));
     }
     let choice = match &request.tool_choice {
+        // The only other way to forbid tool calls is to send no tools.
         Some(ToolChoice::None) => return Ok((None, None)),
         None => None,
         Some(ToolChoice::Auto) => Some(WireToolChoice::Auto {}),
@@ -267,6 +273,7 @@ fn tools(
     Ok((Some(ToolConfig { tools, tool_choice: choice }), None))
 }
 
+/// The tool's specification, followed by a cache point if the client asked to cache the prompt up to this tool.
 fn tool_blocks(tool: &Tool, family: Family) -> impl Iterator<Item = WireTool<'_>> {
     let Tool { name, description, schema: _, strict, streams_input: _, cache } = tool;
     let spec = WireTool::ToolSpec {
@@ -286,7 +293,7 @@ fn additional(request: &Request, top_k: Option<u64>, family: Family) -> Addition
     match family {
         Family::Claude | Family::Unknown => Additional { top_k, ..Additional::default() },
         Family::Nova | Family::Nova2 => Additional {
-            reasoning_config: effort.filter(|_| family == Family::Nova2).and_then(reasoning_config),
+            reasoning_config: if family == Family::Nova2 { effort.and_then(reasoning_config) } else { None },
             inference_config: top_k.map(|top_k| NovaInference { top_k }),
             ..Additional::default()
         },
@@ -302,6 +309,7 @@ fn additional(request: &Request, top_k: Option<u64>, family: Family) -> Addition
     }
 }
 
+/// The client's explicit effort, or else the effort that its thinking mode implies.
 fn effort(reasoning: &Reasoning) -> Option<Effort> {
     let implied = match reasoning.mode {
         Some(ReasoningMode::Off) => Some(Effort::None),

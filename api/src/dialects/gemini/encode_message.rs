@@ -7,6 +7,10 @@
 //!
 //! Google requires one content with a response for every call. It matches responses by function name, which other APIs
 //! do not include in a result.
+//!
+//! A *content* is Google's word for a message. A *signature* is an opaque token that Google returns with the model's
+//! thinking, and expects back in later requests. The canonical form keeps it on the thinking, but Google keeps it on
+//! the part that follows the thinking.
 
 use std::collections::HashMap;
 
@@ -103,9 +107,10 @@ struct ContentsBuilder<'a> {
 
 impl<'a> ContentsBuilder<'a> {
     fn user(&mut self, parts: &'a [Part]) -> Result<(), Untranslatable> {
+        // Everything but the function responses. It follows them in a content of its own.
         let mut rest = Vec::new();
         for part in parts {
-            let Content::ToolResult { call_id, parts, is_error } = &part.content else {
+            let Content::ToolResult { call_id, parts: result_parts, is_error } = &part.content else {
                 rest.extend(encode_part(part)?);
                 continue;
             };
@@ -115,16 +120,17 @@ impl<'a> ContentsBuilder<'a> {
                 );
                 return Err(refuse(part, &reason));
             };
-            let text = result_text(parts);
+            let text = result_text(result_parts);
             let response = if *is_error { FunctionResult::Error(text) } else { FunctionResult::Output(text) };
             let function_response = Some(FunctionResponseWritten { id: call_id, name, response });
             self.push_response(PartWritten { function_response, ..PartWritten::default() });
-            rest.extend(files(call_id, parts)?);
+            rest.extend(files(call_id, result_parts)?);
         }
         self.push("user", rest);
         Ok(())
     }
 
+    /// Adds a function response. Consecutive responses share one content.
     fn push_response(&mut self, response: PartWritten<'a>) {
         match self.contents.last_mut() {
             Some(last) if self.after_results => last.parts.push(response),
@@ -186,9 +192,12 @@ fn files<'a>(call_id: &str, parts: &'a [Part]) -> Result<Vec<PartWritten<'a>>, U
     Ok(files)
 }
 
-/// Encodes an assistant turn. A signature goes on the part after its thinking, or on an empty part if none follows. A
-/// signature without visible thinking goes on the next call, if there is one, because chat clients move all thinking
-/// before the text.
+/// Encodes an assistant turn, and moves each signature from its thinking to the part where Google expects it:
+///
+/// - Normally, that is the next part.
+/// - If the thinking has no text and a tool call follows, text parts are skipped. Chat clients move all thinking to the
+///   front, so such a signature most likely came with the call.
+/// - If no part is left to take the signature, an empty part is added for it.
 fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWritten<'_>>, Untranslatable> {
     let mut encoded: Vec<PartWritten<'_>> = Vec::new();
     let mut pending_signature: Option<&str> = None;
@@ -228,6 +237,7 @@ fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWrit
 /// Puts Google's placeholder on each part that requires a signature and has none.
 fn add_placeholder_signatures(encoded: &mut [PartWritten<'_>], signatures: SignaturePolicy) {
     if signatures == SignaturePolicy::RequiredOnImages {
+        // Image models require one on the first part that is not thinking, and on every image.
         for (index, part) in encoded.iter_mut().filter(|part| !part.thought).enumerate() {
             if index == 0 || part.inline_data.is_some() {
                 part.thought_signature.get_or_insert(SKIP_SIGNATURE_VALIDATION.into());
@@ -277,7 +287,8 @@ fn encode_part(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
     }))
 }
 
-/// Encodes an image or document. The media type that is inferred from a URL must start with `kind`.
+/// Encodes an image or document. For a URL, the media type is inferred from the file extension, and must start with
+/// `kind`, such as `image/`.
 fn file<'a>(part: &Part, source: &'a Source, kind: &str) -> Result<PartWritten<'a>, Untranslatable> {
     Ok(match source {
         Source::Base64 { media_type, data } => {

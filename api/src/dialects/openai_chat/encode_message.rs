@@ -131,6 +131,8 @@ impl Serialize for Url<'_> {
     }
 }
 
+/// Encodes all turns. `replay` and `signatures` say whether this upstream expects earlier thinking to be sent back: as
+/// text, and as the opaque signatures with which vendors verify it.
 pub(in crate::dialects) fn messages(
     turns: &[Turn],
     replay: ReasoningReplay,
@@ -158,6 +160,7 @@ fn user<'a>(turn: &'a [Part], messages: &mut Vec<Message<'a>>) -> Result<(), Unt
         if let Content::ToolResult { call_id, parts: result, is_error } = &part.content {
             let (mut texts, files): (Vec<_>, Vec<_>) =
                 parts(result)?.into_iter().partition(|part| matches!(part, WirePart::Text { .. }));
+            // A tool message can hold only text, so the files move to the user message, under a heading.
             if !files.is_empty() {
                 rest.push(WirePart::Text { text: WireText::ResultOf(call_id) });
                 rest.extend(files);
@@ -168,6 +171,7 @@ fn user<'a>(turn: &'a [Part], messages: &mut Vec<Message<'a>>) -> Result<(), Unt
             if *is_error {
                 mark_as_error(&mut texts);
             }
+            // A tool message needs content even if the result is empty.
             let content = message_content(texts).unwrap_or(MessageContent::Text(WireText::Text("")));
             messages.push(Message::Tool { tool_call_id: call_id, content });
         } else {
@@ -178,6 +182,7 @@ fn user<'a>(turn: &'a [Part], messages: &mut Vec<Message<'a>>) -> Result<(), Unt
     Ok(())
 }
 
+/// Makes a tool result start with `Error:`. If it does not start with plain text, a short text is inserted.
 fn mark_as_error(texts: &mut Vec<WirePart<'_>>) {
     if let Some(WirePart::Text { text }) = texts.first_mut()
         && let WireText::Text(original) = *text
@@ -201,6 +206,8 @@ fn assistant(
             tool_calls.push(CallWritten::new(id, name, arguments));
         }
     }
+    // Servers expect signatures in one of three places: `reasoning_details`, the `extra_content` of a tool call, or
+    // `thinking_blocks`. `signatures` fills in those that this upstream reads.
     let reasoning_details = signatures.details(turn);
     let extra_contents = signatures.extra_contents(turn, reasoning_details.is_some());
     for (call, extra_content) in tool_calls.iter_mut().zip(extra_contents) {
@@ -236,6 +243,7 @@ fn reasoning_text(turn: &[Part], replay: ReasoningReplay) -> Option<Cow<'_, str>
         if text.is_empty() { None } else { Some(text.as_str()) }
     });
     match texts.collect::<Vec<_>>().as_slice() {
+        // These models require the field even if the turn has no thinking.
         [] if replay == ReasoningReplay::Always => Some(Cow::Borrowed("")),
         [] => None,
         [text] => Some(Cow::Borrowed(*text)),
@@ -252,6 +260,7 @@ fn parts(parts: &[Part]) -> Result<Vec<WirePart<'_>>, Untranslatable> {
     parts.iter().filter_map(|part| wire_part(part).transpose()).collect()
 }
 
+/// Returns `None` for empty text, and for parts that do not belong in `content`.
 fn wire_part(part: &Part) -> Result<Option<WirePart<'_>>, Untranslatable> {
     Ok(Some(match &part.content {
         Content::Text(text) if text.is_empty() => return Ok(None),
@@ -291,6 +300,7 @@ pub(in crate::dialects) fn url(source: &Source) -> Url<'_> {
     }
 }
 
+/// Returns `None` if there are no parts.
 fn message_content(mut parts: Vec<WirePart<'_>>) -> Option<MessageContent<'_>> {
     match parts.as_mut_slice() {
         [] => None,

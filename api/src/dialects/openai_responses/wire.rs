@@ -1,5 +1,8 @@
 //! Wire types shared by streaming and non-streaming responses of the Responses API. Types named `…Read` are
 //! deserialized, and types named `…Written` are serialized.
+//!
+//! A response's output is a list of *items*, such as messages, reasoning and tool calls. [`Retained`] has the parts of
+//! the client's request that are needed to write the response.
 
 use std::borrow::Cow;
 
@@ -43,7 +46,8 @@ pub(super) struct Incomplete<'a> {
 }
 
 impl ResponseRead<'_> {
-    /// Does not detect tool calls or refusal text, which are visible only in the output.
+    /// The stop reason according to the response's status. The caller must look for tool calls and refusal text itself,
+    /// because only the output shows them.
     pub(super) fn stop_reason(&self) -> Result<StopReason, ApiError> {
         stop_reason(&self.status, self.incomplete_details.as_ref().map(|details| &*details.reason))
     }
@@ -156,6 +160,7 @@ impl Serialize for ResponseWritten<'_> {
         map.serialize_entry("id", self.id)?;
         map.serialize_entry("object", "response")?;
         map.serialize_entry("created_at", &self.created_s)?;
+        // Without a clock, the completion time is the creation time.
         let now_s = || self.retained.clock.map_or(0, |clock| clock()).max(self.created_s);
         map.serialize_entry("completed_at", &(status == "completed").then(now_s))?;
         map.serialize_entry("status", status)?;
@@ -169,6 +174,7 @@ impl Serialize for ResponseWritten<'_> {
         // The gateway does not store responses.
         map.serialize_entry("store", &false)?;
         map.serialize_entry("usage", &self.usage.map(UsageWritten::from))?;
+        // Echo the settings that the client sent, and then the API's defaults for all others.
         for (name, value) in &self.retained.members {
             map.serialize_entry(name, value)?;
         }
@@ -268,6 +274,7 @@ pub(super) enum ItemWritten<'a> {
 #[serde(tag = "type", rename = "output_text")]
 pub(super) struct PartWritten<'a> {
     pub(super) text: &'a str,
+    /// Always serialized as `[]`.
     pub(super) annotations: [(); 0],
     pub(super) logprobs: Vec<TokenWritten<'a>>,
 }
@@ -287,7 +294,7 @@ pub(super) struct SummaryWritten<'a> {
 }
 
 impl<'a> SummaryWritten<'a> {
-    /// Returns an empty list if there is no visible thinking.
+    /// The summary of a reasoning item: one part, or none if the thinking has no text.
     pub(super) fn of(text: &'a str) -> Vec<Self> {
         if text.is_empty() { Vec::new() } else { vec![Self { text }] }
     }
@@ -309,7 +316,8 @@ impl<'a> ItemWritten<'a> {
                 Self::Message { id, status, role: "assistant", content }
             }
             Block::Image(image) => {
-                // An image arrives in one event, so it is never `incomplete`.
+                // An image arrives whole, in one event. Its item is either in progress and empty, or completed, even if
+                // the rest of the response is `incomplete`.
                 let result = (status != "in_progress").then_some(image.data.as_str());
                 let status = if result.is_some() { "completed" } else { status };
                 Self::ImageGenerationCall { id, status, output_format: images::format(image), result }
@@ -346,12 +354,14 @@ impl<'a> ItemWritten<'a> {
     }
 }
 
-/// An item's ID: a prefix for its type, then a stem and the index, which make it unique in the conversation.
+/// The ID of the item at `index` of the output, such as `msg_abc123_0`. The prefix names the item's type. The middle
+/// part, the stem, differs for each response, so the ID is unique in the conversation.
 pub(super) fn item_id(block: &Block, response_id: &str, retained: &Retained, index: usize) -> String {
     let kind = match block {
         Block::Text(_) => "msg",
         Block::Image(_) => "ig",
         Block::Thinking { signature: Some(signature), .. } => match signature::as_openai(signature) {
+            // Reasoning from OpenAI keeps its original ID, which the signature contains.
             Some((id, _)) => return id.to_owned(),
             None => "rs",
         },

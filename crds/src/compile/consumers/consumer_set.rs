@@ -1,5 +1,8 @@
 //! The compiled Consumers, and which of them a change affects. Consumers that claim the same key or subject are always
 //! compiled together, so that the owner of a credential does not depend on the order of their changes.
+//!
+//! `Loaded` is a resource as it was parsed. The *base* is the compiled configuration without Consumers and Budgets.
+//! `Changes` maps each name to compile again to its new resource, or to `None` if the resource was deleted.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -47,6 +50,7 @@ pub(in crate::compile) struct ConsumerSet {
     losers: imbl::HashMap<Credential, OrdSet<Arc<str>>>,
     /// The number of Consumers with each attribute. Consumer names are not counted here, because `table` has them.
     attribute_counts: OrdMap<Attribute, u32>,
+    /// Each Consumer's problems, in the order of files and lines.
     problems: OrdMap<Position, Arc<[Problem]>>,
 }
 
@@ -94,7 +98,8 @@ impl ConsumerSet {
 
     /// Whether the pattern matches this attribute of any Consumer.
     pub(in crate::compile) fn has_match(&self, dimension: &Dimension, pattern: &str) -> bool {
-        // The values are sorted, so only those that start with the text before the first wildcard are compared.
+        // The values are sorted, so only those that start with the text before the first wildcard are compared. A
+        // pattern without a wildcard can only equal the first of them.
         let (prefix, max_candidates) = match pattern.split_once('*') {
             Some((prefix, _)) => (prefix, usize::MAX),
             None => (pattern, 1),
@@ -113,7 +118,8 @@ impl ConsumerSet {
             .any(|attribute| selector::matches(pattern, &attribute.value))
     }
 
-    /// Adds the Consumers that have a token subject to `changes`, if an issuer of such a subject was added or removed.
+    /// A Consumer's token subject depends on whether its issuer is configured. If any such issuer was added or removed,
+    /// this adds all Consumers with a token subject to `changes`.
     pub(in crate::compile) fn mark_after_base_change(&self, old: &Base, new: &Base, changes: &mut Changes) {
         let old_issuers = &old.snapshot.issuers;
         let new_issuers = &new.snapshot.issuers;
@@ -144,7 +150,8 @@ impl ConsumerSet {
         later.take_while(move |(used, _)| used == secret).map(|(_, name)| name)
     }
 
-    /// Adds a Consumer's current version to `changes`, unless they already have another.
+    /// Schedules an unchanged Consumer to be compiled again. If `changes` already has an entry for it, that entry
+    /// stays.
     fn mark(&self, name: &Arc<str>, changes: &mut Changes) {
         changes.entry(Arc::clone(name)).or_insert_with(|| self.get(name).cloned());
     }
@@ -158,9 +165,11 @@ impl ConsumerSet {
         base: &Base,
         budgets: &mut BudgetTable,
     ) -> BTreeSet<Attribute> {
+        // First remove all affected Consumers, so that their credentials are free. Then register the new versions.
         let mut staged = Vec::new();
         let mut toggled = BTreeSet::new();
         let mut seen: HashSet<Arc<str>> = changes.keys().cloned().collect();
+        // Reversed, because `pop` takes from the end.
         let mut queue: Vec<_> = changes.into_iter().rev().collect();
         while let Some((name, loaded)) = queue.pop() {
             let old = self.by_name.get(&name).cloned();
@@ -314,7 +323,8 @@ pub(in crate::compile) fn attributes(
     fixed.chain(labels).map(|(dimension, value)| Attribute::new(dimension, value.as_str())).collect()
 }
 
-/// Records that an attribute appeared or disappeared. Doing both within one update cancels out.
+/// Records in `toggled` that an attribute appeared or disappeared. If it does both within one update, nothing has
+/// changed, so it is removed from the set again.
 fn toggle(toggled: &mut BTreeSet<Attribute>, attribute: Attribute) {
     if !toggled.remove(&attribute) {
         toggled.insert(attribute);

@@ -1,4 +1,7 @@
 //! Compiles Budget resources into budgets for `tollgate_ratelimit`.
+//!
+//! `Loaded` is the parsed resource. A `Budget` is the part that the rate limiter knows, and a `CompiledBudget` adds
+//! what the gateway needs to match requests. A budget's `covers` is its `match` field. A *shadow* budget only counts.
 
 use http::StatusCode;
 use serde_json::Value;
@@ -38,9 +41,10 @@ use crate::snapshot::{
 /// The inputs for compiling a Budget.
 pub(in crate::compile) struct BudgetContext<'a> {
     pub(super) index: &'a Index<'a>,
+    /// The compiled configuration without Consumers and Budgets.
     pub(super) base: &'a Base,
     pub(super) consumers: &'a ConsumerSet,
-    /// By tenant, so that its Budgets share the list.
+    /// Caches the indexes of each tenant's route rules, so that all its Budgets share one list.
     tenant_rules: RefCell<HashMap<String, Arc<[usize]>>>,
 }
 
@@ -87,9 +91,12 @@ pub(super) fn compile(
 /// `match` is invalid too. Returns `None` for a shadow budget, which never refuses.
 fn placeholder(context: &BudgetContext<'_>, loaded: &Loaded) -> Option<CompiledBudget> {
     let spec = &loaded.to_json()["spec"];
-    let covers = spec.get("match").cloned().map(serde_json::from_value::<BudgetMatch>);
-    let covers =
-        covers.and_then(Result::ok).map(|covers| covers::cover(context, loaded, &covers, &mut Vec::new()));
+    let parsed_match = spec.get("match").cloned().map(serde_json::from_value::<BudgetMatch>);
+    let covers = match parsed_match {
+        Some(Ok(parsed)) => Some(covers::cover(context, loaded, &parsed, &mut Vec::new())),
+        Some(Err(_)) | None => None,
+    };
+    // A limit of 0 refuses every request, and the default selector matches all of them.
     let budget = Budget {
         name: loaded.name.to_string(),
         covers: covers.unwrap_or_default(),
@@ -100,8 +107,10 @@ fn placeholder(context: &BudgetContext<'_>, loaded: &Loaded) -> Option<CompiledB
         on_exhausted: OnExhausted::Refuse,
         unit: Unit::Requests,
     };
-    (spec["enforcement"] != "shadow")
-        .then(|| limit_to_tenant(context, loaded, with_defaults(loaded, budget, None)))
+    if spec["enforcement"] == "shadow" {
+        return None;
+    }
+    Some(limit_to_tenant(context, loaded, with_defaults(loaded, budget, None)))
 }
 
 /// Wraps a rate limiter budget with the default settings, which callers override as needed.
@@ -131,7 +140,8 @@ pub(in crate::compile) fn with_defaults(
     }
 }
 
-/// Validates a budget and adds it. `path` is its field in the resource.
+/// Validates a budget and adds it. An invalid one is reported, and is added as a budget that refuses its requests.
+/// `path` is its field in the resource.
 pub(in crate::compile) fn add(
     loaded: &Loaded,
     path: &str,
@@ -141,6 +151,7 @@ pub(in crate::compile) fn add(
 ) {
     // Validation does not depend on the window boundaries, so any time will do.
     let checked = compiled.definition(Timestamp(0), ONE_WINDOW_BOUNDARIES).map(|budget| budget.check());
+    // The outer error comes from computing the window, and the inner one from the rate limiter's validation.
     let failure = match checked {
         Ok(Ok(())) => None,
         Ok(Err(InvalidField { field: "name", expected })) => Some(("metadata.name".to_owned(), expected)),
@@ -284,6 +295,7 @@ fn read_reserved(spec: &BTreeMap<String, AmountText>, budget: &Budget) -> Result
     Ok(reserved)
 }
 
+/// Reads a unit's name, or `{cel: expression}`. In the second case, also returns the compiled expression.
 fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), FieldError> {
     let known = match unit.as_str() {
         Some("requests") => Some(Unit::Requests),
@@ -338,7 +350,10 @@ fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Wind
         return calendar(*every, time_zone.as_deref().unwrap_or("UTC"), start);
     }
     let Some(rolling) = rolling else { return Ok(Window::Lifetime) };
-    let burst = burst.as_ref().map_or(Ok(limit), |burst| read_amount("window.burst", burst, unit))?;
+    let burst = match burst {
+        Some(text) => read_amount("window.burst", text, unit)?,
+        None => limit,
+    };
     let length: Duration = rolling.to_duration();
     let period_ms = u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
     let window = Window::Rolling(Rolling { period_ms, burst });
@@ -362,7 +377,8 @@ fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, Field
         PeriodSpec::Month => Period::Month,
         PeriodSpec::Year => Period::Year,
     };
-    // A window's start is stored after the zone's name and a separator, so the name must not contain that separator.
+    // The zone is tested by computing one window in it. The window's start is appended to the zone's name after a
+    // separator, so the name must not contain that separator.
     let is_known = !zone.contains(START_SEPARATOR)
         && window::upcoming(every, zone, Timestamp(0), ONE_WINDOW_BOUNDARIES).is_ok();
     if !is_known {
@@ -416,7 +432,8 @@ fn unpriced(context: &BudgetContext<'_>, loaded: &Loaded, compiled: &CompiledBud
     distinct_problems(expected, || loaded.problem("spec.limit", "", ""))
 }
 
-/// Returns `problem` with each of the distinct texts. Finding its line takes time, so that is done only once.
+/// Returns a copy of `problem` for each distinct text in `expected`. Creating a problem looks up its line in the
+/// source, which is slow, so `problem` is called at most once.
 fn distinct_problems(
     expected: impl Iterator<Item = String>,
     problem: impl FnOnce() -> Problem,

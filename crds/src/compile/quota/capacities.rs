@@ -28,10 +28,13 @@ use crate::snapshot::{
     Backend, BudgetBuilder, Capacity, ClassSelector, CompiledBudget, Objective, ResourceName, short_name,
 };
 
+/// The route annotation that chooses what a request does at a full Capacity: wait, or spill to another backend.
 const ON_FULL: &str = "tollgate.dev/on-capacity-full";
 const DEFAULT_MAX_WAIT: Duration = Duration::from_secs(30);
 const MAX_WAIT: Duration = Duration::from_mins(10);
 const BURST_RANGE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_mins(1);
+/// The burst of a Capacity that sets none and covers no backend.
+const FALLBACK_BURST_MS: u64 = 1_000;
 const DEFAULT_QUEUE_BYTES: u64 = 64 << 20;
 
 /// Compiles the valid Capacities, in the order in which a request passes them.
@@ -61,7 +64,8 @@ pub(super) fn compile(
     all.into()
 }
 
-/// Adds the budgets through which the nodes share a Capacity's limits.
+/// Adds one internal budget for each limit of a Capacity (each [`Source`]). The nodes divide the limit among themselves
+/// by leasing from that budget.
 fn add_budgets(loaded: &Loaded, capacity: &Capacity, budgets: &mut BudgetBuilder) {
     for source in Source::ALL {
         let Some(budget) = source.budget(&capacity.name, &capacity.settings) else { continue };
@@ -101,7 +105,8 @@ pub(in crate::compile) fn objectives(index: &Index<'_>) -> Arc<[Objective]> {
     index.objectives.iter().map(objective).collect()
 }
 
-/// Reads a rule's choice from `tollgate.dev/on-capacity-full.RULE`, or else that of its route.
+/// Reads the annotation `tollgate.dev/on-capacity-full.RULE`, or else `tollgate.dev/on-capacity-full`, which applies to
+/// the whole route. Returns `None` if the route has neither.
 pub(in crate::compile) fn on_full(
     route: &Loaded,
     rule: Option<&str>,
@@ -109,9 +114,10 @@ pub(in crate::compile) fn on_full(
 ) -> Option<OnFull> {
     let mut names = rule.map(|rule| format!("{ON_FULL}.{rule}")).into_iter().chain([ON_FULL.to_owned()]);
     let name = names.find(|name| route.metadata().annotations.contains_key(name))?;
-    let mut found = Vec::new();
-    let value = choice(route, &name, &[("wait", OnFull::Wait), ("spill", OnFull::Spill)], &mut found);
-    for problem in found {
+    let mut new_problems = Vec::new();
+    let value = choice(route, &name, &[("wait", OnFull::Wait), ("spill", OnFull::Spill)], &mut new_problems);
+    // Every rule reads the route's annotation, so the same problem can arise several times.
+    for problem in new_problems {
         crate::problem::report_once(problems, problem);
     }
     Some(value)
@@ -156,7 +162,7 @@ fn read(
     let mut settings = Settings {
         per_minute,
         concurrency,
-        burst_ms: 0,
+        burst_ms: 0, // Set at the end of this function.
         max_bytes: usize::try_from(max_bytes).unwrap_or(usize::MAX),
         classes: read_classes(context.index, loaded, classes)?,
     };
@@ -192,7 +198,7 @@ fn read(
     let default_ms = backends.iter().map(|backend| capacity.counting(backend, "").default_burst_ms()).min();
     let burst_ms = read_duration("burst", burst.as_ref(), &BURST_RANGE)?
         .and_then(|burst| u64::try_from(burst.as_millis()).ok());
-    settings.burst_ms = burst_ms.or(default_ms).unwrap_or(1_000);
+    settings.burst_ms = burst_ms.or(default_ms).unwrap_or(FALLBACK_BURST_MS);
     Ok(Capacity { settings: Arc::new(settings), ..capacity })
 }
 
@@ -215,7 +221,8 @@ fn backends(
         };
         let before = found.len();
         found.extend(context.backends.iter().filter(is_match).cloned());
-        // Without routes, each node generates its backends from its environment, and reports the pattern then.
+        // A configuration without routes has no backends yet, because each node generates them from its environment.
+        // The pattern is then checked on the node.
         if found.len() == before && !context.rules.is_empty() {
             let expected = "a valid AIServiceBackend, or an InferencePool that a route uses (this pattern matches nothing)";
             problems.push(loaded.problem(&format!("spec.match.backends[{i}]"), excerpt(pattern), expected));
@@ -275,6 +282,7 @@ fn read_limits(limits: &CapacityLimits) -> Result<Limits, FieldError> {
     let read = |name: &str, text: Option<&AmountText>| {
         let Some(text) = text else { return Ok(None) };
         let field = format!("limits.{name}");
+        // Every limit is a plain count, so tokens are parsed like requests.
         match amount::read(text, &Unit::Requests) {
             Ok(0) => Err(invalid(&field, text, "at least 1")),
             Ok(limit) => Ok(Some(limit)),
@@ -282,6 +290,7 @@ fn read_limits(limits: &CapacityLimits) -> Result<Limits, FieldError> {
         }
     };
 
+    // In the order of `Meter::ALL`. A meter is one of the four quantities that are limited per minute.
     let texts = [requests_per_minute, tokens_per_minute, input_tokens_per_minute, output_tokens_per_minute];
     let mut per_minute = [None; Meter::ALL.len()];
     for meter in Meter::ALL {
@@ -309,6 +318,7 @@ fn read_classes(
             return Err(invalid(&format!("{path}.minSharePercent"), &percent.to_string(), expected));
         }
 
+        // A class takes its priority either from its own field or from an InferenceObjective, but not from both.
         let priority = match objective {
             None => *priority,
             Some(name) => {

@@ -2,6 +2,9 @@
 //!
 //! Each PriceList is in one of three layers: the operator's own prices (`Override`), imported ones (`Catalog`), or
 //! those for models without another price (`Fallback`). A price's version identifies its content in the ledger.
+//!
+//! An entry becomes one `PriceRow` for each of its model patterns. It either sets a price, or changes the price that
+//! another entry sets: by a discount, or by a *patch* (`inherit: true`) that replaces some of its values.
 
 use std::sync::Arc;
 
@@ -57,6 +60,7 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
                 .backends
                 .as_ref()
                 .map(|backends| backend_patterns(index, loaded, i, backends, problems));
+            // Such as `default/prices#3@1a2b3c4d`: the list, the entry's index, and a hash of its content.
             let version =
                 |content: &dyn Fn() -> String| format!("{}#{i}@{}", loaded.name, fingerprint(&content()));
             match read(entry, backends, *layer, version) {
@@ -110,7 +114,8 @@ pub(super) fn read(
     let mut price = price(entry, layer)?;
     let discount = discount(entry)?;
     // The version hashes `Debug` output, so renaming a type, field or variant in it changes recorded price versions.
-    // Parts that are unused are omitted, so that older versions stay the same.
+    // Optional parts are removed from the text while they are empty or have their default. A price that does not use
+    // them thus keeps the version that older releases recorded.
     price.version = version(&|| {
         let Price { prices, overrides, per_audio_minute, off_peak, .. } = &price;
         let parts = [
@@ -166,9 +171,14 @@ fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
         on_disconnect: _,
         image_tokens: _,
     } = entry;
-    let read = if *inherit == Some(true) { partial_rates } else { rates };
+    // A patch may omit the input price.
+    let read_rates = if *inherit == Some(true) { partial_rates } else { rates };
     let prices = Prices {
-        rates: per_million_tokens.as_ref().map_or_else(|| Ok(Rates::default()), |prices| read("", prices))?,
+        // The empty path stands for the entry itself, as opposed to one of its tiers.
+        rates: match per_million_tokens {
+            Some(prices) => read_rates("", prices)?,
+            None => Rates::default(),
+        },
         request: per_request.as_ref().map_or(Ok(0), |price| nano_usd(".perRequest", price))?,
         searches: searches(per_thousand_calls.as_ref())?,
         tiers: long_input_tiers("", tiers)?,
@@ -230,12 +240,14 @@ fn effect(
     Ok((None, Some(change)))
 }
 
-/// The factor of an entry's discount, in billionths. A discount of 20 percent gives 0.8.
+/// The factor by which an entry's discount multiplies prices, in billionths. A discount of 20 percent gives
+/// 800,000,000, which is 0.8.
 fn discount(entry: &PriceEntry) -> Result<Option<Factor>, FieldError> {
     let Some(text) = &entry.discount_percent else { return Ok(None) };
-    let factor = (100 * NANO_USD)
-        .checked_sub(nano_usd(".discountPercent", text)?)
-        .map(|percent| percent.div_ceil(100));
+    // Percentages are in billionths too, and `NANO_USD` stands for 1.
+    let discount_percent = nano_usd(".discountPercent", text)?;
+    let remaining_percent = (100 * NANO_USD).checked_sub(discount_percent);
+    let factor = remaining_percent.map(|percent| percent.div_ceil(100));
     factor.map(Some).ok_or_else(|| FieldError::new(".discountPercent", excerpt(text), "at most 100"))
 }
 
@@ -256,6 +268,7 @@ fn invalid(field: &str, expected: &str) -> FieldError {
     FieldError::new(field, "", expected)
 }
 
+/// The limits and capabilities that an entry states.
 fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
     let images = |ImageTokens { base, tile_pixels, per_hundred_tiles, max, low_detail }| ImageRule {
         base: u64::from(base),

@@ -4,8 +4,9 @@
 //! Envoy's rate limit service charges after the response. Tollgate reserves before it sends a request, so a cost that
 //! is known in advance never exceeds the limit. Windows follow the UTC calendar, including the length of months.
 //!
-//! A policy has rate limit rules, and they apply to route rules, which are identified by their index. A [`Claim`] lists
-//! the route rules that one target of a policy covers.
+//! Two kinds of rules occur here. A policy has *rate limit rules*. They apply to the *route rules* of the policy's
+//! targets, which are identified by their index in `context.rules`. A [`Claim`] lists the route rules that one target
+//! covers, with a label for that target, such as `gateway/…`, that becomes part of the budgets' names.
 
 use std::collections::BTreeMap;
 
@@ -79,7 +80,7 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             concurrency_limit(loaded, max, &claims, budgets, problems);
         }
         report_retries(context, Entry { loaded, spec }, &claims, problems);
-        for (place, rule) in rules(spec) {
+        for (place, rule) in rate_limit_rules(spec) {
             let Some(mut selected) = selectors::read(loaded, &place.path, &rule.client_selectors, problems)
             else {
                 continue;
@@ -127,6 +128,7 @@ fn report_retries(
         }
     }
 
+    // Retries and timeouts apply only to AIGatewayRoutes. Warn if the policy also covers a plain HTTPRoute.
     let mut routes = claims.iter().flat_map(|claim| &claim.rules).map(|rule| &context.rules[*rule].route);
     let index = context.index;
     let is_http_route = |route| index.http_routes.find(route).is_some() && index.routes.find(route).is_none();
@@ -143,8 +145,9 @@ fn report_retries(
 /// The conditions for a local rate limit rule without selectors. It counts only the requests that no other local rule
 /// matches (`AlwaysConsumeDefaultTokenBucket` in Envoy Gateway's `local_ratelimit.go`).
 fn unless_other_local_rules(loaded: &Loaded, spec: &BackendTrafficPolicySpec) -> Vec<Condition> {
-    let others =
-        rules(spec).into_iter().filter(|(place, rule)| place.is_local && !rule.client_selectors.is_empty());
+    let others = rate_limit_rules(spec)
+        .into_iter()
+        .filter(|(place, rule)| place.is_local && !rule.client_selectors.is_empty());
     let selections = others.filter_map(|(place, rule)| {
         selectors::read(loaded, &place.path, &rule.client_selectors, &mut Vec::new())
     });
@@ -209,7 +212,7 @@ struct RulePlace {
 }
 
 /// The rules that `rateLimit.type` selects.
-fn rules(spec: &BackendTrafficPolicySpec) -> Vec<(RulePlace, &RateLimitRule)> {
+fn rate_limit_rules(spec: &BackendTrafficPolicySpec) -> Vec<(RulePlace, &RateLimitRule)> {
     let Some(RateLimit { limit_type, global, local }) = &spec.rate_limit else { return Vec::new() };
 
     let mut rules = Vec::new();
@@ -256,6 +259,7 @@ fn compile_rule(
         problems.push(loaded.ignored(&format!("{path}.limit.fromMetadata"), expected));
     }
 
+    // Each pair is a label and the route rules that count against the same limit.
     let claimed: Vec<(String, Vec<usize>)> = if *shared {
         let mut all: Vec<usize> = claims.iter().flat_map(|claimed| &claimed.rules).copied().collect();
         all.sort_unstable();
@@ -293,7 +297,7 @@ fn group_by_cost(
 ) -> Result<Vec<CostGroup>, FieldError> {
     let mut by_source: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for rule in rules {
-        by_source.entry(source(context, *rule, cost)?).or_default().push(*rule);
+        by_source.entry(cost_expression(context, *rule, cost)?).or_default().push(*rule);
     }
     let several = by_source.len() > 1;
     let group = |(source, rules): (String, Vec<usize>)| CostGroup {
@@ -305,7 +309,7 @@ fn group_by_cost(
 }
 
 /// The total cost of a request under a route rule, as a CEL expression: `cost.request` plus `cost.response`.
-fn source(
+fn cost_expression(
     context: &Context<'_, '_>,
     rule_index: usize,
     cost: Option<&RateLimitCost>,
@@ -338,6 +342,7 @@ fn source(
             format!("a metadataKey from the llmRequestCosts of {} or its Gateway", route_rule.route);
         return Err(FieldError::new("cost.response.metadata.key", excerpt(key), expected));
     };
+    // Such as `(total_tokens) + 1u`.
     Ok(match on_request {
         0 => measures::source(cost).to_owned(),
         fixed => format!("({}) + {fixed}u", measures::source(cost)),
@@ -359,8 +364,8 @@ fn rule_budget(rule: &PolicyRule<'_>, group: CostGroup) -> Result<CompiledBudget
     let CostGroup { label, rules, source } = group;
     let RateLimitValue { requests, unit: window, from_metadata: _ } = limit;
     let (unit, expression) = measures::from_source(&source)?;
-    // A constant cost is reserved in full. If the cost is known only after the response, a request is admitted while
-    // any balance remains, so the last request may cross the limit.
+    // A constant cost, such as `5u`, is reserved in full. If the cost is known only after the response, just one unit
+    // is reserved. A request is then admitted while any balance remains, so the last request may cross the limit.
     let is_known = source.trim_end_matches('u').parse::<u64>().is_ok();
     let reservation_mode = if is_known { ReservationMode::MaxCost } else { ReservationMode::OneUnit };
     let every = match window {

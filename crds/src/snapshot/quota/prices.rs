@@ -5,6 +5,10 @@
 //! 3. The operator's fallback prices.
 //!
 //! The operator's most specific discount applies to the second layer. Entries with `inherit` then change the result.
+//! Those entries are called *patches*.
+//!
+//! A *vendor* sells access to models, as Azure does, and a *maker* creates them. A backend has a list of vendors whose
+//! catalog prices apply to it, with its own vendor first. A model's *facts* are its limits and capabilities.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -26,6 +30,7 @@ const MAKERS: [Vendor; 3] = [Vendor::OpenAi, Vendor::Anthropic, Vendor::Google];
 /// All prices, limits and capabilities.
 #[derive(Debug, Default)]
 pub struct PriceTable {
+    /// The operator's own entries, which are the first layer.
     pub(crate) overrides: PriceRows,
     pub(crate) imported: PriceRows,
     /// Returns the built-in rows of a vendor, or those for all vendors. They are parsed on first use.
@@ -53,6 +58,7 @@ pub(crate) struct PriceRow {
     /// The last day on which the row applies.
     pub(crate) until_day: Option<u32>,
     pub(crate) price: Option<Arc<Price>>,
+    /// A discount or a patch, which changes the price of another row. A row has this or `price`, never both.
     pub(crate) change: Option<Arc<PriceChange>>,
     pub(crate) facts: ModelFacts,
 }
@@ -104,8 +110,10 @@ impl PriceTable {
         self.find_any(backend, &[model], &[model], OwnPrices::Use, Some(day)).map(|found| found.price)
     }
 
-    /// Like `find`, for a response that names the model `served`. The operator's price for either name comes first, and
-    /// then the catalog's for the model that served.
+    /// Like `find`, for a request for `model` whose response names the model `served`.
+    ///
+    /// The operator's price for either name comes first. In the catalog, `served` is tried first, unless the requested
+    /// name is the more exact of the two.
     pub fn find_for_response<'m>(
         &self,
         backend: &Backend,
@@ -152,6 +160,7 @@ impl PriceTable {
 
     /// The models that `backend` is known to have: those of its own vendor, and those that PriceLists name for it.
     pub(crate) fn certain_models(&self, backend: &Backend) -> Vec<&str> {
+        // If the backend's vendor is only a guess, none of its models is certain. Azure also serves OpenAI's models.
         let vendors: &[Vendor] = match vendors::of(backend) {
             _ if !vendors::is_certain(backend) => &[],
             [Vendor::Azure, ..] => &[Vendor::Azure, Vendor::OpenAi],
@@ -178,7 +187,8 @@ impl PriceTable {
         names.extend(rows.map(|row| row.model.as_str()));
         // Google's entries cover all of Vertex AI, which serves Claude only through Anthropic's schema.
         if [Schema::GcpVertexAi, Schema::GcpAnthropic, Schema::AwsAnthropic].contains(&backend.schema) {
-            names.retain(|name| name.contains("claude") != (backend.schema == Schema::GcpVertexAi));
+            let serves_claude = backend.schema != Schema::GcpVertexAi;
+            names.retain(|name| name.contains("claude") == serves_claude);
         }
         names
     }
@@ -205,7 +215,8 @@ impl PriceTable {
         };
         for (row, model) in names.iter().copied().flat_map(rows_of) {
             match (row.change.as_deref(), &row.price) {
-                (Some(PriceChange::Discount(first)), _) => discount = discount.or(Some(first)),
+                // Only the first discount, which is the most specific, applies.
+                (Some(PriceChange::Discount(next)), _) => discount = discount.or(Some(next)),
                 _ if own == OwnPrices::Skip => {}
                 (Some(PriceChange::Patch(patch)), _) => patches.push(patch),
                 (None, Some(price)) => {
@@ -216,6 +227,7 @@ impl PriceTable {
             }
         }
 
+        // The catalog's price, with the discount applied.
         let listed = || {
             let (price, model) = self.list_price(query, catalog_names)?;
             Some(FoundPrice {
@@ -253,10 +265,12 @@ impl PriceTable {
     fn in_catalog<'t>(&'t self, query: Query<'_>) -> impl Iterator<Item = (&'t PriceRow, bool)> + use<'t> {
         let lower_case = query.model.to_ascii_lowercase();
         let mut found = Vec::new();
+        // Each name under which the catalog may list the model is tried in turn.
         for model in vendors::names(query.vendors, &lower_case) {
             let query = Query { model, ..query };
             let start = found.len();
             found.extend(self.imported.matching(query).map(|row| (row, false)));
+            // `None` selects the built-in rows that apply to every vendor.
             for vendor in query.vendors.iter().copied().map(Some).chain([None]) {
                 if let Some(built_in) = self.built_in {
                     found.extend(built_in(vendor).matching(query).map(|row| (row, true)));

@@ -20,7 +20,8 @@ pub struct Consumer {
     pub name: ResourceName,
     /// The name as `namespace/name`, under which the ledger records usage.
     pub full_name: String,
-    /// Tells the consumer apart from earlier ones with its name. 0 if the name alone identifies it.
+    /// A number that distinguishes this consumer from a deleted one that had the same name. It is 0 if none was
+    /// assigned.
     pub identity: u64,
     /// The consumer's organization.
     pub organization: Option<String>,
@@ -73,6 +74,7 @@ pub struct ConsumerTable {
     digests: OrdMap<Arc<str>, Digest>,
     /// The hashes that [`ConsumerTable::revoke`] has disabled.
     revoked: imbl::HashSet<Digest>,
+    /// The consumers by token issuer, and then by subject.
     by_subject: OrdMap<String, OrdMap<String, Arc<Consumer>>>,
     by_name: OrdMap<Box<str>, Arc<Consumer>>,
     auth_required: bool,
@@ -91,7 +93,8 @@ pub(crate) struct DuplicateCredential {
 impl ConsumerTable {
     /// Looks up an API key and checks its expiry against the Unix time `now_s`.
     pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&KeyRecord, KeyRejection> {
-        // A text such as `$ALICE_KEY` can be read in the manifest, so it must authenticate nobody.
+        // If a manifest's `$ALICE_KEY` was never substituted, that text became the key. Anyone who can read the
+        // manifest knows it, so such keys are never accepted.
         if str::from_utf8(presented).is_ok_and(crate::is_unexpanded_variable) {
             return Err(KeyRejection::Unknown);
         }
@@ -138,7 +141,7 @@ impl ConsumerTable {
         self.by_name.values()
     }
 
-    /// The issuers that Consumers have had a subject of.
+    /// The issuers of the Consumers' subjects. An issuer stays in this list after its last subject is removed.
     pub(crate) fn subject_issuers(&self) -> impl Iterator<Item = &String> {
         self.by_subject.keys()
     }
@@ -156,6 +159,7 @@ impl ConsumerTable {
 
     /// Returns a consumer's keys that are not revoked, ordered by name.
     pub fn keys_of(&self, consumer: &Consumer) -> impl Iterator<Item = &KeyRecord> + use<'_> {
+        // Key names start with their consumer's name, so its keys are adjacent in the sorted map.
         let prefix = format!("{}/", consumer.full_name);
         let later = self.digests.range::<_, Arc<str>>(Arc::<str>::from(prefix.as_str())..);
         later
@@ -168,13 +172,14 @@ impl ConsumerTable {
         self.revoked.iter().filter_map(|digest| self.by_key.get(digest).map(Arc::as_ref))
     }
 
-    /// Disables the key with this hash, so that it is rejected as unknown. Its consumer stays, so authentication stays
-    /// on. Hashes are `sha256:` followed by 64 hex digits.
+    /// Disables the key with this hash, so that it is rejected as unknown. Its consumer is kept, so revoking the last
+    /// key does not allow anonymous requests. A hash is `sha256:` followed by 64 hex digits, and anything else is
+    /// ignored.
     pub fn revoke(&mut self, hash: &str) {
         self.revoked.extend(Digest::parse(hash));
     }
 
-    /// Disables the same hashes as `other`.
+    /// Replaces the set of revoked hashes with that of `other`.
     pub fn revoke_like(&mut self, other: &Self) {
         self.revoked = other.revoked.clone();
     }
@@ -199,6 +204,7 @@ impl ConsumerTable {
         self.by_key.get(digest).map(Arc::as_ref)
     }
 
+    /// Looks up a key, unless it is revoked.
     fn enabled(&self, digest: &Digest) -> Option<&KeyRecord> {
         let record = self.by_digest(digest)?;
         if self.revoked.contains(digest) { None } else { Some(record) }
@@ -236,6 +242,7 @@ impl Digest {
 impl PartialEq for Digest {
     /// Compares in constant time.
     fn eq(&self, other: &Self) -> bool {
+        // The differences of all bytes are combined, without stopping at the first.
         self.0.iter().zip(&other.0).fold(0, |differing, (a, b)| differing | (a ^ b)) == 0
     }
 }

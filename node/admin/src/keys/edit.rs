@@ -1,6 +1,12 @@
 //! Computes the resources that a key change writes. This module does no I/O. A key is *created* if it was added through
 //! this API, and *declared* if a manifest lists it. A change can add a key, end one (set its expiry) and remove one, in
 //! this order.
+//!
+//! *Self-service* means that people other than admins can add keys. A *service Consumer* has a team but no user. A
+//! key's `limitedTo` restricts what it may call. Removing a key can write two more resources besides the Consumer:
+//!
+//! - A *revocation* keeps a declared key disabled, even if its manifest is applied again.
+//! - A *deletion record* stops the holder of a created key from adding the same key again.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +31,7 @@ use crate::tokens::bounded_expiry;
 
 /// The fields of a new key that callers other than admins may set. A `secretRef` would read a Secret.
 const SELF_SERVICE_FIELDS: [&str; 5] = ["name", "hash", "notAfter", "limitedTo", "like"];
-/// The annotation on a Consumer that a team admin has created. Its value stands for the team.
+/// The annotation on a Consumer that a team admin has created. Its value is the team's name, converted to a label.
 const MANAGED_BY_TEAM: &str = "tollgate.dev/managed-by-team";
 /// Bounds the replicated state that one team admin can create.
 const MAX_CONSUMERS_PER_TEAM: usize = 1_000;
@@ -35,6 +41,7 @@ struct Editor<'a> {
     principal: &'a Principal,
     resources: &'a ResourceMap,
     snapshot: &'a Snapshot,
+    /// The Consumer to change: its name, its current version if it exists, and the owner that the request intends.
     target: Target,
 }
 
@@ -45,7 +52,7 @@ pub(crate) struct Current<'a> {
     pub(crate) snapshot: &'a Snapshot,
 }
 
-/// Returns the resources to apply, and the key that they add. A default name is none of `used_names`.
+/// Returns the resources to apply, and the key that they add, if any. A generated key name avoids `used_names`.
 pub(super) fn apply(
     request: &KeyChange,
     principal: &Principal,
@@ -108,8 +115,10 @@ impl Editor<'_> {
         own_consumer(self.principal, self.snapshot).is_some_and(|own| own == self.target.name)
     }
 
-    /// Whether the caller may only replace the Consumer's keys, because an admin may have restricted them. This is
-    /// never so for an admin, for the caller's own Consumer, or for a service Consumer that the caller's team has
+    /// Whether the Consumer is under an admin's control. The caller may then only replace its keys, because an
+    /// additional key would escape the restrictions that the admin put on the existing ones.
+    ///
+    /// It is false for an admin, for the caller's own Consumer, and for a service Consumer that the caller's team
     /// created.
     fn is_managed_by_admin(&self, manifest: &ConsumerManifest) -> bool {
         let Some(existing) = &self.target.existing else { return false };
@@ -118,8 +127,8 @@ impl Editor<'_> {
         }
 
         let Some(team) = self.principal.grant.team.as_deref().map(person::label) else { return true };
-        // A Consumer from an earlier release lacks the annotation. It counts as the team's if its name has the team's
-        // prefix and none of its keys is declared.
+        // A Consumer from an earlier release has the identity 0 and lacks the annotation. It counts as the team's if
+        // its name has the team's prefix and all its keys were created through this API.
         let is_old_service = existing.identity == 0
             && existing.name.name.starts_with(&format!("{team}."))
             && manifest.keys.len() == manifest.created.len();
@@ -128,15 +137,16 @@ impl Editor<'_> {
         existing.user.is_some() || !is_of_team
     }
 
-    /// Whether the caller has created the key, or it is one of their personal keys.
+    /// Whether the caller owns the key. The owner is the Consumer's user, or for a service Consumer, the key's creator.
     fn owns(&self, manifest: &ConsumerManifest, name: &str) -> bool {
         let creator = manifest.origins.get(name).and_then(|origin| origin.by.as_deref());
         let user = self.target.existing.as_ref().and_then(|existing| existing.user.as_deref());
         self.principal.is_user(user.or(creator))
     }
 
-    /// The record that keeps the holder of a created key from adding it again. It is needed only if somebody other than
-    /// the owner deletes or has ended the key, and if people other than admins can add keys.
+    /// The deletion record for a created key, if one is needed. Owners may add a key again that they deleted
+    /// themselves, unless somebody else had ended it. Without self-service, only admins can add keys, so no record is
+    /// needed.
     fn deletion_record(&self, manifest: &ConsumerManifest, name: &str) -> Option<ResourceSource> {
         let is_ended = manifest.origins.get(name).is_some_and(|origin| origin.is_ended);
         if !manifest.created.contains(name)
@@ -162,7 +172,8 @@ impl Editor<'_> {
         position.ok_or_else(|| ApiError::unprocessable(format!("{} has no key {name}", self.target.name)))
     }
 
-    /// The resource that keeps a key revoked, if a manifest could declare the key again.
+    /// The revocation for a declared key. Returns `None` for a created key, which no manifest can bring back, and for
+    /// an unknown key.
     fn revocation(&self, name: &str, manifest: Option<&ConsumerManifest>) -> Option<ResourceSource> {
         let key = format!("{}/{name}", self.target.name);
         let is_api = self.stored(&self.target.name).is_some_and(|stored| stored.entry.source == Source::Api);
@@ -257,6 +268,7 @@ impl Editor<'_> {
 
         let mut origin = self.origin();
         if !self.is_admin() {
+            // The expiry of the replaced key, which the new one must not outlast.
             let mut old_end = None;
             if self.is_managed_by_admin(manifest) {
                 let replacement =
@@ -274,7 +286,8 @@ impl Editor<'_> {
         Ok(AddedKey { consumer: self.target.name.to_string(), name, not_after, key: None })
     }
 
-    /// Records who creates a key, if that is not the user of its Consumer.
+    /// Records who creates a key. `by` is left empty if that is the Consumer's own user. `is_personal` marks a creator
+    /// who is not the Consumer's `user`, but whose own requests are booked to it, because its `jwt` names them.
     fn origin(&self) -> KeyOrigin {
         let user = self.target.existing.as_ref().map_or(&self.target.user, |existing| &existing.user);
         let by =
@@ -282,7 +295,8 @@ impl Editor<'_> {
         KeyOrigin { is_personal: by.is_some() && self.is_own(), by, ..KeyOrigin::default() }
     }
 
-    /// Limits a key to what its creator has, and to the expiry of the key that it replaces.
+    /// Restricts a key that a non-admin adds, so that it gives no more access than its creator has, and expires no
+    /// later than `old_end`, the expiry of the key that it replaces.
     fn restrict(&self, key: &mut Value, old_end: Option<Timestamp>) -> Result<(), ApiError> {
         if self.target.user.is_some() {
             let mut max = self.principal.max_expiry(self.snapshot).min(old_end.unwrap_or(Timestamp::MAX));
@@ -304,7 +318,10 @@ impl Editor<'_> {
         let own = own
             .and_then(|own| self.stored(&own))
             .and_then(|stored| stored.good.as_ref().or(stored.written.as_ref()));
-        own.map_or(Ok(()), |own| inheritance::apply(own, key, &self.target.name.namespace))
+        match own {
+            Some(own) => inheritance::apply(own, key, &self.target.name.namespace),
+            None => Ok(()),
+        }
     }
 
     /// Sets the expiry of a key.
@@ -320,7 +337,7 @@ impl Editor<'_> {
             return Err(ApiError::bad_request("end.notAfter: expected an RFC 3339 time"));
         }
 
-        // Only admins can extend a key.
+        // Only admins can extend a key. For others, a time after the current expiry is silently ignored.
         let current = &mut manifest.keys[at]["notAfter"];
         if self.is_admin() || current.as_str().is_none_or(|current| requested < time(current)) {
             *current = json!(not_after);
@@ -360,7 +377,7 @@ fn check_self_service(key: &Map<String, Value>, resources: &ResourceMap) -> Resu
     if key.get("limitedTo").is_some_and(|limits| !limits.is_object()) {
         return Err(ApiError::bad_request("add.limitedTo: expected an object"));
     }
-    // The Consumer's stored variables would be substituted.
+    // A `${NAME}` in the key would be replaced by a variable stored with the Consumer, which may be secret.
     if json!(key).to_string().contains('$') {
         return Err(ApiError::bad_request("add: expected no `$`"));
     }

@@ -29,8 +29,8 @@ const CACHE_TTL: Duration = Duration::from_mins(5);
 /// Asks for a refresh token (OpenID Connect Core, section 11).
 const OFFLINE_SCOPE: &str = "offline_access";
 
-/// The parameters say which endpoints are known: authorization, device authorization, introspection, revocation, token
-/// and userinfo.
+/// The OpenID client. Its type parameters say which of the provider's endpoints are known, in this order:
+/// authorization, device authorization, introspection, revocation, token and userinfo.
 type Client = CoreClient<
     EndpointSet,
     EndpointNotSet,
@@ -64,7 +64,7 @@ struct VendorMetadata {
 
 impl AdditionalProviderMetadata for VendorMetadata {}
 
-/// The last discovery document.
+/// The last discovery document, and the time at which it was fetched.
 #[derive(Default)]
 pub(crate) struct DiscoveryCache(Mutex<Option<(Instant, Metadata)>>);
 
@@ -79,6 +79,7 @@ pub(super) struct Provider<'a> {
 pub(super) struct AuthorizationRequest<'a> {
     pub(super) state: &'a str,
     pub(super) nonce: &'a str,
+    /// The PKCE code challenge (RFC 7636).
     pub(super) challenge: &'a str,
     /// Whether to ask for a refresh token.
     pub(super) is_offline: bool,
@@ -141,6 +142,7 @@ impl<'a> Provider<'a> {
         let supports = |scope: &str| self.supported_scopes.iter().any(|supported| supported == scope);
         let defaults = ["email", "profile"].into_iter().chain(supports("groups").then_some("groups"));
         let mut scopes = self.sign_in.scopes.clone().unwrap_or_else(|| defaults.map(str::to_owned).collect());
+        // The library adds `openid` itself, and the offline scope is decided below.
         scopes.retain(|scope| !["openid", OFFLINE_SCOPE].contains(&scope.as_str()));
         let is_offline = request.is_offline && self.sign_in.offline_access;
         if is_offline && supports(OFFLINE_SCOPE) {
@@ -194,6 +196,7 @@ impl<'a> Provider<'a> {
         if claims["sub"] != subject {
             return Err(ApiError::unauthorized("the provider has refreshed the session of another subject"));
         }
+        // If the provider issues no new refresh token, the old one stays valid.
         let identity = self.complete(claims, &response).await?;
         Ok(VerifiedIdentity {
             refresh_token: identity.refresh_token.or(Some(token.into_secret())),
@@ -211,12 +214,14 @@ impl<'a> Provider<'a> {
         let invalid = |reason: &str| {
             ApiError::new(StatusCode::BAD_GATEWAY, format!("the ID token is invalid: {reason}"))
         };
-        // Further audiences are allowed, because the token must have been issued to this client.
+        // The library requires this client among the audiences. Others are allowed too, provided that `azp`, which is
+        // checked below, does not name another client.
         let verifier = self.client.id_token_verifier().set_other_audience_verifier_fn(|_| true);
         let claims = token.claims(&verifier, nonce).map_err(|error| invalid(&causes(&error)))?;
         if claims.authorized_party().is_some_and(|party| **party != self.sign_in.client_id) {
             return Err(invalid("it was issued to another client (`azp`)"));
         }
+        // The library keeps only the standard claims, so the verified token is parsed again to get all of them.
         Ok(Some(Token::parse(&token.to_string()).map_err(|error| invalid(error.reason()))?.into_claims()))
     }
 

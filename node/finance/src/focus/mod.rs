@@ -1,6 +1,8 @@
 //! Reads billing exports in the FinOps Foundation's FOCUS format, versions 1.0 to 1.3: <https://focus.finops.org/>.
 //!
 //! Rows are added up as they are read, so memory depends on the number of distinct charges and not on that of rows.
+//! A [`Charge`] describes what was billed: the provider, the description, the key and so on. A `Day` counts the days
+//! since 1970-01-01. `Decimals` learns from a file's numbers whether its decimal separator is a point or a comma.
 
 mod charge;
 mod csv_file;
@@ -25,7 +27,8 @@ use crate::reconcile::invoice::{Day, Invoice, nano_usd, today};
 pub const MAX_CHARGES: usize = 100_000;
 /// A longer value is truncated.
 const MAX_VALUE_BYTES: usize = 160;
-/// Azure's costs can take 72 hours to appear, and those of the other clouds less.
+/// The number of most recent days whose costs may still change. Azure's costs can take 72 hours to appear, and those of
+/// the other clouds less.
 const OPEN_DAYS: Day = 3;
 /// The files that are read from a directory.
 const EXTENSIONS: [&str; 4] = ["csv", "tsv", "gz", "parquet"];
@@ -120,6 +123,7 @@ struct Sums {
     charges: HashMap<(Day, Box<str>), Total>,
     /// A reused buffer for joining those values.
     key: String,
+    /// A date parser for each of the three date columns.
     charge_starts: Dates,
     charge_ends: Dates,
     period_ends: Dates,
@@ -197,6 +201,7 @@ impl<'a> Record<'a> {
 impl Sums {
     /// Finds the columns in a file's header.
     fn positions(&mut self, header: &[&str]) -> Result<Positions, String> {
+        // Case, spaces and underscores are ignored, so `billed_cost` and `Billed Cost` both match `BilledCost`.
         let is_same = |found: &&str, name: &str| {
             found.trim().replace([' ', '_'], "").eq_ignore_ascii_case(&name.replace('_', ""))
         };
@@ -222,13 +227,16 @@ impl Sums {
 
     /// Adds a row. A row of another service than AI only extends the days that the export covers.
     fn add(&mut self, record: &Record<'_>, decimals: &mut Decimals) -> Result<(), String> {
+        // A billing period starts on the first of a month, which shows the parser whether `3/4/2026` has the day first.
         let period_start = record.get(Column::BillingPeriodStart);
         let day = self.charge_starts.day(record.get(Column::ChargePeriodStart), period_start);
         let day = day.map_err(|expected| record.invalid(Column::ChargePeriodStart, expected))?;
         let period_end = record.get(Column::BillingPeriodEnd);
+        // This column is optional. Day 0 never extends the coverage.
         let period_end = self.period_ends.day(period_end, period_end).unwrap_or(0);
 
         let provider = truncate(record.get(Column::Provider));
+        // The limit only bounds memory, in case the column has arbitrary values.
         if !self.providers.contains_key(provider) && self.providers.len() < MAX_CHARGES {
             let coverage = Coverage { first_day: day, last_day: day, period_end, accounts: BTreeSet::new() };
             self.providers.insert(provider.to_owned(), coverage);
@@ -312,7 +320,8 @@ impl Sums {
         for (provider, Coverage { first_day, last_day, period_end, accounts }) in self.providers {
             let Some(mut invoice) = invoices.remove(&provider) else { continue };
 
-            // An export that ends within its billing period was made before its last days were closed.
+            // The export's date is not recorded. If its rows stop before the end of the billing period, it was made on
+            // the day after the last row. The costs of the `OPEN_DAYS` before that date may be incomplete.
             let is_partial = last_day + 1 < period_end;
             let exported_on = if is_partial { today.min(last_day + 1) } else { today };
             invoice.open_from = exported_on.saturating_sub(OPEN_DAYS);
@@ -334,6 +343,7 @@ impl Sums {
 impl Export {
     /// The vendors whose backends this provider bills for.
     pub fn vendors(&self) -> Vec<&'static str> {
+        // Each row has a word in the provider's name, and the vendors that it implies.
         const VENDORS: [(&str, &[&str]); 8] = [
             ("aws", &["aws"]),
             ("amazon", &["aws"]),

@@ -7,6 +7,9 @@
 //!
 //! An entry that cannot be written is dropped, unless its ContentLog has `onFull: Refuse`. Such an entry is *required*:
 //! it may exceed the size limit or wait in the queue for a working disk, and its ContentLog refuses requests meanwhile.
+//!
+//! A ContentLog is a resource, called `policy` in the code. An *entry* is an encrypted header and body, such as one
+//! prompt. Each log file belongs to one ContentLog, and has an index with a `Slot` for each entry.
 
 mod entry;
 mod export;
@@ -75,6 +78,7 @@ struct Queued {
     policy: Arc<ContentLog>,
     header: Header,
     body: Bytes,
+    /// The entry's part of [`ContentStore::memory`], which is released when the entry is dropped.
     _memory: Share,
 }
 
@@ -124,6 +128,7 @@ impl ContentStore {
 
     /// Whether a new request with a body of this size can be stored.
     pub fn has_room(&self, policy: &ContentLog, bytes: usize) -> bool {
+        // Only an invalid ContentLog has no retention, and it stores nothing.
         policy.retention.is_some()
             && self.memory.has_room(ENTRY_BYTES + bytes.min(policy.max_bytes))
             && !(policy.is_required && self.is_stalled.load(Ordering::Relaxed))
@@ -159,6 +164,7 @@ impl ContentStore {
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
         let mut writer = lock(&self.writer);
         let entries = std::mem::take(&mut *lock(&self.queue));
+        // The retention and size limits are applied before writing, to make room, and again afterwards.
         let maintained_before = writer.maintain(&self.setup, now_ms);
 
         // After the first failure, required entries wait for the next call, and the others are dropped.
@@ -200,6 +206,7 @@ impl ContentStore {
     /// Uploads what has not been exported yet.
     pub fn export(&self) -> io::Result<()> {
         for (log_file, _) in LogFile::list(&self.setup.directory) {
+            // `is_exported` means that the file's ContentLog wants an export, not that it has happened.
             if !log_file.is_exported || log_file.first_unexported().is_none() {
                 continue;
             }
@@ -222,6 +229,7 @@ impl ContentStore {
         (mut offset, max_bytes): (usize, usize),
         now_ms: u64,
     ) -> io::Result<Vec<u8>> {
+        // Write the queue first, so that the newest entries are found.
         let _reported_by_the_writer = self.write(now_ms);
         let hash = Slot::hash_of(request_id);
         let mut log_files = LogFile::list(&self.setup.directory);
@@ -231,6 +239,7 @@ impl ContentStore {
         let mut found = Vec::new();
         for (log_file, _) in &log_files {
             for slot in log_file.slots(0)?.filter(|slot| slot.hash == hash) {
+                // The first file that has the request decides which ContentLog is read.
                 let policy = *first_policy.get_or_insert(&log_file.policy);
                 if found.len() == max_bytes || *policy != log_file.policy {
                     break;
@@ -264,7 +273,8 @@ impl ContentStore {
             names.roles([consumer, key, user, end_user]).any()
         };
         let mut count = {
-            let _nothing_is_written = lock(&self.writer);
+            // The writer's lock ensures that no entry is between the queue and a file.
+            let _write_guard = lock(&self.writer);
             let mut queue = lock(&self.queue);
             let before = queue.len();
             queue.retain(|queued| !is_named(&queued.header));

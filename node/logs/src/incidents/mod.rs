@@ -23,7 +23,8 @@ use crate::requests::Request;
 
 /// The maximum number of search results. This many fit into one response between nodes.
 pub const MAX_RESULTS: usize = 100;
-/// The number of incidents per minute and [`Group`] that are stored individually. The rest are counted in one record.
+/// The number of incidents per minute and [`Group`] that are stored individually. All further ones become a single
+/// *overflow* record with a count. For example, 100 equal refusals give 20 records, and one with the count 80.
 const MAX_SIMILAR: u64 = 20;
 /// The limit on unwritten records, and on distinct groups per minute.
 const MAX_PENDING: usize = 20_000;
@@ -129,6 +130,7 @@ impl Incident {
             "" => return None,
             "flagged" => "guardrail",
             "waited" => "capacity",
+            // Without a failed attempt, the first backend was skipped for being unhealthy.
             "failed_over" => request.failed_attempts.first().map_or("unhealthy", |first| &first.reason),
             _ => &request.reason,
         };
@@ -155,7 +157,8 @@ impl Search {
     /// The fields that can be filtered.
     pub const FIELDS: [&str; 7] = ["consumer", "team", "key", "model", "kind", "reason", "request_id"];
 
-    /// The sort key of an incident at `time_ms`. Lower is better.
+    /// The sort key of an incident at `time_ms`: its distance from `near_ms`. Lower is better. Without `near_ms`, the
+    /// distance is from the end of time, so the newest incident comes first.
     pub fn rank(&self, time_ms: u64) -> u64 {
         self.near_ms.unwrap_or(u64::MAX).abs_diff(time_ms)
     }
@@ -203,6 +206,7 @@ impl Incidents {
         let mut pending = self.pending();
         pending.advance_to(incident.time_ms / MINUTE_MS);
 
+        // If there are too many groups already, an incident of a new group is not tallied, and is stored individually.
         if pending.similar.len() < MAX_PENDING || pending.similar.contains_key(&group) {
             let Tally { count, overflow } = pending.similar.entry(group).or_default();
             *count += 1;
@@ -234,6 +238,8 @@ impl Incidents {
 
     /// Searches both the files and the pending records.
     pub fn search(&self, search: &Search) -> SearchResults {
+        // There is one file per hour. They are listed under the write lock, so that no record is missed on its way from
+        // the queue to a file.
         let (unwritten, hours) = {
             let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
             let hours = self.files.hours();
@@ -260,15 +266,15 @@ impl Incidents {
     }
 
     fn write(&self, now_ms: u64) -> Result<(), String> {
-        let mut pruned_in = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_pruned_minute = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let minute = now_ms / MINUTE_MS;
         let records = {
             let mut pending = self.pending();
             pending.advance_to(minute);
             std::mem::take(&mut pending.records)
         };
-        if *pruned_in != minute {
-            *pruned_in = minute;
+        if *last_pruned_minute != minute {
+            *last_pruned_minute = minute;
             self.files.prune(now_ms);
         }
         self.files.append(&records).map_err(|error| {
