@@ -2,6 +2,8 @@
 //!
 //! In this file, a *share* is a principal's portion of a pool, not a lease. [`is_fair_share`] limits it relative to
 //! what is still free, so that one principal cannot take the whole pool.
+//!
+//! For example, a principal may hold at most seven times what is left free. Alone in a pool of 80, it can take 70.
 
 use std::fmt;
 use std::hash::BuildHasher as _;
@@ -11,6 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use hashbrown::{DefaultHashBuilder, HashMap};
 use tollgate_identity::share::is_fair_share;
 
+/// The table of principals is split into this many maps, each with its own lock.
 const SHARDS: usize = 16;
 
 /// What a pool limits.
@@ -44,7 +47,8 @@ pub struct Permit {
     amount: usize,
 }
 
-/// What one consumer holds on this node, by resource.
+/// What one consumer holds on this node: one counter for each [`Resource`], indexed by its discriminant. `Streams` is
+/// the last variant.
 #[derive(Clone, Debug, Default)]
 pub struct Principal(Arc<[AtomicUsize; Resource::Streams as usize + 1]>);
 
@@ -92,7 +96,7 @@ impl Pool {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// A permit for nothing yet, and for nobody.
+    /// A permit with an amount of 0 and no principal. It can grow later.
     pub fn empty_permit(self: &Arc<Self>) -> Permit {
         Permit { pool: Arc::clone(self), principal: None, amount: 0 }
     }
@@ -120,7 +124,7 @@ impl Permit {
         self.pool.min_share
     }
 
-    /// Another permit of the same pool and principal, for nothing yet.
+    /// A new permit of the same pool and principal, with an amount of 0.
     #[must_use]
     pub fn sibling(&self) -> Self {
         Self { pool: Arc::clone(&self.pool), principal: self.principal.clone(), amount: 0 }
@@ -141,8 +145,8 @@ impl Permit {
         permit
     }
 
-    /// Adds `amount`, or nothing if that fails. A concurrent call may see the addition before it is undone and fail
-    /// too early, but no limit is exceeded.
+    /// Adds `amount` if the limits allow it. The amount is added first, and taken back if the check fails. A concurrent
+    /// call may therefore be refused needlessly, but no limit is exceeded.
     pub fn grow(&mut self, amount: usize) -> Result<(), Full> {
         let before = self.amount;
         let (held, used) = self.add(amount);
@@ -153,7 +157,7 @@ impl Permit {
         result
     }
 
-    /// Adds what is in use already, even beyond the limits.
+    /// Adds `amount` without checking the limits. This is for a resource that is already in use.
     pub fn grow_anyway(&mut self, amount: usize) {
         self.add(amount);
     }
@@ -170,7 +174,8 @@ impl Permit {
         }
     }
 
-    /// Counts the permit for `principal` from now on. If that fails, it counts for nobody.
+    /// Moves the permit to `principal`. If that principal may not hold so much, the permit is left without a principal,
+    /// and still counts toward the pool's limit.
     pub(crate) fn assign(&mut self, principal: &Principal) -> Result<(), Full> {
         if let Some(held) = self.held() {
             held.fetch_sub(self.amount, Ordering::Relaxed);
@@ -194,7 +199,7 @@ impl Permit {
         self.principal.as_ref().map(|principal| &principal.0[self.pool.resource as usize])
     }
 
-    /// Returns what the principal and everybody then hold.
+    /// Adds `amount` to all counters. Returns the new totals of the principal, if there is one, and of the pool.
     fn add(&mut self, amount: usize) -> (Option<usize>, usize) {
         self.amount += amount;
         let held = self.held().map(|held| held.fetch_add(amount, Ordering::Relaxed) + amount);
@@ -210,7 +215,8 @@ impl Permit {
             return Ok(());
         }
 
-        // If the permit would not fit even in an empty pool, a retry cannot help.
+        // If the permit would not fit even in an empty pool, a retry cannot help, and the request is refused as too
+        // large. That does not apply to a single unit, such as one connection.
         let fits_alone = fits(held.map(|_| self.amount), self.amount);
         let shortage = if self.amount > 1 && !fits_alone {
             Shortage::Never { needed: self.amount }
@@ -231,13 +237,14 @@ impl Drop for Permit {
 
 impl Principals {
     pub(crate) fn get(&self, name: &str) -> Principal {
-        // One byte of the hash is enough to choose a shard.
+        // Any byte of the hash can choose the shard.
         let index = usize::from(self.hasher.hash_one(name).to_le_bytes()[3]) % SHARDS;
         let mut shard = self.shards[index].lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(principal) = shard.get(name) {
             return principal.clone();
         }
-        // Idle principals are removed before the map would grow, which costs constant time per insertion.
+        // Before the map would grow, remove the idle principals, to which only the map refers. Reserving room for as
+        // many again keeps these scans rare, so that an insertion takes amortized constant time.
         if shard.len() == shard.capacity() {
             shard.retain(|_, principal| Arc::strong_count(&principal.0) > 1);
             let active = shard.len();

@@ -36,7 +36,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The settings of a connection. Backends with equal settings share a connection pool.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TransportConfig {
+    /// The Unix socket to connect to, instead of the URI's host.
     unix: Option<PathBuf>,
+    /// Whether to connect directly or through a proxy.
     egress: Egress,
     tls: Option<UpstreamTls>,
     /// Use only HTTP/2. The HTTP client must be built with `http2_only` to match.
@@ -112,6 +114,7 @@ pub struct Connector {
 struct Shared {
     unix: Option<PathBuf>,
     egress: Egress,
+    /// `None` without TLS. The server name, if set, replaces the URI's host in SNI and certificate verification.
     tls: Option<(TlsConnector, Option<ServerName<'static>>)>,
     is_h2_only: bool,
 }
@@ -156,7 +159,8 @@ impl Service<Uri> for Connector {
                 io::Error::new(io::ErrorKind::TimedOut, message)
             })??;
             let is_h2 = shared.is_h2_only || stream.is_h2();
-            // An HTTP/1 connection is watched for a server that closes it just as it is reused (see `stale`).
+            // A server may close an idle HTTP/1 connection just as it is reused. `StaleDetector` recognizes that case,
+            // so that the request can be sent again safely.
             Ok(TokioIo::new(if is_h2 { stream } else { Box::new(StaleDetector::new(stream, started)) }))
         })
     }
@@ -164,6 +168,7 @@ impl Service<Uri> for Connector {
 
 impl Shared {
     async fn open(&self, uri: &Uri) -> io::Result<Box<dyn Stream>> {
+        // A URI has an IPv6 address in brackets.
         let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let stream: Box<dyn Stream> = if let Some(path) = &self.unix {
@@ -198,12 +203,14 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {
 
 impl Stream for TcpStream {
     fn take_error(&self) -> Option<io::Error> {
+        // This calls the socket's own method of the same name.
         Self::take_error(self).ok()?
     }
 }
 
 impl Stream for UnixStream {
     fn take_error(&self) -> Option<io::Error> {
+        // This calls the socket's own method of the same name.
         Self::take_error(self).ok()?
     }
 }

@@ -1,5 +1,5 @@
-//! One-off HTTP requests: calls to credential endpoints, and downloads. They use the backend's proxy, or else the proxy
-//! from the environment. Local metadata endpoints are reached directly.
+//! One-off HTTP requests: calls to credential endpoints, and downloads. The caller's `Egress` says whether to connect
+//! directly, through the backend's proxy, or through the proxy from the environment.
 
 use std::time::Duration;
 
@@ -102,6 +102,7 @@ pub(super) async fn fetch_text(
     if status.is_success() {
         return Ok(body);
     }
+    // The error will be logged, and the server may have echoed the request's secrets.
     let body = secrets.iter().fold(body, |body, secret| body.replace(secret, REDACTED));
     // A response in an unknown format is quoted only if the request had no body that it could echo.
     let fallback = if has_no_body { Some(body.as_str()) } else { None };
@@ -109,10 +110,12 @@ pub(super) async fn fetch_text(
     Err(FetchError { is_client_error: status.is_client_error(), message })
 }
 
-/// The values in a request that its server's error must not carry into the log.
+/// The values in a request that must not appear in the log: the body's fields whose names suggest a secret, all values
+/// of the query string, and the credential in the `Authorization` header.
 fn secrets_of(request: &FetchRequest) -> Vec<String> {
     let is_secret =
         |name: &str| ["secret", "token", "assertion"].iter().any(|word| name.to_lowercase().ends_with(word));
+    // The body is a JSON object or a URL-encoded form.
     let fields: Vec<(String, String)> = match serde_json::from_slice::<Value>(request.body()) {
         Ok(Value::Object(fields)) => {
             fields.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect()
@@ -122,12 +125,13 @@ fn secrets_of(request: &FetchRequest) -> Vec<String> {
     let in_body = fields.into_iter().filter(|(name, _)| is_secret(name)).map(|(_, value)| value);
     let pairs = request.uri().query().unwrap_or_default().split('&');
     let in_query = pairs.filter_map(|pair| pair.split_once('=')).map(|(_, value)| value);
-    let login = request
+    // The credential follows the scheme, as in `Bearer abc`.
+    let in_header = request
         .headers()
         .get(header::AUTHORIZATION)
         .and_then(|value| value.to_str().ok()?.rsplit(' ').next());
-    let all = in_body.chain(in_query.chain(login).map(str::to_owned));
-    // Shorter values would match ordinary words.
+    let all = in_body.chain(in_query.chain(in_header).map(str::to_owned));
+    // A value shorter than the word `REDACTED` is not replaced, because it could match ordinary words.
     all.filter(|secret| secret.len() >= REDACTED.len()).collect()
 }
 
@@ -180,6 +184,7 @@ pub async fn send_once_over(
     let client: Client<_, Full<Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
     let response = client.request(request.map(Full::new)).await.map_err(|error| {
+        // hyper's own message is generic, so its cause is reported if it has one.
         SendOnceError::NoResponse(std::error::Error::source(&error).unwrap_or(&error).to_string())
     })?;
     let (head, body) = response.into_parts();
@@ -191,7 +196,8 @@ pub async fn send_once_over(
 }
 
 /// Extracts the message from an OAuth (RFC 6749, section 5.2), Google or AWS error response. A body in any other format
-/// might echo secrets from the request, so `fallback` is used instead.
+/// might echo secrets from the request, so `fallback` is used instead. The result is one short line that starts with a
+/// colon, or is empty.
 fn error_detail(body: &str, fallback: Option<&str>) -> String {
     let parsed = serde_json::from_str::<Value>(body).unwrap_or_default();
     let field = |name: &str| parsed.get(name).and_then(Value::as_str);

@@ -4,6 +4,12 @@
 //! ```text
 //! snapshot.backends ── resolve ──▶ Upstream { endpoints: [ Endpoint { base, client, breaker } ] }
 //! ```
+//!
+//! An *endpoint* is one address of a backend. A backend is a *pool* if its endpoints are model servers that are chosen
+//! by their load, either by this node or by an external *endpoint picker*.
+//!
+//! Each endpoint has a circuit breaker. It is *closed* while the endpoint is healthy, and *open* after failures. A
+//! *half-open* breaker lets one request through as a *probe*.
 
 mod auth;
 pub mod aws;
@@ -72,10 +78,11 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The HTTP/2 flow control window of one response, which bounds the memory that a slow client can occupy.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// The HTTP/2 flow control window of a connection. It is larger than all stream windows together, so that slow clients
-/// cannot stall the others. It must also be large because the `h2` crate closes a connection when unread small DATA
-/// frames, counted at up to 256 bytes each, exceed half of this window (`DataFrameBudget`). Token streams consist of
-/// such frames.
+/// The HTTP/2 flow control window of a connection. It is large for two reasons:
+///
+/// - It exceeds all stream windows together, so that slow clients cannot stall the others.
+/// - Token streams consist of small DATA frames. The `h2` crate counts each unread one as up to 256 bytes, and closes
+///   the connection when they exceed half of this window (`DataFrameBudget`).
 const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024 * 1024;
 
 /// How long a backend is treated as chat-only. The full OpenAI API is then tried again, in case the server was
@@ -112,6 +119,7 @@ pub struct Upstream {
     endpoints: Vec<Endpoint>,
     /// Set if endpoints are selected by load or by an endpoint picker instead of round robin.
     pool: Option<PoolHandle>,
+    /// The position of the round robin.
     next_index: AtomicUsize,
     /// The transport for addresses that the endpoint picker returns but this node does not know.
     picker_transport: Option<(Scheme, PerWorker)>,
@@ -129,8 +137,10 @@ pub struct Endpoint {
     scheme: Scheme,
     authority: Authority,
     clients: PerWorker,
-    /// The clients for gRPC calls, if `clients` are limited to HTTP/1.1 only to send the client's host.
+    /// HTTP/2 clients for gRPC calls. They are set only if `clients` were restricted to HTTP/1.1 because the backend
+    /// must see the client's `Host` header.
     grpc_clients: Option<PerWorker>,
+    /// Whether the endpoint is in this node's zone, in its region, or elsewhere.
     distance: Distance,
     /// The endpoint's circuit breaker.
     pub breaker: Arc<Breaker>,
@@ -175,6 +185,7 @@ impl Upstreams {
         let mut transports = self.transports.lock().unwrap_or_else(PoisonError::into_inner);
         let mut breakers = self.breakers.lock().unwrap_or_else(PoisonError::into_inner);
         let mut auth_cache = self.auth_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        // The caches are emptied, and refilled with only the entries that the new configuration uses.
         let previous_auth = std::mem::take(&mut *auth_cache);
         let mut capabilities = self.capabilities.lock().unwrap_or_else(PoisonError::into_inner);
         let previous_capabilities = std::mem::take(&mut *capabilities);
@@ -185,7 +196,7 @@ impl Upstreams {
         let mut unusable = Vec::new();
         for backend in &*snapshot.backends {
             let upstream =
-                resolve(backend, &transports, &breakers, &mut retained).and_then(|mut upstream| {
+                build_upstream(backend, &transports, &breakers, &mut retained).and_then(|mut upstream| {
                     for (endpoint, locality) in upstream.endpoints.iter_mut().zip(&backend.localities) {
                         endpoint.distance = self.locality.distance(locality);
                     }
@@ -221,7 +232,7 @@ struct Retained {
 
 /// Builds a backend's endpoints. It reuses the existing `transports` and `breakers`, and adds those that it uses to
 /// `retained`. The caller fills in the pool, the credentials and the capabilities.
-fn resolve(
+fn build_upstream(
     backend: &Backend,
     transports: &HashMap<TransportConfig, PerWorker>,
     breakers: &HashMap<String, Arc<Breaker>>,
@@ -229,7 +240,8 @@ fn resolve(
 ) -> Result<Upstream, String> {
     let mut endpoints = Vec::with_capacity(backend.endpoints.len());
     let scheme = if backend.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-    let mut transport = |config: TransportConfig| {
+    // Returns the HTTP clients for these settings, which are built only if none exist yet.
+    let mut clients_for = |config: TransportConfig| {
         let clients = match retained.transports.get(&config).or_else(|| transports.get(&config)) {
             Some(clients) => Arc::clone(clients),
             None => build_clients(&config, retained.workers)?,
@@ -239,20 +251,22 @@ fn resolve(
     };
     let picker_transport = match &backend.load_balancing {
         LoadBalancing::External(_) => {
-            Some((scheme.clone(), transport(TransportConfig::for_any_host(backend))?))
+            Some((scheme.clone(), clients_for(TransportConfig::for_any_host(backend))?))
         }
         LoadBalancing::RoundRobin | LoadBalancing::ByLoad => None,
     };
-    // Endpoint pickers always include the port, so the default port is omitted only for round robin.
+    // Other clients omit the port 443 from the `Host` header. A pool keeps it, because its addresses are compared with
+    // those from an endpoint picker, which always have a port.
     let omits_default_port = backend.load_balancing == LoadBalancing::RoundRobin && backend.tls.is_some();
     for endpoint in &backend.endpoints {
         let config = TransportConfig::for_endpoint(backend, endpoint);
         // A backend that must see the client's host is reached over HTTP/1.1. gRPC still needs HTTP/2.
         let (clients, grpc_clients) = if backend.needs_client_host && !config.h2 && config.may_h2() {
-            (transport(config.clone().http1_only())?, Some(transport(config)?))
+            (clients_for(config.clone().http1_only())?, Some(clients_for(config)?))
         } else {
-            (transport(config)?, None)
+            (clients_for(config)?, None)
         };
+        // The breaker's key always includes the port.
         let name = format!("{} {}", backend.name, authority(endpoint, None)?);
         let authority = authority(endpoint, omits_default_port.then_some(443))?;
         let breaker =
@@ -311,7 +325,8 @@ impl Upstream {
         self.pool.as_ref().map(pool::PoolHandle::gauge)
     }
 
-    /// Returns the next healthy endpoint, or else a suspect one. Returns `None` if every breaker is open or paused.
+    /// Returns the next healthy endpoint, or else one for which only other nodes report failures (`Suspect`). Returns
+    /// `None` if every breaker is open, or paused by a `Retry-After`.
     fn healthy_endpoint(&self, model: &str, now_ms: u64) -> Option<&Endpoint> {
         let mut suspect = None;
         let healthy = self.round_robin().find(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
@@ -362,6 +377,7 @@ impl Upstream {
                 Health::Paused => Readiness::Paused,
                 Health::Open => Readiness::Unhealthy,
             });
+        // `Readiness` is ordered from best to worst. If all API keys are paused, the result is `Paused` at best.
         let best = per_endpoint.min().unwrap_or(Readiness::Unhealthy);
         let keys_paused = self.auth.keys.as_ref().is_some_and(|keys| keys.all_paused(model, now_ms));
         if keys_paused { best.max(Readiness::Paused) } else { best }
@@ -389,6 +405,7 @@ impl Upstream {
             if self.endpoints.len() > 1 { self.next_index.fetch_add(1, Ordering::Relaxed) } else { 0 };
         [Distance::Zone, Distance::Region, Distance::Far].into_iter().flat_map(move |distance| {
             let same_distance = self.endpoints.iter().filter(move |endpoint| endpoint.distance == distance);
+            // Rotate the endpoints at this distance by `position`. There may be none, so the remainder is checked.
             let start = position.checked_rem(same_distance.clone().count()).unwrap_or(0);
             same_distance.clone().skip(start).chain(same_distance.take(start))
         })

@@ -18,13 +18,15 @@ use super::redact::Redactor;
 
 /// Compressed bytes decoded in one step.
 const STEP_BYTES: usize = 1024;
-/// Max output of one step. The complete body has the same limits as an uncompressed one.
+/// The max output of one step, which stops a decompression bomb. The size of the whole body is limited by its reader,
+/// as for an uncompressed one.
 const MAX_STEP_OUTPUT_BYTES: usize = 64 * 1024 * 1024;
 const BROTLI_BUFFER_BYTES: usize = 4 * 1024;
 
 /// A streaming upstream response body.
 pub struct UpstreamResponse {
     decoded: DecodedBody,
+    /// Masks the request's secrets where the backend's errors quote them.
     redactor: Redactor,
 }
 
@@ -37,6 +39,7 @@ struct DecodedBody {
 /// The decoder and its pending input.
 struct Decompression {
     decoder: Decoder,
+    /// Compressed bytes that have not been decoded yet.
     input: Bytes,
     is_finished: bool,
 }
@@ -120,7 +123,8 @@ impl DecodedBody {
     }
 }
 
-/// All encodings, in the order in which they were applied.
+/// The `Content-Encoding` values in lower case, joined with commas. Several encodings, such as `gzip, br`, match no
+/// decoder, so such a body is left unchanged.
 fn encoding(headers: &HeaderMap) -> String {
     let all = headers.get_all(header::CONTENT_ENCODING).iter();
     let all: Vec<_> =
@@ -144,6 +148,7 @@ impl Body for DecodedBody {
             if let Some(decoded) = decompression.step().map_err(ResponseBodyError::Encoding)? {
                 return Poll::Ready(Some(Ok(Frame::data(decoded))));
             }
+            // The pending input is used up, so read more. A frame with trailers has no data, and adds nothing.
             match ready!(Pin::new(&mut *body).poll_frame(context)) {
                 Some(Ok(frame)) => decompression.input = frame.into_data().unwrap_or_default(),
                 Some(Err(error)) => return Poll::Ready(Some(Err(ResponseBodyError::Connection(error)))),
@@ -158,9 +163,10 @@ impl Body for DecodedBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.decompression
-            .as_ref()
-            .map_or_else(|| self.body.is_end_stream(), |decompression| decompression.is_finished)
+        match &self.decompression {
+            Some(decompression) => decompression.is_finished,
+            None => self.body.is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -187,6 +193,7 @@ impl Decoder {
         match self {
             Self::Gzip(writer) => {
                 writer.write_all(chunk)?;
+                // The gzip decoder holds its output back until it is flushed.
                 writer.flush()?;
             }
             Self::Brotli(writer) => writer.write_all(chunk)?,
@@ -203,6 +210,7 @@ impl Decoder {
         Ok(self.take())
     }
 
+    /// Takes the output that has been decoded so far.
     fn take(&mut self) -> Bytes {
         let sink = match self {
             Self::Gzip(writer) => writer.get_mut(),

@@ -1,7 +1,12 @@
 //! The cost of a job: a batch or a background response. Its reservation is in the global quota state and not in a
 //! node's wallet, so any node can settle it.
 //!
-//! A *part* of the reservation is the amount that it holds in one budget's bucket.
+//! A job passes three stages. `JobCost` adds up the most that its requests can cost, which is then reserved.
+//! `JobCharges` is stored with the reservation while the provider works. When the job has ended, `JobMeter` prices its
+//! responses and adds them up in a `JobUsage`, which settles the reservation.
+//!
+//! A *part* of the reservation is the amount that it holds in one budget's bucket. Parts are identified by their index.
+//! A `Row` has the requests, tokens and cost of one ledger entry, and its `RowKey` says whom they are attributed to.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +25,14 @@ use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::bill::{self, Bill, Outcome};
 use super::post_charge::Charges;
-use super::{Admission, AttemptState, meter};
+use super::{Admission, meter};
 use crate::billing::bill::RuleCandidate;
 use crate::quota::usage_stats::UsageStatsRegistry;
 use crate::quota::{self, Account, Delivery, Pricing, RequestBucket};
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 
-/// A budget with a shorter window is a rate limit.
+/// A budget whose rolling window is shorter than this (one hour) counts as a rate limit.
 const MIN_WINDOW_MS: u64 = 3_600_000;
 
 /// The max number of ledger rows of a job. Further responses are added to the row of the requested model.
@@ -52,27 +57,32 @@ pub(crate) struct JobCharges {
 /// How a job's requests to one model are charged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ModelCharge {
+    /// The model name that the client sent.
     pub(crate) requested: String,
+    /// The model name that is sent to the backend.
     upstream: String,
     key: RowKey,
     /// The indexes of the parts that cover the model.
     parts: Vec<usize>,
-    /// The row if the usage stays unknown.
+    /// The most that the job's requests to this model can use. It is charged if the actual usage stays unknown.
     max: Row,
     /// The max output tokens of a background response, if its model may reason without showing it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max_hidden_output: Option<u64>,
-    /// The completion window of a background response, which the response does not repeat.
+    /// The service tier that a background response requested, if that tier is one of OpenAI's *completion windows*: a
+    /// discount for accepting a later result. It has nothing to do with a budget's window. It is stored because it
+    /// affects the price, and the provider's response does not repeat it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     window: Option<String>,
 }
 
 /// What a job has cost.
 pub(crate) struct JobUsage {
-    /// One amount per part.
+    /// The amount to charge for each part.
     pub(crate) actual: Vec<Amount>,
-    /// The total of each model.
+    /// The total of each model, in the order of `JobCharges::models`.
     pub(crate) totals: Vec<Row>,
+    /// The rows to write to the ledger.
     pub(crate) rows: Vec<(RowKey, Row)>,
 }
 
@@ -92,7 +102,8 @@ impl JobUsage {
 }
 
 impl JobCost {
-    /// Adds one request, with the most that it can cost each budget.
+    /// Adds one request of the job. `requested` and `upstream` are its model's names at the client and at the backend.
+    /// `parts` has the most that it can cost each budget, and the `Intent` has its max usage for the ledger.
     pub(crate) fn add_request<'a>(
         &mut self,
         requested: &str,
@@ -100,47 +111,63 @@ impl JobCost {
         parts: impl Iterator<Item = (&'a RequestBucket, Amount)>,
         Intent { key, usage, cost_nano_usd, prices }: &Intent,
     ) {
-        let at = self.models.iter().position(|model| model.requested == requested).unwrap_or_else(|| {
-            let requested = requested.to_owned();
-            let upstream = upstream.to_owned();
-            let key = RowKey::clone(key);
-            self.models.push(ModelCharge {
-                requested,
-                upstream,
-                key,
-                parts: Vec::new(),
-                max: Row::default(),
-                max_hidden_output: None,
-                window: None,
-            });
-            self.models.len() - 1
+        let model = self.find_or_add_model(requested, upstream, key);
+
+        // This row is charged only if the actual usage stays unknown, so it also fills the columns for unknown usage.
+        self.models[model].max.merge(&Row {
+            requests: 1,
+            usage: *usage,
+            cost_nano_usd: *cost_nano_usd,
+            prices: *prices,
+            unknown_requests: 1,
+            unknown_usage: *usage,
+            ..Row::default()
         });
-        let model = &mut self.models[at];
 
-        let usage = *usage;
-        let cost_nano_usd = *cost_nano_usd;
-        let prices = *prices;
-        let unknown = Row { unknown_requests: 1, unknown_usage: usage, ..Row::default() };
-        model.max.merge(&Row { requests: 1, usage, cost_nano_usd, prices, ..unknown });
-
-        for (bucket, amount) in parts.filter(|(bucket, _)| !limits_rate(&bucket.budget)) {
-            let known = self
-                .parts
-                .iter()
-                .position(|(known, _)| known.local_bucket.name() == bucket.local_bucket.name());
-            let part = known.unwrap_or_else(|| {
-                self.parts.push((bucket.clone(), 0));
-                self.parts.len() - 1
-            });
+        for (bucket, amount) in parts {
+            if limits_rate(&bucket.budget) {
+                continue;
+            }
+            let part = self.find_or_add_part(bucket);
             let (_, total) = &mut self.parts[part];
             *total = total.saturating_add(amount).min(MAX_AMOUNT);
-            if !model.parts.contains(&part) {
-                model.parts.push(part);
+
+            let model_parts = &mut self.models[model].parts;
+            if !model_parts.contains(&part) {
+                model_parts.push(part);
             }
         }
     }
 
-    /// Keeps the budgets and the ledger row, but reserves nothing.
+    /// Returns the index of the model in `models`.
+    fn find_or_add_model(&mut self, requested: &str, upstream: &str, key: &RowKey) -> usize {
+        if let Some(index) = self.models.iter().position(|model| model.requested == requested) {
+            return index;
+        }
+        self.models.push(ModelCharge {
+            requested: requested.to_owned(),
+            upstream: upstream.to_owned(),
+            key: key.clone(),
+            parts: Vec::new(),
+            max: Row::default(),
+            max_hidden_output: None,
+            window: None,
+        });
+        self.models.len() - 1
+    }
+
+    /// Returns the index of the bucket's part. A new part starts with an amount of 0.
+    fn find_or_add_part(&mut self, bucket: &RequestBucket) -> usize {
+        let name = bucket.local_bucket.name();
+        if let Some(index) = self.parts.iter().position(|(known, _)| known.local_bucket.name() == name) {
+            return index;
+        }
+        self.parts.push((bucket.clone(), 0));
+        self.parts.len() - 1
+    }
+
+    /// Sets all amounts to 0, and keeps the budgets and the ledger keys. Such a job reserves nothing. It serves to
+    /// charge usage that has already happened.
     pub(crate) fn emptied(mut self) -> Self {
         for (_, amount) in &mut self.parts {
             *amount = 0;
@@ -161,19 +188,23 @@ impl JobCost {
         JobCharges { parts: parts.collect(), models: self.models.clone() }
     }
 
-    /// Removes a part that cannot pay, if each of its models has another budget in the same group of alternatives.
+    /// Tries to do without the part at index `refused`, whose budget cannot pay. Returns whether it was removed.
+    ///
+    /// Budgets can form a group of alternatives, of which only one has to pay. The part is removed if every model that
+    /// it covers is also covered by another budget of its group.
     pub(crate) fn use_alternative(&mut self, refused: usize) -> bool {
-        let group =
+        let group_of =
             |part: usize| self.parts.get(part).and_then(|(bucket, _)| bucket.budget.alternative_group);
-        let has_other = |model: &ModelCharge| {
-            model.parts.iter().any(|part| *part != refused && group(*part) == group(refused))
-        };
-        if group(refused).is_none()
-            || !self.models.iter().filter(|model| model.parts.contains(&refused)).all(has_other)
-        {
-            return false;
+        let Some(group) = group_of(refused) else { return false };
+        for model in self.models.iter().filter(|model| model.parts.contains(&refused)) {
+            let has_alternative =
+                model.parts.iter().any(|part| *part != refused && group_of(*part) == Some(group));
+            if !has_alternative {
+                return false;
+            }
         }
 
+        // Removing the part lowers the indexes of the later parts by one.
         self.parts.remove(refused);
         for ModelCharge { parts, .. } in &mut self.models {
             parts.retain(|part| *part != refused);
@@ -186,7 +217,8 @@ impl JobCost {
         true
     }
 
-    /// The refusal by a part. `wait` is set if other requests have reserved what is missing.
+    /// The refusal for the client when the budget of `part` cannot pay. `wait` is set if the missing quota is only
+    /// leased to nodes or regions, so that a retry after that time may succeed.
     pub(crate) fn refusal(&self, member: &Member, part: usize, wait: Option<Duration>) -> BudgetRefusal {
         let Some((bucket, amount)) = self.parts.get(part) else {
             return BudgetRefusal::Unavailable { budget: None, cause: Unavailable::Rejected };
@@ -204,7 +236,8 @@ impl JobCost {
     }
 }
 
-/// Jobs take hours and have their own rate limits at the provider, so the gateway's do not apply.
+/// Whether the budget is a rate limit or a concurrency limit. A job reserves nothing from such a budget, because it
+/// takes hours and the provider has separate rate limits for it.
 fn limits_rate(budget: &CompiledBudget) -> bool {
     budget.reservation_mode == ReservationMode::Concurrency
         || match &budget.budget.window {
@@ -215,10 +248,12 @@ fn limits_rate(budget: &CompiledBudget) -> bool {
 }
 
 impl Admission {
-    /// The reservation as a job. `None` if a limit needs this node to see the response end.
+    /// Converts this request's reservation into the cost of a job. Returns `None` if nothing is reserved, or if one of
+    /// the budgets needs this node to see the response end.
     pub(crate) fn as_job(&self, requested: &str) -> Option<JobCost> {
-        // A job can take over reservations of max cost, and request counts. Token rate limits, limits that charge usage
-        // only afterwards, and concurrency limits need the end of the response.
+        // A job can take over any request count, and the max cost in a budget that is not a rate limit. It cannot take
+        // over a token rate limit, a concurrency limit, or a budget that reserves one unit and charges the usage
+        // afterwards.
         let is_movable = |RequestBucket { budget, .. }: &RequestBucket| match budget.reservation_mode {
             ReservationMode::MaxCost => budget.budget.unit == Unit::Requests || !limits_rate(budget),
             ReservationMode::OneUnit => budget.budget.unit == Unit::Requests,
@@ -228,7 +263,7 @@ impl Admission {
         if buckets.iter().all(is_movable) { self.job_cost(requested) } else { None }
     }
 
-    /// The reservation as a job, whatever its limits. `None` if nothing is reserved.
+    /// Like `as_job`, but does not check that a job can take over every budget. Returns `None` if nothing is reserved.
     pub(crate) fn job_cost(&self, requested: &str) -> Option<JobCost> {
         let active = self.active.as_ref()?;
         let bill = Bill::new(
@@ -247,18 +282,25 @@ impl Admission {
         let parts = buckets.map(|(part, bucket)| (bucket, active.reservation.amount(part)));
         let mut cost = JobCost::default();
         cost.add_request(requested, &bill.candidate.model(requested), parts, &intent);
-        cost.models[0].max_hidden_output = active.max_hidden_output;
-        cost.models[0].window = self.terms.tier.window_percent().map(|_| self.terms.tier.as_str().to_owned());
+
+        // `add_request` has added the job's only model.
+        let model = &mut cost.models[0];
+        model.max_hidden_output = active.max_hidden_output;
+        let is_completion_window = self.terms.tier.window_percent().is_some();
+        if is_completion_window {
+            model.window = Some(self.terms.tier.as_str().to_owned());
+        }
         Some(cost)
     }
 
     /// Ends a reservation that a job has replaced. The request still counts toward rate limits.
     pub(crate) fn hand_over(mut self) {
-        self.attempt = AttemptState::NotStarted;
+        // Taking the reservation leaves nothing for `Admission::drop` to charge.
         let Some(active) = self.active.take() else { return };
-        // Each rate limit is charged 1, and every other budget 0.
-        let actual: Charges =
-            active.account.buckets.iter().map(|bucket| Amount::from(limits_rate(&bucket.budget))).collect();
+        // A rate limit is charged 1 for this request. The other budgets are charged 0 now, and their actual amounts
+        // when the job is settled.
+        let charge_now = |bucket: &RequestBucket| Amount::from(limits_rate(&bucket.budget));
+        let actual: Charges = active.account.buckets.iter().map(charge_now).collect();
         active.reservation.settle(&actual, Arc::clone(&active.account.key), Row::default());
     }
 }
@@ -267,15 +309,16 @@ impl Admission {
 pub(crate) struct JobMeter<'a> {
     pub(crate) usage_stats: &'a UsageStatsRegistry,
     pub(crate) config: &'a ActiveConfig,
+    /// The route rule and the backend that ran the job.
     pub(crate) served_by: RuleCandidate<'a>,
     pub(crate) charges: &'a JobCharges,
     pub(crate) is_batch: bool,
-    /// The number of the API key that started the job.
+    /// Which of the backend's API keys started the job.
     pub(crate) key: Option<u32>,
 }
 
 impl JobCharges {
-    /// The usage of a job that the provider never ran.
+    /// Zero usage. It is the usage of a job that the provider never ran, and the start value for adding up responses.
     pub(crate) fn nothing(&self) -> JobUsage {
         JobUsage {
             actual: vec![0; self.parts.len()],
@@ -284,14 +327,15 @@ impl JobCharges {
         }
     }
 
-    /// The usage of a job whose outcome is unknown.
+    /// The whole reservation as usage. It is charged for a job whose outcome is unknown.
     pub(crate) fn everything(&self) -> JobUsage {
         let rows = self.models.iter().map(|model| (model.key.clone(), model.max)).collect();
         let totals = self.models.iter().map(|model| model.max).collect();
         JobUsage { actual: self.parts.iter().map(|(_, amount)| *amount).collect(), totals, rows }
     }
 
-    /// The index of the model that a response names. A response may have a dated name where the request had an alias.
+    /// The index of the model that a response names. The names need not be equal: a request for `gpt-4o` may be
+    /// answered by `gpt-4o-2024-08-06`.
     fn model_of(&self, named: &str) -> usize {
         // The longest common prefix wins. On a tie, a model whose whole name is that prefix is preferred.
         let likeness = |ModelCharge { upstream, .. }: &ModelCharge| {
@@ -303,17 +347,21 @@ impl JobCharges {
 }
 
 impl JobMeter<'_> {
-    /// The usage of a background response that has ended after running for `time`. A cancelled one reports none
-    /// (OpenAI's API description, `cancelResponse`), so it is charged like a broken stream: what the model writes in
-    /// that time, or everything if a budget reserves in full.
+    /// The usage of a background response that has ended after running for `time`.
+    ///
+    /// A cancelled response reports no usage (OpenAI's API description, `cancelResponse`). It is charged the output
+    /// that the model usually generates in `time`. If one of its budgets is configured to reserve the worst case, it is
+    /// charged the whole reservation instead.
     pub(crate) fn background_usage(&self, stats: &ResponseStats, time: Duration) -> JobUsage {
         let budgets = &self.config.snapshot.quota.budgets;
-        let mut charged = self.charges.parts.iter().filter_map(|(name, _)| budgets.get(name));
+        let mut job_budgets = self.charges.parts.iter().filter_map(|(name, _)| budgets.get(name));
+        // A `free` response only counts tokens, and has no usage to report.
         let is_unreported = stats.usage.is_none() && !stats.free;
-        if is_unreported && charged.any(|budget| bill::reserves_in_full(budget)) {
+        if is_unreported && job_budgets.any(|budget| bill::reserves_in_full(budget)) {
             return self.charges.everything();
         }
         let mut total = self.charges.nothing();
+        // Output is estimated from the time only if the response neither reported its usage nor failed.
         let hidden_time = if is_unreported && !stats.failed { time } else { Duration::ZERO };
         self.add_with(stats, hidden_time, &mut total);
         total
@@ -324,7 +372,8 @@ impl JobMeter<'_> {
         self.add_with(stats, Duration::ZERO, total);
     }
 
-    /// `hidden_time` is how long the model may have reasoned without reporting it.
+    /// Prices one response and adds it to `total`. `hidden_time` is how long the model may have generated output that
+    /// the response does not report.
     fn add_with(&self, stats: &ResponseStats, hidden_time: Duration, total: &mut JobUsage) {
         let named = stats.response_model.as_deref().unwrap_or_default();
         let index = self.charges.model_of(named);
@@ -333,17 +382,22 @@ impl JobMeter<'_> {
         let quota = &self.config.snapshot.quota;
         let pricing = Pricing { prices: &quota.prices, usage_stats: self.usage_stats };
         let account = Account::for_pricing(model.key.clone(), pricing, backend, &model.upstream);
+        // The terms that the response reports decide the price. It reports the default tier for a completion window, so
+        // the stored window is applied. An empty name is the default tier.
         let tier = TermValue::new(model.window.as_deref().unwrap_or_default());
         let terms = BillingTerms { tier, ..BillingTerms::default() }.billed(stats.terms);
         let bill = Bill::new(self.served_by, &account, &quota.prices, terms);
         let bill = if self.is_batch { bill.for_batch(&model.upstream) } else { bill };
 
+        // If the response does not report its input, the average of the model's reserved input is assumed.
         let typical_input = model.max.usage.input / model.max.requests.max(1);
         let mut counted = meter::count(stats, typical_input);
-        let ms = u64::try_from(hidden_time.as_millis()).unwrap_or(u64::MAX);
+
         // Add what the model usually generates in `hidden_time`, up to its max output.
-        let room = model.max_hidden_output.unwrap_or(0).saturating_sub(counted.usage.output);
-        let output = (account.usage_stats.model.rate().saturating_mul(ms) / 1_000).min(room);
+        let hidden_ms = u64::try_from(hidden_time.as_millis()).unwrap_or(u64::MAX);
+        let tokens_per_second = account.usage_stats.model.rate();
+        let max_added = model.max_hidden_output.unwrap_or(0).saturating_sub(counted.usage.output);
+        let output = (tokens_per_second.saturating_mul(hidden_ms) / 1_000).min(max_added);
         counted.usage = counted.usage.plus(Usage { output, total: output, ..Usage::default() });
 
         let charge = bill.charge(&Outcome {
@@ -356,16 +410,21 @@ impl JobMeter<'_> {
         });
         let row = charge.total();
         total.totals[index].merge(&row);
+        // The ledger gets one row for the main model, and one for each other model that the response has used.
         total.add_row(&charge.key, &charge.main, model);
         for (key, row) in &charge.others {
             total.add_row(key, row, model);
         }
-        for part in &model.parts {
-            let (name, reserved) = &self.charges.parts[*part];
-            let budget = quota.budgets.get(name);
-            let actual = budget.and_then(|budget| bill.actual_charge(budget, &row));
-            total.actual[*part] =
-                actual.map_or(*reserved, |actual| total.actual[*part].saturating_add(actual));
+
+        for &part in &model.parts {
+            let (name, reserved) = &self.charges.parts[part];
+            let amount = quota.budgets.get(name).and_then(|budget| bill.actual_charge(budget, &row));
+            total.actual[part] = match amount {
+                Some(amount) => total.actual[part].saturating_add(amount),
+                // The amount is unknown, for example because the budget was deleted or its cost expression failed. The
+                // part's reservation is charged instead. It covers the whole job, so it replaces the sum so far.
+                None => *reserved,
+            };
         }
     }
 }

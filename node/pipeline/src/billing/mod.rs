@@ -2,6 +2,10 @@
 //!
 //! A *candidate* is one of the backends of the call's route rule. An `Account` has the budgets, the price and the
 //! ledger row of a call at one candidate. Each of its `buckets` is one budget with this node's local bucket.
+//!
+//! A call makes one or more *attempts*, each at one candidate. A backend's *Capacity* is a queue that keeps requests
+//! within the provider's limits, and a `Turn` is a request's permission to leave that queue. A *cap* is a max output
+//! length that the gateway sends upstream.
 
 pub(crate) mod account;
 pub(crate) mod active;
@@ -59,11 +63,12 @@ pub(crate) struct Admission {
     pub(crate) slot: Option<Permit>,
     /// Boxed, because it is large and moves through every step.
     pub(crate) active: Option<Box<ActiveReservation>>,
-    /// The current attempt's admissions from the queues of the backend's Capacities.
+    /// The current attempt's turns, one for each Capacity of the backend.
     pub(crate) turns: Vec<Turn>,
     /// The index of the candidate that the reservation is for.
     pub(crate) candidate: usize,
-    /// Candidates to skip: those that a budget refused, and context window fallbacks.
+    /// Candidates to skip: those that a budget refused, and those that are kept for prompts that exceed a context
+    /// window.
     pub(crate) skipped: Tried,
     pub(crate) attempt: AttemptState,
     /// Set when the current attempt's request body starts to go out.
@@ -72,7 +77,7 @@ pub(crate) struct Admission {
     pub(crate) early_usage: Option<Box<MeteredUsage>>,
     /// Which API key and which kind of deployment the current attempt has used.
     pub(crate) delivery: Delivery,
-    /// The buckets that have already counted this request.
+    /// The request limits that were charged when an attempt started. A retry does not charge them again.
     pub(crate) prepaid: Vec<BucketName>,
     pub(crate) kind: Kind,
     pub(crate) config: Arc<ActiveConfig>,
@@ -127,8 +132,9 @@ impl Admission {
         }
     }
 
-    /// Prepares an attempt at `candidate`. Returns false if it needs a new reservation, because its budgets, prices and
-    /// ledger row may differ. The old one is then released, because the attempt may need the same quota.
+    /// Prepares an attempt at `candidate`, and returns whether the current reservation can be used for it. That
+    /// requires the same candidate, and that the upstream did not receive the last attempt. Otherwise the reservation
+    /// is ended first, because the new one may need the same quota.
     pub(crate) fn keep_for(&mut self, candidate: usize) -> bool {
         let is_kept = candidate == self.candidate && self.active.is_some() && !self.was_received();
         if !is_kept {
@@ -143,7 +149,7 @@ impl Admission {
         self.end_attempt(FinalAttempt::No);
     }
 
-    /// Records that the reserved length is a cap for the sake of the budget with this index.
+    /// Makes the reserved length the response's cap. `budget` is the index of the budget that cannot pay for more.
     pub(crate) fn record_cap(&mut self, budget: usize) {
         if let Some(active) = self.active.as_deref_mut()
             && let Some(growing) = &mut active.growing
@@ -166,7 +172,8 @@ impl Admission {
     /// The options that keep the upstream's response within the reservation.
     pub(crate) fn request_options(&self) -> RequestOptions {
         let Some(active) = &self.active else { return RequestOptions::default() };
-        // The gateway counts the output as it arrives, so it needs a stream even if the client does not.
+        // If the output is capped or its reservation grows, the gateway counts it as it arrives. It then needs a stream
+        // even if the client does not.
         let must_stream = active.cap.is_some() || active.is_growing();
         RequestOptions {
             output_cap: active.cap,
@@ -180,12 +187,13 @@ impl Admission {
     pub(crate) fn start_attempt(&mut self) {
         self.attempt = AttemptState::Started { at: Instant::now(), ended: None };
         self.early_usage = None;
-        // Only model calls track their request body.
+        // A model call sets the flag when its body starts to go out. Other calls count as sent from the start.
         self.was_sent.store(!matches!(self.kind, Kind::Model(_)), Ordering::Relaxed);
         if let Some(active) = &mut self.active {
             active.count_request_early(&mut self.prepaid);
         }
         for turn in &mut self.turns {
+            // If the turn is dropped before the attempt reports a result, its usage is unknown.
             turn.ending = Ending::Unknown;
             if let Some(cap) = self.active.as_ref().and_then(|active| active.cap) {
                 turn.set_max_output(cap);
@@ -206,11 +214,13 @@ impl Admission {
         let may_continue = match account.facts.on_disconnect() {
             Some(OnDisconnect::Stops) => false,
             Some(OnDisconnect::Continues) => true,
-            None => growing.is_some(), // A budget limits the output.
+            // The provider's behavior is unknown. Assume that it continues if a budget limits the output.
+            None => growing.is_some(),
         };
-        // Disconnecting would leave the cost unknown if the provider goes on generating, if the worst case would be
-        // charged instead, or if the provider has not yet reported the size of the input.
-        may_continue || features.is_full || (features.has_unknown_input && self.early_usage.is_none())
+        // A reservation of the worst case is charged in full unless the final usage is known.
+        let would_charge_worst_case = features.is_full;
+        let awaits_input_size = features.has_unknown_input && self.early_usage.is_none();
+        may_continue || would_charge_worst_case || awaits_input_size
     }
 
     /// Keeps the usage so far, in case the attempt fails or the client disconnects before it has received any output.
@@ -220,6 +230,7 @@ impl Admission {
 
     /// Records that the attempt ended without a response.
     pub(crate) fn fail_attempt(&mut self, state: AttemptState) {
+        // If the upstream had started on the attempt, keep the start time and add the end, to estimate the usage from.
         self.attempt = match (state, self.attempt) {
             (AttemptState::Started { .. }, AttemptState::Started { at, .. }) => {
                 self.was_sent.store(true, Ordering::Relaxed);
@@ -254,7 +265,7 @@ impl Admission {
         matches!(self.attempt, AttemptState::Started { .. })
     }
 
-    /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
+    /// Polls whether the reservation pays for more of the response. Returns `Pending` while it is being extended.
     pub(crate) fn poll_funds(&mut self, cx: &mut Context<'_>, stats: &ResponseStats) -> Poll<Funds> {
         let Some(active) = self.active.as_mut().filter(|active| active.growing.is_some()) else {
             return Poll::Ready(Funds::Available);
@@ -280,6 +291,7 @@ impl Admission {
         let bucket = account.buckets.get(growing.exhausted_budget?)?;
         let CompiledBudget { resource, budget, .. } = &*bucket.budget;
         let now = Timestamp(clock::unix_ms());
+        // A window that lasts forever never refills.
         let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
         let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
         Some(ExhaustedBudget {
@@ -313,13 +325,14 @@ impl Admission {
     ) -> Option<(Option<Amount>, Option<PendingWrite>)> {
         let attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
         let active = self.active.as_ref()?;
-        let mut silence = Duration::ZERO;
+        // A model may reason unseen until its first output, so an estimate has to account for that time.
+        let mut time_to_output = Duration::ZERO;
         if let AttemptState::Started { at, .. } = attempt {
             active.account.usage_stats.model.record_duration(at.elapsed());
-            silence = timing.time_to_first(at).unwrap_or_else(|| at.elapsed());
+            time_to_output = timing.time_to_first(at).unwrap_or_else(|| at.elapsed());
         }
         if counted.certainty == Certainty::Estimated {
-            active.refine_estimate(counted, stats, silence);
+            active.refine_estimate(counted, stats, time_to_output);
         }
         active.record_stats(counted, stats, self.request_bytes);
         self.terms = self.terms.billed(stats.terms);
@@ -335,12 +348,14 @@ impl Admission {
 
     /// Settles a request whose usage does not come from a response.
     pub(crate) fn settle_with(&mut self, mut counted: MeteredUsage) -> Option<Amount> {
+        // No response waits for the journal record, so its handle is dropped.
         let (cost, _written_on_drop) =
             self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())?;
         cost
     }
 
-    /// Settles a request without tokens. It costs nothing unless the upstream received it.
+    /// Settles a request whose response is not metered. A call that is not to a model, such as a tool call, is charged
+    /// as one request if the upstream received it.
     pub(crate) fn settle_unmetered(&mut self) -> Option<Amount> {
         if self.was_received() && self.kind.endpoint().is_none() {
             return self.settle_with(MeteredUsage::no_tokens());
@@ -361,6 +376,7 @@ impl Admission {
         stats: &ResponseStats,
         final_attempt: FinalAttempt,
     ) -> Option<(Row, Option<PendingWrite>)> {
+        // Only a model call has token usage to report to the Capacity queues.
         let is_known = self.kind.endpoint().is_some() && counted.certainty != Certainty::Unknown;
         self.end_turns(if is_known { Ending::Used(counted.usage) } else { Ending::Unknown });
         let ActiveReservation { reservation, account, features, bound, typical_audio_ms, .. } =
@@ -389,12 +405,14 @@ impl Admission {
         let actual =
             account.buckets.iter().enumerate().map(|(index, quota::RequestBucket { budget, .. })| {
                 let reserved = reservation.amount(index);
+                // The request is counted once, with its last attempt.
                 if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
                     return 0;
                 }
                 if is_worst_case && bill::reserves_in_full(budget) {
                     return reserved;
                 }
+                // If the amount cannot be computed, the reserved amount is charged.
                 let actual = bill.actual_charge(budget, &row).unwrap_or(reserved);
                 if actual > reserved && bill::is_enforced(budget) && bill::counts_usage(budget) {
                     billing::record_overrun(&budget.budget.name, actual - reserved);
@@ -403,6 +421,7 @@ impl Admission {
             });
         let actual: Charges = actual.collect();
         if final_attempt == FinalAttempt::No {
+            // The ledger gets this attempt's tokens and cost, but only the last attempt counts as a request.
             charge.main = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..charge.main };
         }
         if charge.is_priced || row.cost_nano_usd > 0 {
@@ -432,6 +451,7 @@ impl Admission {
                 self.active = None; // Dropping the reservation releases it.
                 return;
             }
+            // The call is not to a model, so it has no tokens to estimate.
             (AttemptState::Started { .. }, _) if self.kind.endpoint().is_none() => MeteredUsage::no_tokens(),
             (AttemptState::Started { at, ended }, Some(active)) => {
                 let elapsed = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);
@@ -450,6 +470,7 @@ impl Admission {
                 && bucket.budget.reservation_mode != ReservationMode::Concurrency
         };
         if account.buckets.iter().any(counts) {
+            // Each request limit is charged 1, and every other budget 0.
             let actual: SmallVec<[Amount; 8]> =
                 account.buckets.iter().map(|bucket| Amount::from(counts(bucket))).collect();
             reservation.settle(&actual, Arc::clone(&account.key), Row::default());

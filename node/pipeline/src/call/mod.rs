@@ -1,4 +1,5 @@
-//! A call, and what the steps know about it. Steps import these types instead of each other.
+//! A call, and what the steps know about it. A *step* is one stage of request processing, such as authentication or
+//! admission, and the *driver* runs the steps in order. Steps import these types instead of each other.
 
 pub mod caller;
 pub(crate) mod choice;
@@ -41,7 +42,8 @@ pub const MAX_MODEL_BYTES: usize = 256;
 
 /// The socket buffers and queued chunks of a body that is forwarded as it arrives.
 const STREAM_BUFFER_BYTES: usize = 256 * 1024;
-/// A body up to this size is not scanned for what parsing it takes. A worker parses only one at a time.
+/// Parsing a body up to this size is assumed to need only as much memory as the body itself, which saves a scan. The
+/// error is small, because a worker parses only one body at a time.
 const MAX_UNCOUNTED_PARSE_BYTES: usize = 16 * 1024;
 
 /// A request as received from a listener.
@@ -55,8 +57,8 @@ pub struct Incoming {
     pub sni: Option<Arc<str>>,
 }
 
-/// Whatever carries a client's content to a provider or a tool: a request, a batch line, an upload, a WebSocket turn or
-/// event, an MCP message.
+/// One unit of a client's content on its way to a provider or a tool: a request, a batch line, an upload, a WebSocket
+/// turn or event, or an MCP message.
 pub struct Call {
     pub(crate) kind: Kind,
     pub method: Method,
@@ -68,7 +70,8 @@ pub struct Call {
     pub inbound_port: InboundPort,
     /// None if no Gateway serves the host on this port.
     pub listener: Option<ListenerId>,
-    /// The index of the rule, for a call that names no model and so matches several.
+    /// The index of the route rule to use. It is set only for a call that names no model, which could match several
+    /// rules.
     pub(crate) rule: Option<usize>,
     /// Empty until it is read.
     pub body: Bytes,
@@ -78,11 +81,12 @@ pub struct Call {
     pub(crate) upgrade: Option<Upgrade>,
     /// The fields of `body` that routing and admission need, such as the model.
     pub peek: Peek,
-    /// For a turn of a Realtime session, the max tokens of the conversation, which is at the provider.
+    /// For a turn of a Realtime session, the max input tokens. The provider keeps the conversation, so the body does
+    /// not show its size.
     pub(crate) session_tokens: Option<u64>,
-    /// Accounts for `body` and its copies.
+    /// Counts `body` and its copies toward the node's memory limit.
     pub memory: Permit,
-    /// Taken when the client is authenticated.
+    /// The client's connection, until authentication takes it to count it toward the consumer's connection limit.
     pub(crate) connection: Option<Arc<Connection>>,
     pub(crate) is_authenticated: bool,
 }
@@ -119,6 +123,7 @@ impl Call {
         }
     }
 
+    /// A call without a body. Its kind is `Lookup` until [`Call::of_kind`] changes it.
     pub(crate) fn from_parts(
         ingress: Ingress<'_>,
         parts: Parts,
@@ -146,7 +151,7 @@ impl Call {
         }
     }
 
-    /// The same request as another kind of call, which has to pass the driver itself.
+    /// Changes the kind of the call. The new call has to be authorized on its own.
     #[must_use]
     pub fn of_kind(self, kind: Kind) -> Self {
         Self { kind, ..self }
@@ -182,11 +187,13 @@ impl Call {
 
     /// Replaces the body with an edited one that has the same model.
     pub(crate) fn rewrite_body(&mut self, body: Bytes) {
+        // The index has byte offsets into the old body, which are not valid for a different one.
         self.peek.index.keep_only_for(&body);
         self.body = body;
     }
 
-    /// Routes the call by the model in its body. A name that is not a valid header value cannot match any rule.
+    /// Stores the fields that were read from the body, and copies the model into [`MODEL_HEADER`] for routing. A name
+    /// that is not a valid header value cannot match any rule, so it is refused as unknown.
     pub fn set_peek(&mut self, peek: Peek) -> Result<(), Refusal> {
         let model = &peek.model;
         if model.len() > MAX_MODEL_BYTES {
@@ -199,7 +206,8 @@ impl Call {
         Ok(())
     }
 
-    /// Routes the call by the model that its name stands for, if that is an alias of `consumer`. Returns whether it is.
+    /// If the call's model is one of the consumer's aliases, replaces it with the real model. Returns whether it did.
+    /// An alias is resolved only once, and only for a call to a model.
     pub(crate) fn resolve_alias(&mut self, consumer: &tollgate_crds::Consumer) -> Result<bool, Refusal> {
         if self.kind.endpoint().is_none() || self.peek.alias.is_some() {
             return Ok(false);
@@ -221,7 +229,8 @@ impl Call {
             return Ok(Either::Right(Full::new(std::mem::take(&mut self.body))));
         };
         let length = unread.size_hint().exact().and_then(|length| usize::try_from(length).ok());
-        // Count the buffers, but no more than the body's size, or than the memory that every client may always hold.
+        // Only the buffers of a forwarded body take memory. They are counted as at most the body's size, and at most
+        // the amount that every client is allowed to hold.
         let buffers = length.unwrap_or(usize::MAX).min(STREAM_BUFFER_BYTES).min(self.memory.min_share());
         self.memory.grow(buffers)?;
         Ok(Either::Left(unread))
@@ -262,6 +271,7 @@ pub struct Ingress<'a> {
 pub fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
     let authority = uri.authority().map(http::uri::Authority::as_str);
     let authority = authority.or_else(|| headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
+    // In an IPv6 address without a port, such as `[::1]`, the last colon is inside the brackets.
     let without_port = match authority.bytes().rposition(|byte| byte == b':') {
         Some(colon) if !authority[colon..].contains(']') => &authority[..colon],
         Some(_) | None => authority,

@@ -2,6 +2,9 @@
 //! right backend and whose authentication it passes.
 //!
 //! A *grant* is the call, authorized for a group of such rules that have the same SecurityPolicy and namespace.
+//!
+//! A *candidate* is one of a rule's backends. A *tenant* is a namespace whose routes and consumers are kept apart from
+//! those of other tenants.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -41,8 +44,8 @@ impl Wanted<'_> {
 }
 
 impl Ingress<'_> {
-    /// Authorizes the call once per SecurityPolicy and namespace. The result is empty if the client is known, but may
-    /// use none of the rules. The body stays with `call`.
+    /// Authorizes the call once for each group of rules, and returns the grants. The result is empty if the client is
+    /// known but may use none of the rules. The grants have no body: it stays with `call`.
     pub async fn grants(
         self,
         call: &mut Call,
@@ -54,14 +57,17 @@ impl Ingress<'_> {
         let mut grants = Vec::new();
         let mut refusal = None;
         while let Some(first) = rules.first().cloned() {
+            // Take out all rules that have the same SecurityPolicy (`access`) and namespace as the first one.
             let scope = |rule: &Rule| (rule.access.as_ref().map(Arc::as_ptr), rule.route.namespace.clone());
             let group = rules.extract_if(.., |rule| scope(rule) == scope(&first)).collect();
+            // The group's external authorization service wants to see the body.
             if let Some(limit) = ext_auth::max_body_bytes(first.access.as_ref()) {
                 if let Err(too_large) = ext_auth::check_declared_size(call, limit) {
                     refusal.get_or_insert(too_large);
                     continue;
                 }
-                // No other rule could take a body that was read only in part.
+                // A failure here ends the whole call, because a partly read body is of no use to the other groups
+                // either.
                 self.read_body(call).await?;
             }
             match self.grant(call, group, wanted, context).await {
@@ -84,18 +90,21 @@ impl Ingress<'_> {
         Ok(grants)
     }
 
-    /// Authorizes the call for rules that have the same authentication.
+    /// Authorizes a copy of `original` for one group of rules. Returns `None` if the client may use none of them.
     async fn grant(
         self,
-        head: &mut Call,
+        original: &mut Call,
         mut granted: Vec<Arc<Rule>>,
         wanted: Wanted<'_>,
         context: &mut RequestContext,
     ) -> Result<Option<Authorized>, Refusal> {
-        let mut call = Call { rule: Some(granted[0].index), body: head.body.clone(), ..head.without_body() };
+        let mut call =
+            Call { rule: Some(granted[0].index), body: original.body.clone(), ..original.without_body() };
         let Identified { caller, .. } = identify::caller(self, &mut call, context).await?;
+        // Only external authorization needed the body.
         call.body = Bytes::new();
-        self.assign(head, caller.consumer.authenticated())?;
+        // Count the original call's connection and memory toward its consumer's limits.
+        self.assign(original, caller.consumer.authenticated())?;
 
         // Authentication sets and removes the headers that stand for claims, so conditions are checked after it.
         let routes = &self.config.snapshot.routes;
@@ -109,6 +118,7 @@ impl Ingress<'_> {
             let candidates = granted.iter().flat_map(|rule| &rule.candidates);
             let suitable = candidates.filter(|candidate| (wanted.is_suitable)(candidate));
             let verdicts = suitable.map(|candidate| caller.authorize_backend(candidate));
+            // This fails only if there are suitable backends, and all of them are forbidden.
             verdicts.reduce(Result::or).unwrap_or(Ok(()))?;
         }
         granted.retain(|rule| authorize::may_use(&self.config.snapshot, &caller, rule, &call));
@@ -118,8 +128,11 @@ impl Ingress<'_> {
         Ok(Some(Authorized(Box::new(state))))
     }
 
-    /// Authorizes a part of the resumable upload `id`. The SDKs send no key with it, so the ID is the credential, as it
-    /// is at Google. Returns the upload's origin and the provider's query string too.
+    /// Authorizes one part of a resumable upload to Google. The SDKs send no API key with a part, so the upload's `id`
+    /// is the credential, as it is at Google.
+    ///
+    /// The gateway made `id` by encrypting the provider's query string together with the upload's origin: its owner,
+    /// backend and API key. Both are returned with the grant.
     pub async fn authorize_upload_part(
         self,
         call: &mut Call,
@@ -137,6 +150,7 @@ impl Ingress<'_> {
         let rule = rules.into_iter().next().ok_or_else(unknown)?;
 
         network::check_certificate(self, call)?;
+        // The part has no credential, so the policy's authorization rules are applied only if they need none.
         let is_checkable =
             |access: &&Access| access.authorization.as_ref().is_some_and(|rules| rules.need_no_credential());
         if let Some(access) = rule.access.as_deref().filter(is_checkable) {
@@ -151,8 +165,8 @@ impl Ingress<'_> {
         call.memory.assign(&principal)?;
         call.is_authenticated = true;
 
-        // Only an authorization service that reads bodies is asked again. Any other has seen all that it can see when
-        // the upload started.
+        // An external authorization service is asked again only if it reads bodies. Otherwise it has nothing new to
+        // see, because it approved the start of the upload.
         let external = rule.access.as_ref().and_then(|access| access.external.as_ref());
         if let Some(settings) = external.filter(|settings| settings.max_body_bytes.is_some()) {
             self.ask_ext_auth(settings, call).await?;
@@ -167,7 +181,8 @@ impl Ingress<'_> {
         let call = Call { kind: Kind::UploadPart, headers, ..call.without_body() };
         let mut state = State::new(self.gateway, call, plan);
 
-        // The part passes the same Guardrails as the request that started the upload.
+        // The part must pass the same Guardrails as the request that started the upload. Their names were appended to
+        // the query string in the ID.
         let (query, names) = query.split_once(UPLOAD_PARAMETER).unwrap_or((&query, ""));
         let names: Vec<&str> = names.split(',').collect();
         let guard = state.select_guard(&names, context)?;
@@ -196,16 +211,18 @@ impl Authorized {
 }
 
 impl Admitted {
-    /// The account of the selected candidate that has the key with this number.
+    /// A client for the provider account that consists of the selected candidate and its API key number `key`.
     pub fn account(&self, key: u32, context: &mut RequestContext) -> AccountClient {
         let State { gateway, call, plan, .. } = &*self.state;
         let candidate = self.admission.candidate;
         context.set_rule(&plan.rule);
+        // The model name is empty, because the call names no model.
         context.begin_attempt(&plan.rule, candidate, "");
         AccountClient::new(gateway, plan, call, candidate, key)
     }
 
-    /// Every account of the granted rules that can have the caller's objects of this dialect.
+    /// A client for each provider account (a backend and one of its API keys) that can have the caller's objects of
+    /// this dialect. Rules that pass the provider's IDs on unchanged are left out.
     pub fn accounts(&self, dialect: Dialect) -> Vec<AccountClient> {
         let State { gateway, call, plan, granted, .. } = &*self.state;
         let mut accounts = Vec::new();
@@ -221,6 +238,7 @@ impl Admitted {
                 let Some(upstream) = plan.config.upstream(candidate) else { continue };
                 let key_numbers = match &upstream.auth.keys {
                     Some(keys) => keys.numbers().collect(),
+                    // The number 0 stands for a backend without API keys.
                     None => vec![0],
                 };
                 for key in key_numbers {
@@ -260,8 +278,9 @@ pub(crate) fn rules_with(
     rules
 }
 
-/// Removes the rules of other tenants, whose backends and authorization services must not get a client's files or
-/// credentials unless the client chooses them: by a model, or by an object that is stored there.
+/// Removes the rules of other tenants, so that their backends and authorization services do not get the client's files
+/// or credentials. Such a rule stays only if the client has chosen it, by naming a model that it serves or an object
+/// that is stored at its backend.
 pub(crate) async fn remove_other_tenants(
     ingress @ Ingress { gateway, config, listener }: Ingress<'_>,
     call: &Call,
@@ -275,7 +294,7 @@ pub(crate) async fn remove_other_tenants(
 
     let identity = ingress.authenticate(call, ExternalCheck::Skipped).await;
     let tenant = identity.ok().flatten().map(|record| record.consumer).filter(|consumer| consumer.is_tenant);
-    let of_model = named_model(call).zip(listener).and_then(|(model, listener)| {
+    let model_rule = named_model(call).zip(listener).and_then(|(model, listener)| {
         routes.find_including_protected(listener, &call.host, &model, &call.headers)
     });
     rules.retain(|rule| {
@@ -283,11 +302,10 @@ pub(crate) async fn remove_other_tenants(
         let has_object = |Candidate { backend, .. }: &Candidate| {
             backend.name.namespace == *namespace && stored_at == Some(gateway.cipher().backend(&backend.name))
         };
-        // Keep a rule that belongs to no tenant or to the client's own, or that the client has chosen.
-        !tenants.has_route(&rule.route)
-            || tenant.as_ref().is_some_and(|tenant| tenant.name.namespace == *namespace)
-            || of_model.is_some_and(|of_model| Arc::ptr_eq(of_model, rule))
-            || rule.candidates.iter().any(has_object)
+        let is_shared = !tenants.has_route(&rule.route);
+        let is_own = tenant.as_ref().is_some_and(|tenant| tenant.name.namespace == *namespace);
+        let serves_named_model = model_rule.is_some_and(|model_rule| Arc::ptr_eq(model_rule, rule));
+        is_shared || is_own || serves_named_model || rule.candidates.iter().any(has_object)
     });
 }
 

@@ -1,4 +1,8 @@
 //! Passes a call's content through the Guardrails that cover it. No call is admitted before that.
+//!
+//! A *Guardrail* is a policy whose rules block, mask or flag text in requests and responses. A `Guard` holds all
+//! Guardrails of one call. A *candidate* is one of the backends of a route rule. A *protocol* is the code above the
+//! driver that handles one API, such as batches or MCP.
 
 use std::sync::Arc;
 
@@ -38,19 +42,22 @@ impl State {
         !self.plan.config.snapshot.guardrails.is_empty() && matches!(self.guarding, Guarding::Unselected)
     }
 
-    /// Whether the call is covered at any backend that could serve it.
+    /// Whether a policy with this `coverage` applies to the call at any backend that could serve it.
     pub(super) fn is_within(&self, coverage: &Coverage) -> bool {
         let Self { call, plan, http, .. } = self;
+        // An MCP message may go to any server of its route, and each server has a rule of its own.
         let rules = match http.as_ref().and_then(|http| http.rule.mcp.as_ref()) {
             Some(McpEndpoint::Servers(route)) if call.kind == Kind::McpMessage => &route.rules[..],
             _ => std::slice::from_ref(&plan.rule),
         };
         for rule in rules {
             for (index, candidate) in rule.candidates.iter().enumerate() {
+                // A pinned call can go to only one candidate.
                 if plan.pinned.is_some_and(|pinned| pinned != index) {
                     continue;
                 }
-                // The index 0 is a placeholder, because the rule and the candidate are replaced.
+                // Policies select requests by the same attributes as budgets. The candidate index 0 has no effect,
+                // because the rule and the candidate are replaced.
                 let request = BudgetRequest { rule, candidate, ..self.routed().budget_request(0) };
                 if coverage.includes(&plan.config.snapshot.quota, &request) {
                     return true;
@@ -86,11 +93,12 @@ impl State {
             .then(|| Services::new(gateway, &plan.config, consumer, &call.peek.model, context.request_id()));
         let masks = Masks::new(&gateway.cipher().mask_secret(), &consumer.owner());
         let mut guard = Guard::new(covering, masks, services)?;
+        // Masking would change the size of an upload's part, so the guard blocks instead.
         guard.has_fixed_size = call.kind == Kind::UploadPart;
         Ok(Some(guard))
     }
 
-    /// The call's Guardrails, if they read requests.
+    /// Looks up the call's Guardrails on first use. Returns them if any of their rules applies to requests.
     fn request_guard(&mut self, context: &RequestContext) -> Result<Option<Arc<Guard>>, Refusal> {
         if self.needs_guard() {
             self.guarding = Guarding::Selected(self.select_guard(&[], context)?.map(Arc::new));
@@ -112,6 +120,8 @@ impl State {
         }
         let body = self.call.body.clone();
         let content_type = guardrails::content_type(&self.call.headers).to_owned();
+        // `Foreign` is a body of an unknown API. `unless_form` switches to the multipart format if the content type
+        // says so.
         let format = if is_http {
             Format::Foreign.unless_form(&content_type)
         } else if self.call.peek.form.is_some() {
@@ -121,6 +131,7 @@ impl State {
         };
         if let Some(masked) = self.inspect(&body, format, context).await? {
             let call = &mut self.call;
+            // Replace the body, and update everything that was derived from the old one.
             call.memory.grow(masked.len())?;
             call.peek.reread_form(&content_type, &masked).map_err(Refusal::Malformed)?;
             if let Some(length) = call.headers.get_mut(header::CONTENT_LENGTH) {
@@ -138,12 +149,14 @@ impl State {
         self.call.headers.remove(header::ACCEPT_ENCODING);
         let has_body = !self.call.body.is_empty()
             || self.call.unread_body.as_ref().is_some_and(|body| !body.is_end_stream());
+        // An opaque body is compressed, or is media or gRPC.
         let is_opaque = has_body && guardrails::is_opaque(&self.call.headers);
-        let is_encoded = guardrails::content_type(&self.call.headers).contains("urlencoded");
-        // `unreadable` applies the Guardrails' policy for content that they cannot check, such as a tunnel's.
+        let is_url_encoded = guardrails::content_type(&self.call.headers).contains("urlencoded");
+        // `unreadable` blocks or flags content that cannot be checked, as the Guardrails are configured. After a
+        // protocol upgrade, that applies to both directions.
         let result = match self.call.upgrade {
             Some(_) => guard.unreadable(Phase::Request).and_then(|()| guard.unreadable(Phase::Response)),
-            None if is_opaque || is_encoded => guard.unreadable(Phase::Request),
+            None if is_opaque || is_url_encoded => guard.unreadable(Phase::Request),
             None => Ok(()),
         };
         context.guardrails.extend(&guard.take_results());
@@ -179,7 +192,8 @@ impl State {
 }
 
 impl Authorized {
-    /// Checks content that the protocol holds instead of the call. Returns it masked, if anything is.
+    /// Checks content that is not in the call's body, but that the protocol has read itself. Returns the new content if
+    /// anything was masked.
     pub async fn guard(
         &mut self,
         body: &[u8],
@@ -202,7 +216,8 @@ impl Authorized {
         result
     }
 
-    /// A copy for a request that only carries messages, each of which is a call of its own.
+    /// A copy that skips the Guardrails. It is for a request that only transports messages, each of which is checked as
+    /// a call of its own.
     #[must_use]
     pub fn carrier(&self) -> Self {
         let mut carrier = self.fork();
@@ -212,7 +227,7 @@ impl Authorized {
 }
 
 impl Admitted {
-    /// What a response that the protocol builds itself has to pass.
+    /// The Guardrails that the call's response has to pass, and the recorder that writes it to a ContentLog.
     pub fn response_steps(&self, context: &mut RequestContext) -> ResponseSteps {
         let state = &self.state;
         let call = &self.state.call;
@@ -221,7 +236,7 @@ impl Admitted {
         }
         let is_download = call.kind == Kind::ObjectRead
             && ["/content", "/results", ":download"].iter().any(|end| call.uri.path().ends_with(end));
-        // The responses of a batch arrive as a download.
+        // A batch's responses arrive as a download. That request has no prompt, so it has no recorder yet.
         let download_recorder =
             if is_download { state.select_recorder(context.request_id()).map(Arc::new) } else { None };
         context.has_content |= download_recorder.is_some();
@@ -232,7 +247,8 @@ impl Admitted {
             Kind::Http => Protocol::Http,
             Kind::McpMessage | Kind::ToolCall => Protocol::Mcp,
             Kind::ObjectRead if is_download => Protocol::File,
-            // Only a stored response can be streamed again.
+            // A call about stored objects has no endpoint. The only such object that can be streamed is a stored
+            // response, so the Responses API is assumed.
             Kind::Model(_)
             | Kind::BatchLine(_)
             | Kind::Realtime
@@ -248,7 +264,8 @@ impl Admitted {
         ResponseSteps { guard: state.response_guard(protocol, context), recorder }
     }
 
-    /// What the ID of a resumable upload must add to the provider's query, because its parts name no caller.
+    /// The names of the call's Guardrails, as a query parameter for the ID of a resumable upload. The upload's parts
+    /// carry no credential, so their Guardrails can be found only through that ID.
     pub fn upload_parameters(&self) -> String {
         let Some(guard) = self.state.guard() else { return String::new() };
         let names: Vec<&str> = guard.guardrails.iter().map(|guardrail| &*guardrail.name).collect();

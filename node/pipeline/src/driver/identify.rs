@@ -1,5 +1,8 @@
 //! Finds out who calls. Each rule defines its own authentication, and authentication can select another rule, so the
 //! two are resolved together.
+//!
+//! A *rule* is a route rule, and its `access` is the SecurityPolicy that protects it. *External authorization*
+//! (`ext_auth`) is a service that a policy names. It can refuse a call or change its headers.
 
 use std::sync::Arc;
 
@@ -32,7 +35,8 @@ pub(super) async fn caller(
     context: &mut RequestContext,
 ) -> Result<Identified, Refusal> {
     let config = &**ingress.config;
-    // These calls can become long streams, which are authenticated again with the original credentials.
+    // MCP and HTTP calls can become long streams, which are authenticated again while they run. Keep a copy of the
+    // request that still has the credentials.
     let original = matches!(call.kind, Kind::McpMessage | Kind::Http).then(|| Arc::new(call.without_body()));
     let (mut auth, mut matched) = authenticate_for_rule(ingress, call).await?;
     // An alias changes the model, which may select another rule with other authentication.
@@ -48,6 +52,7 @@ pub(super) async fn caller(
     context.consumer = Some(consumer.cloned().map_or(Consumer::Anonymous, Consumer::Authenticated));
     ingress.assign(call, consumer)?;
 
+    // The service is asked before the credentials are removed, and its header changes are applied afterwards.
     let external = matched.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
     let changes = match &external {
         Some(settings) => Some(Box::pin(ingress.ask_ext_auth(settings, call)).await?),
@@ -80,6 +85,7 @@ pub(super) async fn caller(
     find_session(ingress, &mut caller, call).await;
     context.session.clone_from(&caller.session);
     context.end_user = caller.consumer.authenticated().and_then(|known| known.end_user.clone());
+    // Nothing needed the agent session to be resolved, but the request log still records the one that the headers name.
     if caller.session.is_none() && ingress.gateway.history.requests.is_on {
         context.named_session =
             sessions::named(&ingress.gateway.lineage, caller.consumer.name(), &call.headers);
@@ -87,7 +93,8 @@ pub(super) async fn caller(
     Ok(Identified { caller, matched })
 }
 
-/// Adds the caller's agent session, if anything depends on it.
+/// Adds the caller's agent session, which groups the requests of one run of an agent. It is looked up only if budgets
+/// or spend alerts need it.
 pub(super) async fn find_session(
     Ingress { gateway, config, .. }: Ingress<'_>,
     caller: &mut Caller,
@@ -110,6 +117,8 @@ pub(super) async fn authenticate_for_rule(
     let access = matched.as_ref().and_then(Matched::access);
     let scope = RequestScope { listener: call.listener, route: matched.as_ref().map(Matched::route) };
     let mut auth = authenticate::verify(ingress, access, scope, call).await?;
+    // Authentication can set headers, for example from a token's claims. Rules match on headers, so the rule is looked
+    // up again.
     if !auth.headers.is_empty() {
         authenticate::set_headers(&mut call.headers, &auth.headers);
         let rematched = route::find(ingress.config, call);
@@ -130,8 +139,9 @@ pub(super) async fn authenticate_for_rule(
 /// Whether the external authorization service is asked about a call whose rule is not known.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ExternalCheck {
+    /// It is asked as a part of this authentication.
     Now,
-    /// It is asked once the rule is known, or has been asked.
+    /// It is not asked here, because it will be once the rule is known, or has been already.
     Skipped,
 }
 
@@ -144,6 +154,7 @@ impl Ingress<'_> {
             listener.map_or(&[][..], |listener| config.snapshot.routes.auth_requirements(listener));
         let mut refusal = None;
         let scope = RequestScope { listener, route: None };
+        // The first policy that accepts the client decides. If none does, the last refusal is returned.
         for access in requirements {
             let mut result = authenticate::verify(self, access.as_ref(), scope, call).await;
             let external = access.as_ref().and_then(|access| access.external.as_ref());
@@ -160,6 +171,7 @@ impl Ingress<'_> {
         }
         match refusal {
             Some(refusal) => Err(refusal),
+            // The listener has no requirements to try, so authenticate as for a rule without a policy.
             None => authenticate::verify(self, None, scope, call).await.map(|auth| auth.identity),
         }
     }
@@ -170,7 +182,7 @@ impl Ingress<'_> {
             self.authenticate(call, ExternalCheck::Skipped).await
         {
             context.consumer = Some(Consumer::Authenticated(consumer));
-            context.api_key = if key.is_empty() { None } else { Some(key) };
+            context.api_key = if key.is_empty() { None } else { Some(key) }; // A token has no key name.
         }
     }
 
@@ -208,6 +220,7 @@ impl Ingress<'_> {
         if consumer.is_none() && !self.has_known_clients() {
             return Ok(());
         }
+        // A principal holds the counters of one consumer. All anonymous clients share one.
         let principal = self.gateway.principals.get(consumer.map_or(ANONYMOUS, |known| &known.full_name));
         if let Some(connection) = connection {
             connection.claim(&principal)?;
@@ -215,7 +228,7 @@ impl Ingress<'_> {
         Ok(call.memory.assign(&principal)?)
     }
 
-    /// Whether any client can have an identity. If not, there is nobody for whom anonymous clients must leave room.
+    /// Whether any client can authenticate. If none can, anonymous clients may use the node's limits in full.
     fn has_known_clients(self) -> bool {
         let snapshot = &self.config.snapshot;
         let policies = self.listener.map_or(&[][..], |listener| snapshot.routes.auth_requirements(listener));

@@ -11,6 +11,9 @@
 //! requests.
 //!
 //! A future is as large as its largest branch, and is copied when it is created. Rare branches are therefore boxed.
+//!
+//! A *step* is one stage of request processing, such as authentication or admission. A *protocol* is the code above the
+//! driver that handles one API. *Guardrails* are policies that check and mask content, and *ContentLogs* record it.
 
 mod attempts;
 mod batch;
@@ -86,7 +89,8 @@ struct State {
 }
 
 impl Ingress<'_> {
-    /// Reads the call's body. The client is authenticated before it can occupy much memory.
+    /// Reads the call's body. If `accept::begin` leaves a rest to read, the client is authenticated first, so that an
+    /// unknown client cannot occupy much memory.
     pub async fn read_body(self, call: &mut Call) -> Result<(), Refusal> {
         if let Some(rest) = accept::begin(call, self.max_body_bytes()).await? {
             Box::pin(self.require_client(call)).await?;
@@ -95,8 +99,9 @@ impl Ingress<'_> {
         Ok(())
     }
 
-    /// Runs the steps that can refuse a call for what it is: authenticate, `ext_auth`, authorize and route. A model
-    /// call also passes its Guardrails and ContentLogs here, and any other call before it is admitted.
+    /// Authenticates the client, asks the external authorization service, checks the client's permissions, and routes
+    /// the call. A model call or batch line also passes its Guardrails and ContentLogs here. Any other call passes its
+    /// Guardrails in [`Authorized::admit`].
     pub async fn authorize(
         self,
         mut call: Call,
@@ -140,8 +145,8 @@ impl Authorized {
         Ok(Admitted { state: self.0, admission })
     }
 
-    /// Authorizes more content of the same client for the same model, such as the next line of a batch. `head` has the
-    /// client's credentials. Only the steps whose result can differ are repeated.
+    /// Authorizes more content from the same client, such as the next line of a batch. `head` is the original request,
+    /// which still has the client's credentials.
     pub async fn authorize_next(
         &mut self,
         ingress: Ingress<'_>,
@@ -153,6 +158,8 @@ impl Authorized {
         let is_same_route =
             Arc::ptr_eq(&plan.config, ingress.config) && new.peek.model == call.peek.written_model();
         let ext_auth_reads_body = ext_auth::max_body_bytes(plan.rule.access.as_ref()).is_some();
+        // With the same configuration and model, authentication and routing would have the same result, so only the
+        // checks of the content are repeated.
         if is_same_route && !ext_auth_reads_body {
             call.set_content(new)?;
             if let Some(consumer) = plan.caller.consumer.authenticated() {
@@ -166,6 +173,7 @@ impl Authorized {
             }
             return Ok(());
         }
+        // Otherwise the content passes all steps as a new call.
         let mut next = head.without_body().of_kind(call.kind);
         next.listener = ingress.listener;
         next.set_content(new)?;
@@ -189,8 +197,8 @@ impl Authorized {
         }))
     }
 
-    /// Reads the body, and takes it out of the call. The memory of the body and of one copy stays counted until the
-    /// call ends.
+    /// Reads the body, and takes it out of the call. Its size is counted twice toward the memory limit until the call
+    /// ends, to allow for one copy.
     pub async fn take_body(&mut self) -> Result<Bytes, Refusal> {
         self.0.read_body().await?;
         let call = &mut self.0.call;
@@ -243,13 +251,15 @@ impl Admitted {
     }
 }
 
-/// Waits for the capacity of the reservation's candidate, and reserves again if the wait has released the reservation.
+/// Waits in the queue of the reserved candidate until the provider has capacity. Returns the headers for the backend's
+/// endpoint picker, if it needs any.
 async fn take_turn(
     entry: queue::Entry<'_>,
     admission: &mut Admission,
     context: &mut RequestContext,
 ) -> Result<Option<PickerHeaders>, Refusal> {
     let picker_headers = queue::enter(entry, admission, context).await?;
+    // The wait may have released the reservation. If so, this reserves again at the same candidate.
     admit::switch_candidate(admission, entry.routed, admission.candidate, token_count::count_input).await?;
     Ok(picker_headers)
 }
@@ -272,8 +282,8 @@ impl State {
         Routed { gateway: &self.gateway, plan: &self.plan, call: &self.call }
     }
 
-    /// Reserves for the best candidate. If no fallback is admitted in place of an unhealthy primary, the call goes to
-    /// that primary, as it does in a rule without fallbacks.
+    /// Reserves for the best candidate. If the rule's primary backends are unhealthy, its fallbacks are tried first. If
+    /// none of those is admitted, the call goes to an unhealthy primary, as it would in a rule without fallbacks.
     async fn reserve(&mut self, context: &mut RequestContext) -> Result<Admission, Refusal> {
         let avoids_primaries =
             self.plan.pinned.is_none() && choice::avoids_primaries(&self.gateway, &self.plan, &self.call);
@@ -282,6 +292,7 @@ impl State {
             reserved => return reserved,
         }
 
+        // No fallback was admitted. Choose again as if all backends were healthy.
         context.failed_attempts.clear();
         self.plan.affinity.ignores_health = true;
         let reserved = Box::pin(admit::reserve(self.routed(), token_count::count_input, context)).await;
@@ -289,7 +300,7 @@ impl State {
         reserved
     }
 
-    /// Masks the call's own body, and records the result.
+    /// Passes the call's body through its Guardrails, and then writes the masked body to its ContentLogs.
     async fn pass_prompt(&mut self, context: &mut RequestContext) -> Result<(), Refusal> {
         self.guard_body(context).await?;
         self.record_request(&self.call.body.clone(), context)

@@ -1,4 +1,8 @@
 //! Sends an admitted model call, and hands its response to the relay step.
+//!
+//! A *candidate* is one of the backends of the route rule. An *attempt* has one candidate and one reservation. It may
+//! send several requests, for example with another API key. `attempts::run` decides what follows a failure, and acts
+//! through the [`Exchange`] methods of `ModelCall`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,8 +48,9 @@ struct ModelCall<'a> {
     endpoint: Endpoint,
     admission: &'a mut Admission,
     context: &'a mut RequestContext,
-    /// None between two attempts.
+    /// The current attempt's request, and what sending it has found out. `None` between two attempts.
     attempt: Option<(ModelRequest<'a>, Tracking)>,
+    /// Whether an attempt has succeeded. If none has, dropping this value settles the call.
     has_output: bool,
 }
 
@@ -69,12 +74,14 @@ impl Admitted {
         let Kind::Model(endpoint) = state.call.kind else { return Err(route::not_found(&state.call)) };
         let peek = &state.call.peek;
         let stream = (peek.stream && endpoint.has_output()).then(|| ClientStream::new(endpoint, peek));
-        // An explicitly configured timeout must result in status 504, so the headers cannot be sent early.
+        // A slow stream normally gets its 200 headers early, with keep-alives. That is not possible if the rule sets
+        // its own timeouts, because they must result in a 504. `headers_timeout` is set only if it does not.
         let has_default_timeouts = state.plan.rule.retry_policy.headers_timeout.is_some();
         let client = Arc::new(ClientLink::default());
         let was_sent = Arc::clone(&admission.was_sent);
         let future = Box::pin({
             let client = Arc::clone(&client);
+            // The future takes the request's log context, and hands it back with the response.
             let mut context = context.take();
             async move {
                 let routed = state.routed();
@@ -90,10 +97,13 @@ impl Admitted {
                     has_output: false,
                 };
                 let output = attempts::run(&mut call, failover).await.map_err(|error| error.refusal);
+                // If no attempt has succeeded, this settles the call.
                 drop(call);
 
                 context.is_abandoned = client.is_gone.load(Ordering::Relaxed);
                 let mut relayed = Self { state, admission }.relay(output, &mut context);
+                // A complete response waits until its settlement is in the journal. If that write fails, the next
+                // checkpoint stores the settlement.
                 if let Ok(relayed) = &mut relayed
                     && let Some(write) = relayed.unwritten.take()
                 {
@@ -119,6 +129,7 @@ impl Admitted {
         context: &mut RequestContext,
     ) -> Result<Relayed, Refusal> {
         let Self { mut state, admission } = self;
+        // Most calls involve no objects that a provider stores, such as files or conversations.
         let Some(objects) = state.plan.objects.take() else {
             return Ok(respond::when_done(output?, admission, None, context));
         };
@@ -127,7 +138,8 @@ impl Admitted {
         let output = output.map_err(|refusal| scope.explain(refusal))?;
         let candidate = admission.candidate;
 
-        // The provider does not know the items of a translated response, so the gateway stores them.
+        // `output.key` is `None` if the response was translated from another API. The provider then does not know the
+        // response's output items, so the gateway stores them for later requests that refer to them.
         let has_own_items = call.kind == Kind::Model(Endpoint::Responses) && output.key.is_none();
         let owner = scope.owner_with(plan.rule.objects.sharing);
         let recorder = if has_own_items { Recorder::new(&gateway.items, owner, &call.body) } else { None };
@@ -202,6 +214,8 @@ impl<'a> ModelCall<'a> {
         } else {
             None
         };
+        // A request that only counts tokens has its own path. A request with too many inputs for the backend is sent in
+        // parts.
         let mut response = match exchange::parts(self.endpoint, &attempt.call.body, &target) {
             _ if self.endpoint.only_counts() => Box::pin(attempt.count_tokens()).await?,
             Ok(None) => request.send(&attempt).await?,
@@ -209,6 +223,8 @@ impl<'a> ModelCall<'a> {
             Err(error) => return Err(AttemptError::permanent(Refusal::Untranslatable(error))),
         };
 
+        // `Gather` builds a complete response from a stream. `Stream` waits for the first output, while failover is
+        // still possible.
         match response.processor.mode() {
             Mode::Gather => response = Box::pin(attempt.gather(response, self.admission)).await?,
             Mode::Stream => response = attempt.await_output(response, self.admission).await?,
@@ -221,22 +237,26 @@ impl<'a> ModelCall<'a> {
         Ok(response)
     }
 
-    /// Shows a response's rate limit headers to the queues that the attempt has passed.
+    /// Passes a response's rate limit headers to the backend's capacity queues, which learn the provider's limits from
+    /// them.
     fn observe(&self, headers: &HeaderMap) {
         let plan = self.routed.plan;
         for turn in &self.admission.turns {
             let upstream = plan.config.upstream(&plan.rule.candidates[self.admission.candidate]);
             let keys = upstream.and_then(|upstream| upstream.auth.keys.as_ref());
-            turn.observe(headers, keys.map_or(1, |keys| keys.numbers().count().max(1) as u64));
+            let key_count = keys.map_or(1, |keys| keys.numbers().count().max(1) as u64);
+            turn.observe(headers, key_count);
         }
     }
 
-    /// After a 429, the queues pause, and the request may wait in them again.
+    /// Reports a failure to the backend's capacity queues. If a rate limit makes one of them pause, the error's cause
+    /// becomes `Throttled`, so that the request may wait in the queue again.
     fn observe_failure(&mut self, mut error: AttemptError) -> AttemptError {
         if let Refusal::Upstream { headers, .. } = &error.refusal {
             self.observe(headers);
         }
         let throttle = self.attempt.as_ref().and_then(|(_, tracking)| tracking.throttle.get());
+        // `spent` is usage that the failed attempt is charged for. Such an attempt does not count as throttled.
         if let Some(throttle) = throttle
             && error.spent.is_none()
         {
@@ -251,11 +271,13 @@ impl<'a> ModelCall<'a> {
         error
     }
 
-    /// Tells the admission which key the attempt used and whether it spilled over, because both affect the bill.
+    /// Tells the admission which API key the attempt used, and whether Azure moved it from a provisioned deployment to
+    /// one that is billed by tokens (`has_spilled`). Both affect the bill.
     fn record_delivery(&mut self) {
         if let Some((_, tracking)) = &mut self.attempt {
             let key = *tracking.key.get_mut();
             let has_spilled = *tracking.has_spilled.get_mut();
+            // The key number 0 means that no API key was used.
             self.admission.delivery = Delivery { key: (key > 0).then_some(key), has_spilled };
         }
     }
@@ -291,6 +313,7 @@ impl Exchange for ModelCall<'_> {
 
     fn end_attempt(&mut self, candidate: usize, error: &AttemptError) {
         self.record_attempt();
+        // The attempt failed after the provider had reported usage, which is charged.
         if let Some(spent) = &error.spent {
             let counted =
                 MeteredUsage { usage: **spent, extra: ExtraUsage::default(), certainty: Certainty::Reported };
@@ -300,6 +323,7 @@ impl Exchange for ModelCall<'_> {
         self.admission.fail_attempt(error.progress.into());
     }
 
+    /// The client gets the error of an earlier attempt, so the log must name that attempt's backend.
     fn report_earlier(&mut self, candidate: usize, error: &AttemptError) {
         self.context.set_candidate(&self.routed.plan.rule, candidate, &self.routed.call.peek.model);
         self.context.upstream_request_id = if let Refusal::Upstream { headers, .. } = &error.refusal {
@@ -313,8 +337,10 @@ impl Exchange for ModelCall<'_> {
 /// The error of an attempt that got no reservation or no capacity.
 fn unstarted_attempt(refusal: Refusal) -> AttemptError {
     let cause = if let Refusal::NoCapacity(lack) = &refusal {
+        // `Spilled` means that the rule prefers another backend to waiting for this one.
         if lack.reason == Reason::Spilled { Cause::Spilled } else { Cause::Request }
     } else {
+        // Another backend may have other budgets.
         Cause::Backend
     };
     AttemptError::new(refusal, cause)

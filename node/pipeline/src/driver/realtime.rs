@@ -1,5 +1,8 @@
 //! Connects a Realtime session to one backend, and passes its events and turns through the steps. A *turn* is one
 //! response of the model, which has its own reservation.
+//!
+//! A *candidate* is one of the backends of the route rule. A *cap* is a max number of output tokens that the gateway
+//! sends to the provider.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -58,16 +61,17 @@ pub struct TurnSize {
 
 /// A session's connection to its backend. The model and the backend never change.
 pub struct RealtimeLink {
-    /// The latest event that was authorized.
+    /// The result of the latest authorization, without its event. Each turn starts from a copy of it.
     latest: Authorized,
     /// The model's name at the backend.
     backend_model: String,
     backend: ResourceName,
+    /// The API key that opened the session. Every turn is billed to it.
     delivery: Delivery,
     /// Whether the model is billed by the duration of its audio.
     pub is_timed: bool,
     socket: ProviderSocket,
-    /// The socket's buffers. Each stays as large as the longest message that it has held.
+    /// The memory of the socket's buffers. Each buffer stays as large as the longest message that it has held.
     read_buffer: Permit,
     write_buffer: Permit,
     pub(super) guarding: SessionGuard,
@@ -96,6 +100,7 @@ impl TurnSize {
     /// What a session must be able to pay for before it opens.
     pub const SMALLEST: Self = Self { input_tokens: 1, output_tokens: Some(16) };
 
+    /// Makes admission reserve this size for the call.
     fn apply(self, call: &mut Call) {
         call.session_tokens = Some(self.input_tokens);
         call.peek.output_cap = self.output_tokens;
@@ -117,6 +122,7 @@ impl Authorized {
             return Err(Refusal::Untranslatable(Untranslatable::at("model", message)));
         }
 
+        // This reservation only tests the budgets. It is released when the function returns.
         TurnSize::SMALLEST.apply(&mut self.0.call);
         let Admitted { state, mut admission } = self.admit(context).await?;
 
@@ -151,7 +157,8 @@ impl Authorized {
     }
 }
 
-/// Removes the failure that the client gets from the failed attempts, because it is logged as the outcome.
+/// Removes the failure that the client gets from the list of failed attempts. It is logged as the call's outcome, and
+/// would otherwise appear twice.
 fn remove_from_failovers(refusal: &Refusal, context: &mut RequestContext) {
     let message = refusal.to_string();
     if let Some(index) = context.failed_attempts.iter().rposition(|failed| failed.message == message) {
@@ -170,6 +177,7 @@ impl<'a> Handshake<'a> {
 
         let model = candidate.model(&call.peek.model);
         let path = objects::api(&candidate.backend).realtime_path(&model, self.protocol);
+        // Keys are paused per API, so `REALTIME` takes the place of a model name. The number 0 means no key.
         let key = self
             .keys(index)
             .and_then(|keys| keys.choose(REALTIME, gateway.elapsed_ms()))
@@ -179,6 +187,7 @@ impl<'a> Handshake<'a> {
 
         let remaining =
             rule.request_timeout.map(|timeout| timeout.saturating_sub(self.context.started.elapsed()));
+        // Use the shorter of the two timeouts, if either is set.
         let timeout = remaining.into_iter().chain(rule.attempt_timeout).min();
         let path = path.map_err(Refusal::Untranslatable)?;
         account.open_websocket(&path, timeout).await
@@ -221,6 +230,7 @@ impl Exchange for Handshake<'_> {
         error.refusal.record_failover(candidate, self.context);
     }
 
+    /// The client gets the error of an earlier attempt, so the log must name that attempt's backend.
     fn report_earlier(&mut self, candidate: usize, _: &AttemptError) {
         self.context.set_candidate(&self.state.plan.rule, candidate, &self.state.call.peek.model);
     }
@@ -263,14 +273,16 @@ impl RealtimeLink {
     ) -> Result<Cleared, Refusal> {
         let next = session_content(self.model(), event);
         let result = self.latest.authorize_next(ingress, handshake, next, context).await;
-        self.latest = self.latest.fork(); // Releases the event.
+        // A fork has no body, so this frees the event, even if it was refused.
+        self.latest = self.latest.fork();
         result?;
         self.pin()?;
         Ok(Cleared(()))
     }
 
-    /// Checks that the client may still use the session's model and backend, and may send `event`. The event is empty
-    /// if the client has sent nothing.
+    /// Authorizes the session again from the start, with the credentials in `handshake`. The client must still be
+    /// allowed to use the model and the backend, and to send `event`. The event is empty if the client has sent
+    /// nothing.
     pub async fn authorize(
         &mut self,
         ingress: Ingress<'_>,
@@ -301,7 +313,8 @@ impl RealtimeLink {
         let mut turn = self.latest.fork();
         size.apply(&mut turn.0.call);
 
-        // If a budget is nearly exhausted, the response is capped so that less has to be reserved.
+        // `scarce` is the index of a budget that is nearly exhausted, if there is one. The response is then capped, so
+        // that less has to be reserved.
         let scarce = admit::scarce_budget(turn.0.routed(), index, MAX_CAP).await?;
         turn.0.call.peek.output_cap = if scarce.is_some() { Some(MAX_CAP) } else { size.output_tokens };
         let Admitted { state, mut admission } = turn.admit(context).await?;
@@ -336,6 +349,7 @@ impl RealtimeLink {
     pub async fn next(&mut self) -> Result<Message, LinkLost> {
         let message = self.socket.stream.next().await.and_then(Result::ok).ok_or(LinkLost)?;
         self.read_buffer.grow_anyway(message.len().saturating_sub(self.read_buffer.amount()));
+        // The provider may quote the gateway's credential, which the client must not see.
         if let Ok(text) = message.to_text()
             && let Some(masked) = self.socket.redactor.mask_message(text.as_bytes())
         {
@@ -384,10 +398,12 @@ impl RealtimeTurn {
         let admission = self.settlement.admission.as_mut()?;
         admission.start_attempt();
         let reserved = admission.max_output()?;
+        // The reserved length can be sent if the API accepts it, or if the client has set a limit itself.
         if size.output_tokens.is_some() || reserved <= MAX_CAP {
             return Some(reserved);
         }
-        // The API accepts no higher cap, so the response is either capped lower or not at all.
+        // More than `MAX_CAP` is reserved, but the API accepts no higher number. Send no cap if the reservation covers
+        // the model's longest response, and `MAX_CAP` otherwise.
         if admission.covers_longest_response() { None } else { Some(MAX_CAP) }
     }
 
@@ -399,13 +415,15 @@ impl RealtimeTurn {
         self.settlement.context()
     }
 
-    /// Who pays for responses that the provider starts by itself and that cannot be admitted.
+    /// The budgets and the ledger row of this turn. They also pay for a response that the provider starts by itself and
+    /// that cannot be admitted.
     pub fn payer(&self, gateway: &Arc<Gateway>) -> Option<Payer> {
         Payer::of(gateway, self.settlement.admission()?, self.context())
     }
 
     /// Releases a reservation that was never used.
     pub fn release(mut self) {
+        // Dropping `self` releases the reservation. Discarding the context keeps the turn out of the log.
         self.settlement.context().take().discard();
     }
 
@@ -431,7 +449,8 @@ impl RealtimeTurn {
         if context.end != EndReason::Truncated {
             context.end = end;
         }
-        context.is_abandoned = false; // `end` says so already, and a truncation takes precedence.
+        // If the client has left, `end` already says so. The flag must not override a truncation.
+        context.is_abandoned = false;
         self.settlement.finish_with(stats, timing);
     }
 }

@@ -47,7 +47,8 @@ const BATCH_RECEIPT_MS: u64 = 30 * 86_400_000;
 /// How long the quota state remembers any other settled job. That only has to outlast a delayed command for the job.
 const RECEIPT_MS: u64 = 3_600_000;
 
-/// A job as it is stored in the quota state. Add only optional fields, and keep `owner` first: see [`tasks_of`].
+/// A job as it is stored in the quota state. New fields must be optional, so that stored tasks can still be read.
+/// `owner` must stay first, because [`tasks_of`] finds an owner's tasks by the start of their JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Task {
     owner: String,
@@ -72,7 +73,8 @@ pub(crate) enum JobKind {
     Response,
 }
 
-/// What the quota state keeps of a settled batch. A task is also a valid receipt.
+/// What the quota state keeps of a settled batch. Its fields are a subset of `Task`'s, so a task's JSON can be parsed
+/// as a receipt too.
 #[derive(Serialize, Deserialize)]
 struct Receipt {
     owner: String,
@@ -138,6 +140,7 @@ impl Job {
             return Err(ReserveError::Refused(Unavailable::JobBucket.into()));
         }
         loop {
+            // `use_alternative` below changes `cost`, so the charges are derived again in each round.
             self.task.charges = cost.charges();
             let command = JobCommand::Reserve { id: self.id, parts: cost.parts(), task: encode(&self.task) };
             let refusal = match self.write(command).await.ok_or(ReserveError::Unknown)? {
@@ -159,8 +162,9 @@ impl Job {
         }
     }
 
-    /// Whether the consumer may have another open job. A job without an owner is exempt, because it only charges past
-    /// usage and is settled at once (see `unreserved`).
+    /// Whether the consumer may have another open job. The cluster limits the number of open jobs, and one consumer
+    /// must not take them all. A job without an owner is exempt, because it only charges past usage and is settled at
+    /// once (see `unreserved`).
     fn has_fair_share(&self) -> bool {
         // This is how the consumer appears in a task's JSON, so tasks can be searched without parsing them.
         let consumer = format!(r#","consumer":{},"#, encode(&self.task.consumer));
@@ -171,7 +175,7 @@ impl Job {
             })
     }
 
-    /// Records the ID that the provider gave the job, from which on the leader polls it.
+    /// Records the ID of the batch or response that the provider has created. From then on, the leader polls the job.
     pub(crate) async fn start(mut self, id: String) {
         self.task.id = Some(id);
         let command = JobCommand::Update { id: self.id, task: encode(&self.task) };
@@ -188,7 +192,8 @@ impl Job {
     /// The time since the reservation, or 0 if the job is not open.
     fn age_ms(&self) -> u64 {
         self.gateway.member.node.replica().with_state(|state| {
-            // The quota state's time advances only with its commands.
+            // The quota state's clock advances only when it applies a command, so use this node's clock if that is
+            // later.
             let now = state.quota().now().max(Timestamp(tollgate_runtime::clock::unix_ms()));
             state.quota().jobs().open.get(&self.id).map_or(0, |job| now.since(job.at))
         })
@@ -214,6 +219,8 @@ impl Job {
     /// The command that charges the job's usage and ends its reservation.
     fn settlement(&self, JobUsage { actual, rows, .. }: &JobUsage) -> JobCommand {
         let Task { owner, id, kind, .. } = self.task.clone();
+        // A receipt is a text and the time to keep it. Only a batch needs the text, to stay in its owner's list of
+        // batches.
         let is_listed = kind == JobKind::Batch && id.is_some();
         let receipt = if is_listed {
             (encode(&Receipt { owner, id }), BATCH_RECEIPT_MS)
@@ -232,7 +239,9 @@ impl Job {
         let member = &self.gateway.member;
         let forward = self.gateway.member.node.forward().clone();
         let write = async move { forward.write_idempotent(proposal, WRITE_TIMEOUT).await };
+        // The outcome is unknown if the task was cancelled or the write failed.
         let written = member.runtime().spawn(write).await.ok()?.ok()?;
+        // The proposal had one command, so it has one outcome.
         let Applied::Quota(mut outcomes) = written.applied else { return None };
         Some(if let Outcome::Rejected(rejected) = outcomes.pop()? { Err(rejected) } else { Ok(()) })
     }
@@ -277,11 +286,13 @@ impl Job {
     }
 }
 
-/// Whether a consumer may open another job, if the cluster allows `limit` jobs. The consumer's tasks are those that
-/// contain the text `mark`. They are counted only if the cluster is so full that the count could matter.
+/// Whether a consumer may open another job, if the cluster allows `limit` jobs. `tasks` has the JSON of all open jobs,
+/// and the consumer's are those that contain the text `mark`.
 fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit: usize) -> bool {
+    // Both `used` and `held` include the new job.
     let used = tasks.len() + 1;
     let free = limit.saturating_sub(used);
+    // If the consumer would be allowed to hold all open jobs, there is no need to count its own.
     if is_fair_share(used, free) {
         return true;
     }

@@ -1,5 +1,8 @@
 //! Asks the provider how a job ended, and settles it. Any node may do so, because the quota state takes only the first
 //! settlement.
+//!
+//! A job's *account* is the backend and the API key that created it. The gateway's ID of the job is the provider's ID,
+//! encrypted together with that account.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -82,17 +85,18 @@ impl Job {
         self.settle(&self.task.charges.everything(), account.as_ref().map(|(account, _)| account)).await
     }
 
-    /// The job's account in the latest configuration, and the provider's ID. Another route will do if the job's is
-    /// gone.
+    /// Decrypts the gateway's `id`, and returns a client for the job's account and the provider's ID. If the job's
+    /// route is gone from the latest configuration, any other route with the same backend is used.
     fn account(&self, id: &str) -> Option<(AccountClient, String)> {
         let gateway = Arc::clone(&self.gateway);
         let config = self.gateway.config.latest();
         let (origin, provider_id) = gateway.cipher().decrypt(id)?;
         let rules = config.snapshot.routes.rules().iter();
-        let places = rules
+        let rules_with_backend = rules
             .filter_map(|rule| Some((rule, objects::candidate_of(gateway.cipher(), rule, origin.account)?)));
         // `false` sorts first, so the job's own route is preferred.
-        let (rule, candidate) = places.min_by_key(|(rule, _)| rule.route.to_string() != self.task.route)?;
+        let (rule, candidate) =
+            rules_with_backend.min_by_key(|(rule, _)| rule.route.to_string() != self.task.route)?;
         let rule = Arc::clone(rule);
         let memory = Arc::new(gateway.body_memory.empty_permit());
         let key = origin.account.key;
@@ -119,19 +123,30 @@ impl Job {
             is_batch,
             key: Some(account.key),
         };
-        let mut usage = charges.nothing();
-        let dialect = endpoint.dialect();
         if !is_batch {
             let stats = exchange::stored_response_stats(&account.get(&["responses", id], &[]).await?);
             let stats = stats.ok_or_else(|| account.invalid("it is not a response"))?;
             if stats.in_background {
                 return Ok(Reading::Running);
             }
+            // The time in the provider's queue is not charged.
             let running_ms = self.age_ms().saturating_sub(self.task.queued_ms.unwrap_or(0));
             return Ok(Reading::Ended(meter.background_usage(&stats, Duration::from_millis(running_ms))));
         }
 
-        // Returns whether the response could be read.
+        Self::read_batch(account, id, endpoint, &meter).await
+    }
+
+    /// Fetches the batch with the provider's `id`. If it has ended, adds up the usage of all its responses.
+    async fn read_batch(
+        account: &AccountClient,
+        id: &str,
+        endpoint: Endpoint,
+        meter: &JobMeter<'_>,
+    ) -> Result<Reading, Refusal> {
+        let dialect = endpoint.dialect();
+        let mut usage = meter.charges.nothing();
+        // Adds one response to `usage`, and returns whether it could be read.
         let mut add = |response: Bytes| {
             let Some(stats) = exchange::whole_response_stats(endpoint, &response) else { return false };
             meter.add(&stats, &mut usage);
@@ -151,13 +166,16 @@ impl Job {
             batches::progress(dialect, &batch).ok_or_else(|| account.invalid("it is not a batch"))?;
         let is_readable = match progress {
             Progress::Running => return Ok(Reading::Running),
+            // The batch itself contains the responses, at these byte ranges.
             Progress::Inline(responses) => responses.into_iter().all(|response| add(batch.slice(response))),
+            // The results are in a file with one JSON line for each request.
             Progress::Download(path) => {
                 let mut lines = Lines::open(account, &as_strs(&path), MAX_RESULT_BYTES).await?;
                 let mut is_readable = true;
                 while is_readable && let Some(line) = lines.next().await? {
                     is_readable = match batches::response_of_line(dialect, &line) {
                         Ok(Some(response)) => add(line.slice(response)),
+                        // The line has no response to charge.
                         Ok(None) => true,
                         Err(_) => false,
                     };
@@ -183,6 +201,7 @@ impl Job {
     /// Writes one access log line per model, which also updates the metrics.
     fn log(&self, usage: &JobUsage, account: Option<&AccountClient>) {
         let config = self.gateway.config.latest();
+        // No client is connected, so the log line gets an empty request and an unspecified address.
         let peer = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let consumer = config.snapshot.consumers.by_name(&self.task.consumer);
         let used = self.task.charges.models.iter().zip(&usage.totals).filter(|(_, row)| row.requests > 0);

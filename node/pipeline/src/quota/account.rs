@@ -1,4 +1,7 @@
 //! The budgets, price and ledger row that a request is charged to.
+//!
+//! An `Account` here is the gateway's own record of how to charge a request. The ledger's `Account` column is something
+//! else: the account at the provider that receives the bill.
 
 use std::sync::{Arc, Mutex};
 
@@ -18,8 +21,10 @@ const LARGE_COUNT: u64 = 1 << 40;
 /// How a request is recorded in the ledger.
 #[derive(Clone, Copy)]
 pub(crate) struct RowContext<'a> {
+    /// The hour of the ledger row, counted from the Unix epoch.
     pub hour: u32,
-    /// This node's region. `None` while the cluster's data format lacks the detailed ledger columns.
+    /// This node's region. It is `None` as long as the cluster uses an older data format, whose rows have only the
+    /// consumer, the model and the backend.
     pub region: Option<&'a str>,
     /// Fallback prices do not apply to MCP tools and HTTPRoutes.
     pub(crate) is_model_call: bool,
@@ -30,7 +35,8 @@ pub(crate) struct RowContext<'a> {
 pub(crate) struct Account {
     /// The budgets that the request is charged to, each with its local bucket.
     pub(crate) buckets: Arc<RequestBuckets>,
-    /// Like `buckets`, but includes the cost budgets even if the model is free.
+    /// All budgets that cover the request. `buckets` is the same, except that it omits the cost budgets if the model is
+    /// free.
     pub(crate) covering: Arc<RequestBuckets>,
     /// `None` if the model has no known price.
     pub price: Option<Arc<Price>>,
@@ -38,8 +44,8 @@ pub(crate) struct Account {
     pub facts: ModelFacts,
     /// The ledger row of a request that gets no response.
     pub key: Arc<RowKey>,
-    /// The combinations of price and ledger row that its responses have been billed with. Responses with the same
-    /// billing reuse one `RowKey`, so that the row is found without comparing strings.
+    /// A cache of the prices and ledger rows that this account's responses were billed with. Responses that are billed
+    /// alike share one `RowKey`, so that their row is found without comparing strings.
     pub(crate) billings: Arc<Mutex<Vec<Arc<Billing>>>>,
     pub(crate) usage_stats: UsageStats,
     /// The token prices that were learned from responses that cost more than expected.
@@ -60,7 +66,9 @@ pub(crate) struct Billing {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Circumstances {
     pub(crate) delivery: Delivery,
+    /// The response states what the provider has charged for it.
     pub(crate) has_stated_charge: bool,
+    /// The request was served by capacity that is paid for in advance, and not by tokens.
     pub(crate) is_provisioned: bool,
     /// The request has named fallback models, so the response's model has its own price.
     pub(crate) has_other_models: bool,
@@ -69,7 +77,7 @@ pub(crate) struct Circumstances {
 /// How an attempt has reached the provider.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Delivery {
-    /// The number of the API key.
+    /// Which of the backend's API keys was used.
     pub(crate) key: Option<u32>,
     /// Azure has passed it from a provisioned deployment to one that is billed by tokens.
     pub(crate) has_spilled: bool,
@@ -98,6 +106,7 @@ impl Account {
         let consumer = request.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
         let mut key = row_key(consumer, request, row);
         if row.is_model_call {
+            // Add the columns for the provider's bill. The API key is not known yet, so it is `None`.
             key = key.billed(Some(&backend.account(None)), &model, source_of(price.as_deref()));
         }
         Self {
@@ -146,7 +155,8 @@ impl Account {
         Self { buckets: charged(&covering, self.price.as_deref()), covering, ..self }
     }
 
-    /// Returns a copy for a request with the client's own credential.
+    /// Returns a copy for a request that brings the client's own provider credential. Its ledger row names the client's
+    /// account at the provider instead of the gateway's.
     pub(crate) fn for_client(&self, backend: &Backend) -> Self {
         let model = self.key.value(Column::BilledModel);
         let source = source_of(self.price.as_deref());
@@ -154,7 +164,7 @@ impl Account {
         Self { key, billings: Arc::default(), ..self.clone() }
     }
 
-    /// Returns a copy with the cost budgets that a free model does not need.
+    /// Returns a copy that is charged to the cost budgets even if the model is free.
     pub(crate) fn with_cost_budgets(&self) -> Self {
         Self { buckets: Arc::clone(&self.covering), ..self.clone() }
     }
@@ -188,12 +198,13 @@ pub(crate) fn source_of(price: Option<&Price>) -> PriceSource {
     })
 }
 
+/// The ledger row of a request, without the columns for the provider's bill.
 fn row_key(
     consumer: &str,
     request: &BudgetRequest<'_>,
     RowContext { hour, region, .. }: RowContext<'_>,
 ) -> RowKey {
-    let key = key_name(consumer, request.api_key);
+    let api_key = key_name(consumer, request.api_key);
     let backend = String::from(&request.candidate.backend.name);
     // The cluster's data format has only the basic ledger columns (see `RowContext::region`).
     if region.is_none() {
@@ -204,7 +215,7 @@ fn row_key(
     let served_model = request.upstream_model();
     let value = |column| match column {
         Column::Consumer => Some(consumer),
-        Column::Key => key,
+        Column::Key => api_key,
         Column::User => request.consumer?.user.as_deref(),
         Column::EndUser => request.consumer?.end_user.as_deref(),
         Column::Organization => request.consumer?.organization.as_deref(),
@@ -215,6 +226,7 @@ fn row_key(
         Column::Route => Some(&*route),
         Column::Region => region,
         Column::Tags => Some(&*tags),
+        // `RowKey::billed` fills these in.
         Column::Account | Column::BilledModel | Column::PriceSource => None,
     };
     RowKey::detailed(&Column::ALL.map(|column| value(column).unwrap_or_default()), hour)

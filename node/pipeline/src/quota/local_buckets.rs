@@ -3,6 +3,9 @@
 //!
 //! The result is one `RequestBucket` per budget. A node's wallet leases either from the leader (the
 //! *global* wallet) or from its regional group.
+//!
+//! An `Account` combines a request's buckets with its price and ledger row. A bucket's *balance* is this node's
+//! available lease plus the *unleased* amount, which the wallet could still get.
 
 use std::cell::RefCell;
 use std::sync::{Arc, PoisonError};
@@ -26,10 +29,12 @@ use super::request_buckets::{CachedBalance, RequestBucket, RequestBuckets};
 use super::usage_stats::UsageStatsRegistry;
 use crate::quota::account::Pricing;
 
-/// How long a bucket's balance is cached. The value is advisory: limits are not enforced with it. The longer TTLs apply
-/// when more than half, or more than seven eighths, of the limit remains.
+/// How long a bucket's balance is cached when at most half of the limit remains. The cached value is advisory: limits
+/// are not enforced with it.
 const BALANCE_TTL_MS: u64 = 100;
+/// The TTL when more than half of the limit remains.
 const HIGH_BALANCE_TTL_MS: u64 = 2_000;
+/// The TTL when more than seven eighths of the limit remain.
 const NEARLY_FULL_BALANCE_TTL_MS: u64 = 30_000;
 /// Max buckets that one worker caches. The cache is cleared when it is full.
 const MAX_CACHED_BUCKETS: usize = 100_000;
@@ -99,16 +104,17 @@ thread_local! {
 
 #[derive(Default)]
 struct WorkerCache {
+    /// The newest configuration revision that this worker has seen.
     revision: u64,
     /// The budgets of that revision.
     table: BudgetTable,
     /// The wallet that owns the cached local buckets.
     wallet: Option<NodeWallet>,
     /// How often the node had switched wallets when this cache was created.
-    changes: u64,
+    wallet_switches: u64,
     budgets: HashMap<String, CachedBudget>,
     /// The number of local buckets in all of `budgets`.
-    local_buckets: usize,
+    bucket_count: usize,
     accounts: AccountCache,
     /// Whether the cached accounts use all ledger columns.
     is_detailed: bool,
@@ -156,7 +162,8 @@ pub(crate) fn has_switched(member: &Member, account: &Account) -> bool {
     !wallet.ptr_eq(account.covering.wallet())
 }
 
-/// Returns the global wallet if it responds and one of the account's buckets is too small for regional groups.
+/// Returns the global wallet if the request should bypass the regional group. That is so if one of its rate limits is
+/// too small to be divided among regions, and the global wallet is responsive.
 fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
     let bypasses = |bucket: &RequestBucket| {
         matches!(bucket.budget.budget.window, Window::Rolling(_))
@@ -172,6 +179,7 @@ fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
 pub(super) fn remaining(member: &Member, bucket: &RequestBucket, now: NodeTime) -> Remaining {
     let mut cached = bucket.cache.balance.lock().unwrap_or_else(PoisonError::into_inner);
     with_own_lease(bucket, now, |leased| {
+        // A change of this node's lease also changes the unleased amount, so it invalidates the cached value.
         let is_fresh = |entry: &&CachedBalance| {
             entry.leased == leased && now.since(entry.at) < entry.unleased.ttl_ms(&bucket.budget.budget)
         };
@@ -185,7 +193,8 @@ pub(super) fn remaining(member: &Member, bucket: &RequestBucket, now: NodeTime) 
     })
 }
 
-/// Returns the balance minus what other requests are waiting for. The caller itself is waiting for `requested`.
+/// Returns the balance minus what other requests are waiting for. `requested` is the caller's own part of the waiting
+/// total, which is not subtracted.
 pub fn available(member: &Member, bucket: &RequestBucket, requested: Amount) -> Amount {
     let wanted = bucket.local_bucket.wanted().saturating_sub(requested);
     remaining(member, bucket, member.wallet.now()).amount.saturating_sub(wanted)
@@ -194,6 +203,7 @@ pub fn available(member: &Member, bucket: &RequestBucket, requested: Amount) -> 
 /// Returns the amount of a bucket that the whole cluster has not spent, including leased and reserved amounts. The
 /// result is too high by any usage that nodes have not reported yet.
 pub(crate) fn unspent(member: &Member, bucket: &RequestBucket) -> Amount {
+    // With a single node and no reservations in flight, the balance is exactly what is unspent.
     if member.node_count() == 1 && !bucket.local_bucket.is_held() {
         return remaining_uncached(member, bucket).amount;
     }
@@ -215,7 +225,8 @@ fn with_own_lease(
         let leased = bucket.local_bucket.leased();
         let free = read_unleased(leased);
         let amount = free.amount.saturating_add(bucket.local_bucket.avail(now));
-        // A grant that arrived between the two reads would be counted twice. Grants are a round trip apart.
+        // If the lease has grown meanwhile, the new amount may be counted both as unleased and as available, so read
+        // again. That rarely repeats, because a lease grows at most once per round trip.
         if bucket.local_bucket.leased() <= leased {
             return Remaining { amount, ..free };
         }
@@ -237,14 +248,15 @@ pub(crate) fn invalidate(budget: &CompiledBudget) {
         cache.with_borrow_mut(|cache| {
             cache.accounts.clear();
             if let Some(removed) = cache.budgets.remove(&budget.budget.name) {
-                cache.local_buckets -= removed.local_buckets.len();
+                cache.bucket_count -= removed.local_buckets.len();
             }
         });
     }
 }
 
 impl WorkerCache {
-    /// `wallet` overrides the node's current wallet, and must be the same in every call.
+    /// Returns the request's account, from the cache if possible. `wallet` replaces the node's current wallet. It is
+    /// always `None` for `CACHE`, and always the global wallet for `BYPASS_CACHE`.
     fn account(
         &mut self,
         AccountSource { member, config, usage_stats }: AccountSource<'_>,
@@ -254,10 +266,10 @@ impl WorkerCache {
     ) -> Result<Arc<Account>, LocalBucketError> {
         let revision = config.revision;
         let quota = &config.snapshot.quota;
-        let changes = member.wallet.changes();
+        let wallet_switches = member.wallet.changes();
         // Start over if the node has switched wallets or the cache is full.
-        if changes != self.changes || self.local_buckets >= MAX_CACHED_BUCKETS {
-            *self = Self { changes, ..Self::default() };
+        if wallet_switches != self.wallet_switches || self.bucket_count >= MAX_CACHED_BUCKETS {
+            *self = Self { wallet_switches, ..Self::default() };
         }
         if revision > self.revision {
             self.advance(revision, &quota.budgets);
@@ -265,21 +277,25 @@ impl WorkerCache {
         if wallet.is_some() {
             self.wallet = wallet;
         }
+        // The region is set once the cluster's data format has all ledger columns. Accounts from before have outdated
+        // rows.
         if self.is_detailed != row.region.is_some() {
             self.is_detailed = row.region.is_some();
             self.accounts.clear();
         }
 
-        // The cache is valid only for the newest revision. Other budgets may cover a request of an older one.
+        // An account is not cached if its ledger row depends on headers. Nor is it for a request of an older revision,
+        // which other budgets may cover.
         let is_cacheable = !request.rule.tags.uses_headers() && revision == self.revision;
         let pricing = Pricing { prices: &quota.prices, usage_stats };
         let cached = if is_cacheable { self.accounts.find(pricing, request, row) } else { None };
-        // If budgets depend on more of the request, the cached account has only the price and the ledger row.
-        let has_own_buckets = quota.budgets.uses_request_attributes();
+        // If budgets depend on request attributes that are not in the cache's key, the cached account has no buckets.
+        // They are then looked up for each request, at the end of this function.
+        let has_per_request_buckets = quota.budgets.uses_request_attributes();
         let account = if let Some(account) = cached {
             account
         } else {
-            let buckets = if has_own_buckets {
+            let buckets = if has_per_request_buckets {
                 Arc::default()
             } else {
                 Arc::new(self.buckets(member, &quota.budgets, request)?)
@@ -290,7 +306,7 @@ impl WorkerCache {
             }
             account
         };
-        if !has_own_buckets {
+        if !has_per_request_buckets {
             return Ok(account);
         }
         let buckets = Arc::new(self.buckets(member, &quota.budgets, request)?);
@@ -301,11 +317,12 @@ impl WorkerCache {
     /// configuration changes with each new API key, which can be many times a second.
     fn advance(&mut self, revision: u64, table: &BudgetTable) {
         let mut changed = table.changed_since(&self.table);
+        // Stop comparing the tables once no cached budget is left to remove.
         while !self.budgets.is_empty()
             && let Some(name) = changed.next()
         {
             if let Some(removed) = self.budgets.remove(name) {
-                self.local_buckets -= removed.local_buckets.len();
+                self.bucket_count -= removed.local_buckets.len();
             }
         }
         drop(changed);
@@ -324,7 +341,7 @@ impl WorkerCache {
         if let Some(budget) = table.find_invalid(request) {
             return Err(LocalBucketError::InvalidBudget { budget: budget.to_owned() });
         }
-        let Self { budgets, local_buckets, buffer, wallet, .. } = self;
+        let Self { budgets, bucket_count, buffer, wallet, .. } = self;
         let wallet = &*wallet.get_or_insert_with(|| member.wallet.current());
         let mut buckets = Vec::new();
         let mut failed = None;
@@ -338,7 +355,7 @@ impl WorkerCache {
                 }
                 Ok(key) => find_bucket(
                     Source { member, wallet },
-                    Cached { budgets, count: local_buckets },
+                    Cached { budgets, count: bucket_count },
                     compiled,
                     key,
                 ),
@@ -364,6 +381,7 @@ fn find_bucket(
     key: &str,
 ) -> Result<RequestBucket, LocalBucketError> {
     let name = compiled.budget.name.as_str();
+    // Cache the budget if it is missing, or if the cached entry is for another version of it.
     if budgets.get(name).is_none_or(|cached| !Arc::ptr_eq(&cached.compiled, compiled)) {
         let id = member.node.replica().with_state(|state| state.quota().budget(name).map(|(id, _)| id));
         let id = id.ok_or_else(|| LocalBucketError::NotRegistered { budget: compiled.resource.clone() })?;
@@ -381,13 +399,16 @@ fn find_bucket(
     let key = Key(key.into());
     let bucket_name = BucketName { budget: cached_budget.id, key: key.clone() };
     let mut budget = Arc::clone(&cached_budget.compiled);
-    if let Some(own) = compiled.overrides.get(&key) {
-        // The configuration lowers this bucket's limit. Until the quota state has that override, it would grant the
-        // budget's higher limit, so the request must wait.
-        if own.is_below(BucketLimit::of(&compiled.budget)) && !has_override(member, &bucket_name, compiled) {
+    // An override gives one bucket a limit that differs from the budget's.
+    if let Some(own_limit) = compiled.overrides.get(&key) {
+        // If the override is lower and has not reached the quota state yet, the leader would still grant the budget's
+        // higher limit. The request must wait for it.
+        if own_limit.is_below(BucketLimit::of(&compiled.budget))
+            && !has_override(member, &bucket_name, compiled)
+        {
             return Err(LocalBucketError::NotRegistered { budget: compiled.resource.clone() });
         }
-        own.apply_to(&mut Arc::make_mut(&mut budget).budget);
+        own_limit.apply_to(&mut Arc::make_mut(&mut budget).budget);
     }
 
     let terms = Terms::of(&budget.budget);
@@ -407,5 +428,7 @@ fn find_bucket(
 /// Whether the quota state limits a bucket to its configured override, or to less.
 fn has_override(member: &Member, bucket: &BucketName, compiled: &CompiledBudget) -> bool {
     let enforced = member.node.replica().with_state(|state| state.quota().bucket_limit(bucket));
-    enforced.zip(compiled.overrides.get(&bucket.key)).is_some_and(|(enforced, own)| !own.is_below(enforced))
+    let Some(enforced) = enforced else { return false };
+    let Some(configured) = compiled.overrides.get(&bucket.key) else { return false };
+    !configured.is_below(enforced)
 }

@@ -15,6 +15,7 @@ const MAX_RETRY_AFTER: Duration = Duration::from_mins(1);
 /// The min `Retry-After` for temporary conditions, such as quota that in-flight requests will release.
 const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// The label of all cases in which the cluster gave no decision.
 const NO_QUORUM: &str = "no_quorum";
 
 /// The reason why a budget refused a request.
@@ -65,6 +66,7 @@ pub enum Unavailable {
     TokenizerFailed,
     #[error("the cluster has reached its limit of running batches")]
     JobLimit,
+    /// One consumer holds too many of the cluster's open jobs.
     #[error("you have reached your share of the cluster's limit of running batches")]
     JobBucket,
     #[error("the cluster refused the reservation")]
@@ -134,7 +136,7 @@ impl BudgetRefusal {
         }
     }
 
-    /// Like `retry_after`, but however long the wait is.
+    /// The time until a retry could succeed. Unlike `retry_after`, it is also returned if it exceeds `MAX_RETRY_AFTER`.
     pub fn wait(&self) -> Option<Duration> {
         if let Self::Exhausted(state) = self { state.reset_after() } else { self.retry_after() }
     }
@@ -146,6 +148,7 @@ impl BudgetRefusal {
             Self::Exhausted(_) if self.retry_after().is_some() => {
                 (StatusCode::TOO_MANY_REQUESTS, ErrorKind::RateLimited)
             }
+            // The budget's configuration chooses the status of a refusal that should not be retried.
             Self::Exhausted(state) | Self::OverBudget(state) => {
                 (state.refusal_status(), ErrorKind::QuotaExhausted)
             }
@@ -194,12 +197,13 @@ impl BudgetRefusal {
 
 impl fmt::Display for BudgetRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // opencode retries any error whose text contains 429, 500 or the like, so a 402 has amounts only in its
-        // headers.
+        // The coding agent opencode retries any error whose text contains a number such as 429 or 500. A 402 must not
+        // be retried, so its message has no amounts. They are still in the response headers.
         let (status, _) = self.status_and_kind();
         let has_amounts = status != StatusCode::PAYMENT_REQUIRED;
         match self {
             Self::Exhausted(state) => {
+                // `state` is displayed as the budget with its limit, and `state.budget()` as the budget alone.
                 let budget: &dyn fmt::Display = if has_amounts { state } else { &state.budget() };
                 write!(f, "{budget} is exhausted")?;
                 if let Some(until) = state.reset_after() {

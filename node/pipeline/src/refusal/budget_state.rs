@@ -19,7 +19,7 @@ use crate::quota::{BudgetStatus, Remaining};
 /// A reset later than this (100 years) means never. The quota state uses such times for budgets that do not reset.
 const NEVER_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1_000;
 
-/// Enough for two amounts plus a duration of up to 100 years or a timestamp.
+/// The bytes to allocate for the values of the limit, remaining and reset headers together.
 const HEADER_VALUES_CAPACITY: usize = 64;
 
 /// The names of the limit, remaining and reset headers.
@@ -57,7 +57,7 @@ pub(crate) struct Limit<'a> {
     pub(crate) limit: Amount,
 }
 
-/// The dialect of the client, and its time.
+/// The client that will read the headers: its dialect, and the current Unix time, from which a reset time is computed.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader {
     pub(crate) dialect: Dialect,
@@ -71,6 +71,7 @@ const fn names([limit, remaining, reset]: [&'static str; 3]) -> HeaderNames {
 /// The state of a budget when it refused a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BudgetState {
+    /// The budget's kind and name, such as `Budget default/acme`.
     budget: String,
     /// The budget's name without its kind.
     name: String,
@@ -80,7 +81,9 @@ pub struct BudgetState {
     refusal_status: StatusCode,
     /// The max amount that the request may use.
     requested: Amount,
+    /// What this node could still reserve. It is reported in the dialect's rate limit headers.
     remaining: Remaining,
+    /// The budget's spend, which is reported in the gateway's own budget headers.
     budget_status: BudgetStatus,
 }
 
@@ -136,7 +139,8 @@ impl BudgetState {
         reset_after(self.remaining)
     }
 
-    /// Writes the rate limit headers.
+    /// Writes the dialect's rate limit headers, and the gateway's own budget headers. A concurrency limit has no spend
+    /// to report in the latter.
     pub(crate) fn write_headers(&self, dialect: Dialect, now_ms: u64, headers: &mut HeaderMap) {
         write_headers(
             Limit { unit: &self.unit, limit: self.limit },
@@ -162,7 +166,8 @@ pub(crate) fn write_headers(
     headers: &mut HeaderMap,
 ) {
     let Some([limit_name, remaining_name, reset_name]) = header_names(unit, dialect) else { return };
-    // This runs for every response, so the three values share one allocation.
+    // This runs for every response, so the three values are written into one string, and each header gets a slice of
+    // it. For example, `100425s` is the limit `100`, the remaining amount `42` and the reset `5s`.
     let mut text = String::with_capacity(HEADER_VALUES_CAPACITY);
     let mut digits = itoa::Buffer::new();
     text.push_str(digits.format(limit));
@@ -183,6 +188,7 @@ pub(crate) fn write_headers(
     // Several budgets may map to the same headers. All three headers must describe the budget that was written last.
     headers.insert(limit_name, value(0..limit_end));
     headers.insert(remaining_name, value(limit_end..remaining_end));
+    // Without a reset time, remove the one that another budget may have written.
     if remaining_end < text.len() {
         headers.insert(reset_name, value(remaining_end..text.len()));
     } else {
@@ -233,21 +239,21 @@ fn format_amount(amount: Amount, unit: &Unit) -> String {
 fn write_duration(time: Duration, text: &mut String) {
     let s = time.as_secs();
     let ms = time.subsec_millis();
-    let mut parts = |parts: &[(u64, &str)]| {
+    let mut write_parts = |parts: &[(u64, &str)]| {
         for (number, unit) in parts {
             text.push_str(itoa::Buffer::new().format(*number));
             text.push_str(unit);
         }
     };
     match s {
-        0 => parts(&[(ms.into(), "ms")]),
+        0 => write_parts(&[(ms.into(), "ms")]),
         1..60 if ms > 0 => {
             text.push_str(format!("{s}.{ms:03}").trim_end_matches('0'));
             text.push('s');
         }
-        1..60 => parts(&[(s, "s")]),
-        60..3_600 => parts(&[(s / 60, "m"), (s % 60, "s")]),
-        _ => parts(&[(s / 3_600, "h"), (s / 60 % 60, "m"), (s % 60, "s")]),
+        1..60 => write_parts(&[(s, "s")]),
+        60..3_600 => write_parts(&[(s / 60, "m"), (s % 60, "s")]),
+        _ => write_parts(&[(s / 3_600, "h"), (s / 60 % 60, "m"), (s % 60, "s")]),
     }
 }
 

@@ -71,6 +71,7 @@ pub enum Refusal {
         "the item `{id}` is no longer available; send the item itself, which most SDKs do if `store` is false"
     )]
     UnknownItem { id: String },
+    /// No usable backend can store this kind of object, such as `files` or `batches`.
     #[error("{}", no_storage_message(.collection, .model.as_deref()))]
     NoStorage { collection: &'static str, model: Option<String> },
     #[error("route {route} has no usable backend; see the route's status for details")]
@@ -85,7 +86,7 @@ pub enum Refusal {
     UnknownKey,
     #[error("the API key {} has expired", .0.key)]
     ExpiredKey(Box<KeyRecord>),
-    /// With the client, if it is known.
+    /// The user's access has lapsed or ended. The record identifies the client, if it is known.
     #[error("{0}")]
     Inactive(Inactive, Option<Box<KeyRecord>>),
     /// The client is authenticated, but not allowed to use this model, route or Gateway.
@@ -109,10 +110,12 @@ pub enum Refusal {
     JwksUnavailable { issuer: String },
     #[error("{0}")]
     Budget(BudgetRefusal),
+    /// One of the node's own limits is reached, such as memory or connections.
     #[error("{0}")]
     Full(Full),
     #[error("{0}")]
     Guardrail(Box<guardrail::GuardrailRefusal>),
+    /// The provider's capacity is used up, and the request cannot wait for it.
     #[error("{0}")]
     NoCapacity(Box<capacity::NoCapacity>),
     #[error("ContentLog {policy} must store this request, and cannot now; try again")]
@@ -195,9 +198,14 @@ impl Refusal {
     pub fn into_response(self, dialect: Dialect, context: &mut RequestContext) -> Response<Bytes> {
         self.record(context);
         let (.., retry) = self.status_kind_and_retry();
-        let state = if let Self::Budget(refusal) = &self { refusal.state().cloned() } else { None };
-        let wait = if let Self::Budget(refusal) = &self { refusal.wait() } else { None };
-        let is_spent = matches!(self, Self::Budget(BudgetRefusal::Exhausted(_)));
+
+        // A budget's refusal also reports the budget's state, and when a retry could succeed.
+        let budget_refusal = if let Self::Budget(refusal) = &self { Some(refusal) } else { None };
+        let state = budget_refusal.and_then(BudgetRefusal::state).cloned();
+        let wait = budget_refusal.and_then(BudgetRefusal::wait);
+        let is_spent = matches!(budget_refusal, Some(BudgetRefusal::Exhausted(_)));
+
+        // The response of a backend or an authorization service is passed on. The gateway renders all other errors.
         let (status, headers, body) = if let Self::Upstream { status, headers, body }
         | Self::ExternalAuthDenied { status, headers, body } = self
         {
@@ -240,6 +248,7 @@ impl Refusal {
             return false;
         }
         let (status, _, retry) = self.status_kind_and_retry();
+        // These are the statuses for a timeout, a rate limit and a server error.
         !matches!(retry, Retry::Never) && matches!(status.as_u16(), 408 | 429 | 500..)
     }
 
@@ -307,6 +316,7 @@ impl Refusal {
         }
         let (status, kind, _) = self.status_kind_and_retry();
         let mut error = ApiError { status, kind, message: self.to_string(), code: None, param: None };
+        // Some refusals have an error code that clients look for, or name the request parameter that is at fault.
         if matches!(self, Self::UnknownModel { .. }) {
             error.code = Some("model_not_found".to_owned());
             error.param = Some("model".to_owned());

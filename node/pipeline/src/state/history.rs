@@ -1,4 +1,8 @@
 //! Starts the background tasks of [`tollgate_ledger`] and handles ledger queries from other nodes.
+//!
+//! The *archive* is this node's copy of the ledger's segments. The *request log* has one record for each request, and
+//! the *content store* has the prompts and responses that ContentLog policies record. To *pseudonymize* a person is to
+//! replace their names in these records.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -36,8 +40,9 @@ pub struct History {
     pub content: Arc<ContentStore>,
     /// The leader's daily comparisons with providers' reports.
     pub checks: Arc<Checks>,
-    /// Set if spend alerts are on.
+    /// The spend of each agent session. Set if alerts on spikes in spend are on.
     pub sessions: Option<Arc<SessionSpend>>,
+    /// The buckets that have refused requests, for budget warnings.
     pub(crate) exhausted: Arc<ExhaustedBuckets>,
     /// The number of exported segments, if this node exports them.
     pub exported: Option<Arc<AtomicUsize>>,
@@ -48,9 +53,11 @@ pub struct History {
 
 /// Where the ledger is stored and exported, and where budget alerts go.
 pub struct HistorySetup {
+    /// The node's data directory.
     pub data: std::path::PathBuf,
     pub export: Option<Export>,
     pub webhook: Option<Webhook>,
+    /// When a sudden rise in spend causes an alert.
     pub spike_rule: Option<SpikeRule>,
     pub is_learner: bool,
     pub logs: LogSetup,
@@ -60,6 +67,7 @@ pub struct HistorySetup {
 pub struct LogSetup {
     pub records_requests: bool,
     pub request_limits: requests::Limits,
+    /// The max size of the content store.
     pub content_bytes: u64,
     /// A directory or an S3 address.
     pub content_export: Option<String>,
@@ -82,13 +90,15 @@ impl History {
         let (requests, content) = logs.start(&data, member, config.clone())?;
         let webhook = webhook.map(Arc::new);
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
-        let latest = config.clone();
+        let checks_config = config.clone();
         let archiver = Archiver::start(ArchiverSetup {
             cluster: cluster.clone(),
             directory: Directory::within(&data),
+            // A learner that exports nothing fetches segments only once it needs one.
             is_lazy: is_learner && export.is_none(),
             consumers: Box::new(move || {
                 let config = config.latest();
+                // Revision 0 means that no configuration has been loaded yet.
                 (config.revision > 0).then(|| Consumers::new(&config.snapshot.consumers))
             }),
         })
@@ -106,7 +116,7 @@ impl History {
             None => None,
         };
         let incidents = Incidents::start(&data).map_err(HistoryError::Incidents)?;
-        let latest_snapshot = move || latest.latest().snapshot.clone();
+        let latest_snapshot = move || checks_config.latest().snapshot.clone();
         let checks = daily::start(Arc::clone(&archiver), webhook.clone(), latest_snapshot)
             .map_err(HistoryError::Warnings)?;
         let exhausted = warn::start(cluster.clone(), webhook).map_err(HistoryError::Warnings)?;
@@ -135,15 +145,18 @@ impl History {
         Pseudonymizer::new(&self.cluster.node().object_key(), person)
     }
 
-    /// Removes a person from this node's files, after the segments were replaced. Returns the number of their
-    /// incidents.
+    /// Pseudonymizes the person in this node's incidents, and returns how many changed. The ledger's segments must have
+    /// been replaced with pseudonymized ones before. This waits until the old ones are deleted.
     pub fn pseudonymize_files(&self, names: &Pseudonymizer) -> Result<u64, HistoryError> {
         let changed = self.incidents.pseudonymize(names).map_err(HistoryError::Incidents)?;
-        self.archiver.wait_for_deletion().map(|()| changed).map_err(HistoryError::Archive)
+        self.archiver.wait_for_deletion().map_err(HistoryError::Archive)?;
+        Ok(changed)
     }
 
-    /// Removes a person from this node's request log and content. Returns the numbers of their records in both.
+    /// Pseudonymizes the person in this node's request log, and erases their content. Returns the number of request
+    /// records and the number of content records, in that order.
     pub fn pseudonymize_logs(&self, names: &Pseudonymizer) -> Result<[u64; 2], HistoryError> {
+        // Both are attempted, even if one fails.
         let content = self.content.erase(names);
         let requests = self.requests.pseudonymize(names);
         requests
@@ -151,7 +164,7 @@ impl History {
             .map_err(|error| HistoryError::Logs(error.to_string()))
     }
 
-    /// A chunk of a request's encrypted content. One that is not full is the last.
+    /// A chunk of a request's encrypted content. A chunk shorter than [`CONTENT_CHUNK_BYTES`] is the last.
     pub fn content_chunk(&self, request_id: &str, offset: usize) -> std::io::Result<Vec<u8>> {
         self.content.read(request_id, (offset, CONTENT_CHUNK_BYTES), clock::unix_ms())
     }
@@ -159,6 +172,7 @@ impl History {
     /// Responds to another node's ledger query.
     pub fn respond(&self, query: LedgerRequest) -> Vec<u8> {
         let response = match query {
+            // Chunks of a segment or of content are sent as raw bytes. All other responses are JSON.
             LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
             LedgerRequest::Content(id, offset) => return self.content_chunk(&id, offset).unwrap_or_default(),
             LedgerRequest::HasContent(id) => {
@@ -216,10 +230,10 @@ fn follow_format(member: &Member) -> Arc<AtomicBool> {
     let mut changes = member.node.events().changes();
     let replica = member.node.replica().clone();
     let is_detailed = Arc::new(AtomicBool::new(replica.with_state(State::keeps_history)));
-    let own = Arc::clone(&is_detailed);
+    let flag = Arc::clone(&is_detailed);
     member.runtime().spawn(async move {
-        while !own.load(Ordering::Relaxed) && changes.changed().await.is_ok() {
-            own.store(replica.with_state(State::keeps_history), Ordering::Relaxed);
+        while !flag.load(Ordering::Relaxed) && changes.changed().await.is_ok() {
+            flag.store(replica.with_state(State::keeps_history), Ordering::Relaxed);
         }
     });
     is_detailed

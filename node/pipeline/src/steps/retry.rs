@@ -3,13 +3,23 @@
 //!
 //! A rule's primaries are its backends of the first priority, and the others are fallbacks. A fallback never takes away
 //! what a primary would get without it: the primary's retry is only deferred until the other backends have failed.
+//!
+//! A *candidate* is one of the rule's backends. An *attempt* has one candidate and one reservation, and may send
+//! several requests. A *policy* is a retry policy that the operator has configured. The node's *retry budget* limits
+//! retries that add load to a failing backend, and has nothing to do with quota. A *context window fallback* is a
+//! backend for prompts that are too long for the others.
+//!
+//! For example, without a policy: a primary fails with a transient error, so its retry is deferred and a fallback is
+//! tried. If the fallback fails too, the call returns to the primary after a backoff.
 
 /// The max number of API keys that are tried at one backend when keys are rejected or rate limited.
 const MAX_KEYS: u32 = 8;
 /// The max number of retries after a backend rejects fields that the gateway added.
 const MAX_FIELD_RETRIES: u32 = 3;
-/// If a backend rejects the gateway's output cap as too high, it is halved within these limits.
+/// If a backend rejects the max output length that the gateway has set (its *cap*), the cap is halved. A cap at or
+/// below this is not halved again.
 const MIN_CAP: u64 = 1_024;
+/// A halved cap is at most this high.
 const MAX_CAP: u64 = 65_536;
 
 /// What a failure is attributed to.
@@ -59,22 +69,22 @@ pub(crate) enum Role {
     Fallback,
 }
 
-/// What the call could still turn to.
+/// The options that the call has left.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Alternatives {
     /// The candidate that has failed.
     pub(crate) current: usize,
     pub(crate) role: Role,
-    /// A primary that was avoided for its health, unless a primary has been tried since.
+    /// A primary that was passed over because it is unhealthy. `None` once any primary has been tried.
     pub(crate) avoided_primary: Option<usize>,
     /// False if the node's retry budget is exhausted.
     pub(crate) may_add_load: bool,
-    /// The max number of attempts after the first. `None` if the client is gone or the deadline has passed, and for a
-    /// part of an attempt.
+    /// The max number of attempts after the first. `None` forbids a new attempt: the client is gone, the deadline has
+    /// passed, or the failed request is only one part of an attempt.
     pub(crate) max_retries: Option<u32>,
-    /// A policy asks for retries, so all are used, and no more.
+    /// Whether a policy sets `max_retries`. If so, all of them may be used, but never more.
     pub(crate) has_policy: bool,
-    /// False if only one account has the call's stored objects.
+    /// False if the call uses stored objects, such as files, that only the current API key can reach.
     pub(crate) may_change_key: bool,
     /// The best candidate that has not been tried.
     pub(crate) backend: Option<usize>,
@@ -82,11 +92,12 @@ pub(crate) struct Alternatives {
     pub(crate) larger_context: Option<usize>,
 }
 
-/// The next thing to try.
+/// The next thing to try. The first five variants stay within the current attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     Address,
     ChatApi,
+    /// The same request with this smaller cap.
     Cap(u64),
     FewerFields,
     Key,
@@ -95,11 +106,13 @@ pub(crate) enum Next {
     /// A new attempt after a backoff. It adds to the backend's load, so a policy or the node's retry budget must allow
     /// it.
     AgainLater,
+    /// A new attempt at this other candidate.
     Backend(usize),
+    /// A new attempt at this context window fallback.
     LargerContext(usize),
-    /// A deferred `Again` at this candidate.
+    /// A return to this earlier candidate, whose `Again` was deferred.
     Back(usize),
-    /// A deferred `AgainLater` at this candidate.
+    /// A return to this earlier candidate, whose `AgainLater` was deferred.
     BackLater(usize),
     End,
 }
@@ -109,7 +122,7 @@ pub(crate) enum Next {
 pub(crate) struct Retries {
     /// The attempts after the first. An attempt has one backend and one reservation.
     attempts: u32,
-    /// The further keys within this attempt.
+    /// How often the API key was changed within this attempt.
     keys: u32,
     /// The retries with fewer fields with this key.
     fields: u32,
@@ -122,7 +135,9 @@ pub(crate) struct Retries {
 }
 
 impl Cause {
-    /// The cause of an error response under a retry policy. `is_listed` tells whether the policy retries its status.
+    /// The cause of an error response under a retry policy. `is_listed` tells whether the policy retries its status. A
+    /// listed status is retried, and any other counts as the request's fault. Causes with a remedy of their own stay as
+    /// they are.
     pub(crate) const fn under_policy(self, is_listed: bool) -> Self {
         match self {
             Self::Throttled if is_listed => self,
@@ -242,15 +257,18 @@ impl Retries {
         if is_first_overflow && let Some(index) = alternatives.larger_context {
             return Some(Next::LargerContext(index));
         }
-        // Only a primary can tell that the request is at fault. A fallback may have other rules.
+        // If a primary rejects the request, the call ends. A fallback's rejection does not end it, because a fallback
+        // may refuse what a primary accepts.
         let is_rejected = cause == Cause::Request || is_first_overflow;
         if is_rejected && role == Role::Primary {
             return None;
         }
         let has_more = self.has_more(max_retries) || cause.is_skip();
-        if has_more
-            && (cause == Cause::StaleConnection || (cause == Cause::KeyInResponse && self.attempts == 0))
-        {
+        // A new connection or another key will probably succeed at the same backend. A key that failed within a
+        // response may have been charged, so that case is repeated only after the first attempt.
+        let is_quick_fix =
+            cause == Cause::StaleConnection || (cause == Cause::KeyInResponse && self.attempts == 0);
+        if has_more && is_quick_fix {
             return Some(Next::Again);
         }
 
@@ -268,21 +286,24 @@ impl Retries {
             let untried = if is_rejected { None } else { untried };
             untried.or(avoided).or(deferred).or(retry)
         } else {
+            // The max limits only new candidates. A primary still gets the attempt that it would have had without
+            // fallbacks.
             let untried = if has_more { untried } else { None };
             untried.or(deferred).or(retry).or(avoided)
         }
     }
 
-    /// The retry that the current candidate gets if it has no alternative.
+    /// The retry that the current candidate would get if there were no other candidate.
     fn retry(&self, cause: Cause, alternatives: Alternatives) -> Option<Next> {
         if !self.has_more(alternatives.max_retries) {
             return None;
         }
+        // These attempts ended only to wait in a queue or to try another backend, so they need no backoff.
         if matches!(cause, Cause::Throttled | Cause::Spilled | Cause::Slow) {
             return Some(Next::Again);
         }
-        // Without a policy, the primaries get one retry after a transient failure between them. A fallback gets one
-        // only if it had the call's first attempt.
+        // Without a policy, a transient failure is retried once for all primaries together. At a fallback, it is
+        // retried only if it was the call's first attempt.
         let is_first = match alternatives.role {
             Role::Primary => !self.has_retried_primary,
             Role::Fallback => self.attempts == 0,
@@ -291,9 +312,11 @@ impl Retries {
         (cause == Cause::Transient && is_allowed).then_some(Next::AgainLater)
     }
 
-    /// Keeps the current candidate's retry if `next` leaves that candidate. A primary's retry has precedence.
+    /// Remembers the current candidate's retry if `next` moves to another candidate. Only one retry is remembered, and
+    /// a primary's replaces any other.
     fn defer_retry(&mut self, cause: Cause, next: Next, alternatives: Alternatives) {
         let Alternatives { current, role, .. } = alternatives;
+        // The deferred retry is being used now.
         if self.deferred == Some(next) {
             self.deferred = None;
         }

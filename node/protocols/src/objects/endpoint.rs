@@ -3,6 +3,9 @@
 //!
 //! A *grant* is the result of authenticating the client for some rules: its identity there, and the rules that it may
 //! use. An *account* is a backend with one of its API keys.
+//!
+//! A *candidate* is one of the backends of a rule, and a `Place` names a grant, a rule, a candidate and a key. A
+//! `Route` here is the parsed URL path, not a configured route. A `Scope` translates the IDs of one request.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
@@ -35,6 +38,9 @@ use crate::objects::batch::Viewer;
 
 /// Query parameters that are not forwarded: the choice of a backend, and Azure's version, which the backend sets.
 const GATEWAY_PARAMETERS: [&str; 2] = ["model", "api-version"];
+/// The idle timeout of a streamed response is this many times `TIMEOUT`, because a model may reason for a long time
+/// without an event.
+const STREAM_TIMEOUT_FACTOR: u32 = 5;
 
 /// Whether the path names an object by one of the gateway's IDs.
 pub fn has_gateway_id(route: &Route) -> bool {
@@ -68,7 +74,8 @@ pub async fn serve(
 
     let id = first_id(&route);
     let stored_at = id.and_then(|id| gateway.cipher().decrypt(id)).map(|(origin, _)| origin.account.backend);
-    // No backend is suitable for an ID that cannot be decrypted.
+    // A backend must have the API, and must be the one that stores the object if the path names one. If the ID cannot
+    // be decrypted, no backend is suitable.
     let is_suitable = |candidate: &Candidate| {
         api(&candidate.backend).serves(route.dialect)
             && (id.is_none() || stored_at == Some(gateway.cipher().backend(&candidate.backend.name)))
@@ -109,14 +116,16 @@ pub async fn serve(
                 )));
             }
             ingress.read_body(&mut call).await?;
-            // The IDs and names are replaced in a copy, and a batch's lines are copied once more.
+            // Count the memory for a copy of the body, in which the IDs and names are replaced. A new batch's lines are
+            // copied once more.
             let copies = if route.action == Action::CreateBatch { 2 } else { 1 };
             call.memory.grow(call.body.len() * copies)?;
             Input::Json(std::mem::take(&mut call.body))
         }
     };
 
-    let place = place(ingress, &route, &call, &mut grants, &input)?;
+    // Choose the account, pass the body through the Guardrails, and translate the IDs.
+    let place = find_place(ingress, &route, &call, &mut grants, &input)?;
     let mut grant = grants.swap_remove(place.grant);
     grant.select(place.rule, place.candidate);
     input = match input {
@@ -147,7 +156,7 @@ fn kind_of(route: &Route, method: &Method) -> Kind {
 }
 
 /// Finds the account of the object in the path, or chooses one for a new object.
-fn place(
+fn find_place(
     ingress: Ingress<'_>,
     route: &Route,
     call: &Call,
@@ -157,6 +166,7 @@ fn place(
     if let Some(id) = first_id(route) {
         let cipher = ingress.gateway.cipher();
         let place = cipher.decrypt(id).and_then(|(Origin { account, .. }, _)| {
+            // Every granted rule has the object's backend, so the first one will do.
             let candidate = objects::candidate_of(cipher, grants[0].rule(), account)?;
             Some(Place { grant: 0, rule: 0, candidate, key: account.key })
         });
@@ -209,6 +219,7 @@ impl Resolved {
         let rule = grant.rule();
         let caller = grant.caller();
         let mut query = query_of(grant);
+        // Whatever the rule allows for model calls, these endpoints accept only the gateway's IDs.
         let policy = ObjectPolicy { ids: ObjectIds::GatewayOnly, ..rule.objects };
         let mut scope = Scope::new(gateway.cipher(), &caller.consumer, policy);
 
@@ -252,6 +263,8 @@ impl ObjectRequest<'_> {
         let request =
             |payload| AccountRequest { method: method.clone(), segments: &segments, query, payload };
 
+        // Deleting an object or cancelling a response can affect a job that is not settled yet, so that is prepared
+        // first.
         let mut cancelled = None;
         let sent = async {
             if method == Method::DELETE {
@@ -272,7 +285,8 @@ impl ObjectRequest<'_> {
         };
 
         let sent = sent.await;
-        // A cancelled job's cost may be estimated from the time until settlement, so do not wait for the next poll.
+        // A cancelled response may be charged for the time until it is settled, so settle it now and not at the next
+        // poll.
         if let Some(job) = cancelled {
             job.settle_soon();
         }
@@ -323,14 +337,16 @@ impl ObjectRequest<'_> {
     ) -> Result<Response<ResponseBody>, Refusal> {
         admitted.start_attempt();
         let response = async { relay(self.send(input).await?, &self.account, self.route.action).await }.await;
-        let own_parameters = admitted.upload_parameters();
+        let upload_parameters = admitted.upload_parameters();
         let mut response = admitted.respond(response, context).await?;
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = self;
+        // Two headers need changes: a download's file name, and the URL at which a resumable upload continues.
         rewrite_file_name(response.headers_mut(), &account.gateway().cipher().name_prefix(origin));
-        resumable::rewrite_url(response.headers_mut(), account.gateway(), call, origin, &own_parameters);
+        resumable::rewrite_url(response.headers_mut(), account.gateway(), call, origin, &upload_parameters);
 
         Ok(match route.action {
             Action::Download => response,
+            // The items of a conversation or response are not stored objects, so their own IDs stay as they are.
             Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),
             Action::Object
             | Action::Named
@@ -355,8 +371,7 @@ async fn relay(
         hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())).collect();
     let is_stream = filter::is_event_stream(&head.headers);
     let body = if is_stream || action == Action::Download {
-        // A model may reason for a long time without an event.
-        Unmetered::relay(upstream, TIMEOUT * 5)
+        Unmetered::relay(upstream, TIMEOUT * STREAM_TIMEOUT_FACTOR)
     } else {
         Unmetered::Complete(account.collect(upstream).await?)
     };
@@ -372,7 +387,8 @@ fn not_found(route: &Route, model: Option<String>) -> Refusal {
     first_id(route).map_or_else(no_storage, |id| Refusal::unknown_object(id, None))
 }
 
-/// Checks that a body is JSON, and marks the name of an object that is listed with its owner.
+/// Checks that a body is JSON. If it names an object, adds the owner's `name_prefix` to that name, by which the owner's
+/// objects are later found in the provider's lists.
 fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Refusal> {
     let is_new = first_id(route).is_none();
     let result = if route.action == Action::StartUpload {

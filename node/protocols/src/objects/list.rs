@@ -1,6 +1,13 @@
-//! Lists a caller's objects. A provider lists those of a whole account, so the gateway reads the list of each account
-//! that the caller can reach, and keeps the objects whose names it has marked for the caller. Batches have no
-//! name, so the quota state remembers their owners. Their result files belong to the same owners.
+//! Lists a caller's stored objects, such as files and batches.
+//!
+//! A provider lists all objects of an *account*, which is a backend with one of its API keys. The gateway reads the
+//! list of each account that the caller can reach, and keeps the caller's objects. It finds their owners in three ways:
+//!
+//! - Most objects have a name, to which the gateway added a prefix that marks the owner.
+//! - Batches have no name, so the quota state remembers their owners.
+//! - A batch's result files belong to the owner of the batch.
+//!
+//! An object's `Origin` is its owner and its account. A *grant* is the client's authorization for some route rules.
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hashbrown::{HashMap, HashSet};
@@ -70,12 +77,13 @@ pub(super) async fn serve(
     }
 
     let mut objects: Vec<Value> = stream::iter(reads).buffered(CONCURRENT_ACCOUNTS).try_concat().await?;
-    // Several keys may belong to one account.
+    // Several API keys may see the same objects at the provider, so remove duplicates.
     let mut ids = HashSet::new();
     let format = Format::of(route);
     objects.retain(|object| ids.insert(object[format.id].to_string()));
 
     let mut response = json(query.page(format, objects).to_string().into());
+    // The page passes the Guardrails and ContentLogs of every grant that has contributed to it.
     for admitted in admissions {
         response = admitted.response_steps(context).apply(Ok(response)).await?;
     }
@@ -96,7 +104,9 @@ type Known = HashMap<String, Origin>;
 /// What has been looked up to find the owners of result files.
 #[derive(Default)]
 struct ResultFiles {
+    /// The caller's batches. `None` until they are needed.
     batches: Option<Known>,
+    /// The result files of those batches. `None` until they are needed.
     files: Option<Known>,
 }
 
@@ -106,11 +116,13 @@ impl Reader<'_> {
         let format = Format::of(self.route);
         let mut filters = query.filters.clone();
         let is_batches = self.route.collection == "batches";
-        let mut known = if is_batches { self.batches() } else { self.open(query.ids.iter().cloned()) };
+        // The wanted IDs are known in advance for batches, and if the query lists IDs.
+        let mut wanted =
+            if is_batches { self.batches() } else { self.decrypt_own(query.ids.iter().cloned()) };
         if query.ids.is_empty() || is_batches {
             filters.push((format.limit.to_owned(), max_limit.to_string()));
         } else {
-            filters.extend(known.keys().map(|id| ("ids[]".to_owned(), id.clone())));
+            filters.extend(wanted.keys().map(|id| ("ids[]".to_owned(), id.clone())));
         }
         let path =
             self.route.segments.iter().map(|(Segment::Text(text) | Segment::Id(text))| &**text).collect();
@@ -120,13 +132,15 @@ impl Reader<'_> {
         let mut results = ResultFiles::default();
         // If the wanted IDs are known in advance, reading stops when all are found. Otherwise every page is read, and
         // each object's owner is found from its name or its batch.
-        let only_known = is_batches || !query.ids.is_empty();
-        while !(only_known && known.is_empty())
-            && let Some(objects) = pages.next().await?
-        {
+        let has_known_ids = is_batches || !query.ids.is_empty();
+        loop {
+            if has_known_ids && wanted.is_empty() {
+                break;
+            }
+            let Some(objects) = pages.next().await? else { break };
             for object in &objects {
-                let origin = if only_known {
-                    object[format.id].as_str().and_then(|id| known.remove(id))
+                let origin = if has_known_ids {
+                    object[format.id].as_str().and_then(|id| wanted.remove(id))
                 } else if let Some(origin) = self.origin_of_name(list::name(object)) {
                     Some(origin)
                 } else {
@@ -147,7 +161,7 @@ impl Reader<'_> {
     }
 
     /// Decrypts gateway IDs, and keeps those that are the caller's and at this backend.
-    fn open(&self, ids: impl Iterator<Item = String>) -> Known {
+    fn decrypt_own(&self, ids: impl Iterator<Item = String>) -> Known {
         let backend = self.backend();
         let is_own = |origin: &Origin| {
             origin.account.backend == backend && self.scope.owners().any(|owner| owner == origin.owner)
@@ -158,7 +172,7 @@ impl Reader<'_> {
 
     /// The caller's batches at this backend.
     fn batches(&self) -> Known {
-        self.open(self.scope.owners().flat_map(|owner| jobs::ids_of(self.account.gateway(), owner)))
+        self.decrypt_own(self.scope.owners().flat_map(|owner| jobs::ids_of(self.account.gateway(), owner)))
     }
 
     /// The origin of an object, if its name is marked as the caller's.
@@ -166,14 +180,15 @@ impl Reader<'_> {
         self.scope.owners().find_map(|owner| self.cipher().origin_of_name(name, owner, self.backend()))
     }
 
-    /// The origin of a file that one of the caller's batches wrote. The account's batches are read only if the file's
-    /// name does not tell.
+    /// The origin of a file that one of the caller's batches wrote. The file's name may contain the batch's ID. If it
+    /// does not, the account's batches are read to find their result files.
     async fn origin_of_result(
         &self,
         file: &Value,
         found: &mut ResultFiles,
     ) -> Result<Option<Origin>, Refusal> {
         let name = list::name(file);
+        // A file with an owner's prefix was uploaded, and belongs to somebody else.
         if !batches::is_result_file(file) || ids::without_name_prefix(name).is_some() {
             return Ok(None);
         }
@@ -181,7 +196,8 @@ impl Reader<'_> {
         let own = found.batches.get_or_insert_with(|| self.batches());
         if let Some(batch) = batches::id_in_file_name(name) {
             return Ok(own.get(batch).copied());
-        } else if found.files.is_none() {
+        }
+        if found.files.is_none() {
             found.files = Some(self.result_files(own.clone()).await?);
         }
         Ok(found.files.as_ref().and_then(|files| files.get(file["id"].as_str()?).copied()))
@@ -268,6 +284,7 @@ impl<'a> Pages<'a> {
 
         let (objects, cursor) =
             self.format.read(&page).ok_or_else(|| self.account.invalid("it is not a list"))?;
+        // The last parameter was this page's own cursor. Getting it back would repeat the page forever.
         if cursor.is_some() && cursor.as_ref() == pairs.last() {
             return Err(self.account.invalid("its list repeats a page"));
         }

@@ -1,4 +1,5 @@
-//! The client's side of a connection: its messages within the size and memory limits, its timers, and the drain signal.
+//! The client's side of a WebSocket connection. It reads messages within the size and memory limits, runs the timers,
+//! and reports when the node starts to *drain* (shut down gracefully).
 
 use std::io;
 use std::pin::Pin;
@@ -29,7 +30,8 @@ const TICK: Duration = Duration::from_secs(1);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(20);
 /// The time between pings on a quiet connection. It is below the common idle timeout of proxies, which is 30 s.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
-/// The idle timeout is this many client timeouts, because a connection stays open while its user reads or thinks.
+/// The idle timeout is the node's `client_timeout` times this factor, because a connection stays open while its user
+/// reads or thinks.
 const IDLE_FACTOR: u32 = 10;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_BUFFER_BYTES: usize = 16 * 1024;
@@ -38,11 +40,14 @@ const READ_BUFFER_BYTES: usize = 16 * 1024;
 pub(super) struct Socket {
     stream: WebSocketStream<CountedIo>,
     gateway: Arc<Gateway>,
+    /// The max size of a message.
     max_bytes: usize,
     /// None once the drain has been reported.
     draining: Option<watch::Receiver<bool>>,
     ticks: Interval,
+    /// When a text message was last received or sent. Pings do not count, so they do not prevent the idle timeout.
     last_message: Instant,
+    /// When anything was last sent, including a ping.
     last_write: Instant,
     /// The configuration revision with which the credential was last checked.
     checked_revision: Option<u64>,
@@ -55,7 +60,7 @@ pub(super) enum Input {
     Text(Utf8Bytes),
     /// A second has passed.
     Tick,
-    /// The connection must close once its running turns have ended.
+    /// The connection must close once the model responses that are running have ended.
     Ending(Failure),
     /// Nothing more can be read. The client may still be told why.
     Gone(Option<Failure>),
@@ -70,6 +75,8 @@ impl Socket {
         draining: watch::Receiver<bool>,
     ) -> Option<Self> {
         let io = TokioIo::new(timeout(CLOSE_TIMEOUT, upgrade).await.ok()?.ok()?);
+        // This leaves room for a message of the max size, as much again in frame headers and control frames, and what
+        // is read ahead.
         let max_pending = max_bytes.saturating_mul(2) + 2 * READ_BUFFER_BYTES;
         let read_buffer = handshake.memory.sibling();
         let write_buffer = handshake.memory.sibling();
@@ -166,7 +173,8 @@ impl Socket {
         )
     }
 
-    /// Whether the client should be authenticated again now.
+    /// Whether the client should be authenticated again, because the configuration has changed or its credential may
+    /// have expired. A result of true restarts the interval.
     pub(super) fn is_check_due(&mut self) -> bool {
         let revision = Some(self.gateway.config.latest().revision);
         let is_due = self.checked_revision != revision || self.checked_at.elapsed() >= EXPIRY_INTERVAL;
@@ -190,7 +198,7 @@ impl Socket {
 
     pub(super) async fn close_with(mut self, frame: Option<CloseFrame>) {
         let closed = async {
-            // If the client closed first, the first call fails and the second sends the reply.
+            // If the client has closed first, `close` fails, and `flush` sends the reply to its close frame.
             let _ = self.stream.close(frame).await;
             let _ = self.stream.flush().await;
             self.stream.get_mut().shutdown().await
@@ -201,6 +209,7 @@ impl Socket {
     async fn write(&mut self, message: Message) {
         self.last_write = Instant::now();
         let buffer = &mut self.stream.get_mut().write_buffer;
+        // The message already exists, so its size is counted even beyond the memory limit.
         buffer.grow_anyway(message.len().saturating_sub(buffer.amount()));
         if self.stream.send(message).await.is_err() {
             self.stream.get_mut().is_broken = true;
@@ -234,7 +243,8 @@ struct CountedIo {
     write_buffer: Permit,
     /// The bytes that were read since the last text message.
     pending: usize,
-    /// Control frames are counted too, so the size limit of a message does not bound `pending`.
+    /// The limit of `pending`. Without it, a client could send control frames such as pings forever, because the size
+    /// limit applies only to messages.
     max_pending: usize,
     /// Why the read buffer could not grow.
     full: Option<Full>,
@@ -257,6 +267,7 @@ impl AsyncRead for CountedIo {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, buffer))?;
         self.pending += buffer.filled().len() - before;
+        // Count the memory for the bytes that exceed the buffer's largest size so far.
         let growth = self.pending.saturating_sub(self.read_buffer.amount());
         self.full = self.read_buffer.grow(growth).err();
         if self.full.is_some() {

@@ -1,5 +1,7 @@
-//! The `Check` method of `envoy.service.auth.v3.Authorization`. The field numbers are from Envoy's
-//! `external_auth.proto` and `attribute_context.proto`. Unused fields are omitted.
+//! Asks an external authorization service over gRPC whether a request is allowed.
+//!
+//! It calls the `Check` method of `envoy.service.auth.v3.Authorization`. The field numbers are from
+//! Envoy's `external_auth.proto` and `attribute_context.proto`. Unused fields are omitted.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +14,7 @@ use super::{CheckedRequest, Decision};
 use crate::Endpoint;
 
 const CHECK: &str = "/envoy.service.auth.v3.Authorization/Check";
-/// A message is preceded by a compression flag and its length.
+/// A gRPC message is preceded by a compression flag (one byte) and its length (four bytes).
 const PREFIX_BYTES: usize = 5;
 
 #[derive(Message)]
@@ -84,7 +86,8 @@ struct CheckResponse {
     ok_response: Option<OkResponse>,
 }
 
-/// `google.rpc.Status` or Envoy's `HttpStatus`.
+/// `google.rpc.Status` in a `CheckResponse`, where the code 0 allows the request. In a `DeniedResponse` it is Envoy's
+/// `HttpStatus`, whose code is an HTTP status. Both have the same layout.
 #[derive(Message)]
 struct Status {
     #[prost(int32, tag = "1")]
@@ -123,11 +126,13 @@ struct Header {
     key: String,
     #[prost(bytes = "vec", tag = "2")]
     value: Vec<u8>,
+    /// Takes precedence over `value` unless it is empty.
     #[prost(bytes = "vec", tag = "3")]
     raw_value: Vec<u8>,
 }
 
-/// Calls `Check` at one endpoint. `context` holds the context extensions.
+/// Calls `Check` at one address of the service. `context` has the key-value pairs that the policy passes to the service
+/// (Envoy's context extensions).
 pub(super) async fn check(
     endpoint: &Endpoint,
     settings: &ExtAuth,
@@ -177,6 +182,7 @@ fn http_request(settings: &ExtAuth, request: CheckedRequest<'_>) -> HttpRequest 
     let pseudo = [(":authority", host), (":method", method), (":path", request.path), (":scheme", scheme)];
     let mut headers: BTreeMap<String, String> =
         pseudo.map(|(name, value)| (name.into(), value.into())).into();
+    // An empty list means all headers. The values of a repeated header are joined with commas.
     let is_wanted = |name| settings.request_headers.is_empty() || settings.request_headers.contains(name);
     for name in request.headers.keys().filter(|name| is_wanted(*name)) {
         let values =
@@ -200,8 +206,11 @@ fn http_request(settings: &ExtAuth, request: CheckedRequest<'_>) -> HttpRequest 
 fn decision(
     CheckResponse { status, denied_response, ok_response }: CheckResponse,
 ) -> Result<Decision, String> {
-    // An empty message must not allow a request.
-    let is_allowed = status.map_or(ok_response.is_some(), |status| status.code == 0);
+    let is_allowed = match status {
+        Some(status) => status.code == 0,
+        // Without a status, only an explicit `ok_response` allows the request. An empty message does not.
+        None => ok_response.is_some(),
+    };
     if is_allowed {
         let OkResponse { headers, headers_to_remove } = ok_response.unwrap_or_default();
         // A header replaces the request's header of that name, unless it is marked to be appended.
@@ -213,6 +222,7 @@ fn decision(
     }
 
     let DeniedResponse { status, headers, body } = denied_response.unwrap_or_default();
+    // The client gets the service's response. A missing, invalid or 1xx status becomes 403.
     let status = status.and_then(|status| StatusCode::from_u16(status.code.try_into().ok()?).ok());
     let mut response = Response::new(Bytes::from(body));
     *response.status_mut() =

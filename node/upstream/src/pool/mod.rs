@@ -9,6 +9,9 @@
 //! Pool state is keyed by backend name and endpoint address, and survives configuration changes.
 //!
 //! An *endpoint picker* is a service of the Gateway API Inference Extension that chooses an endpoint for each request.
+//!
+//! A model server caches the start of recent prompts, so it is faster for a prompt that starts the same way. Prompts
+//! are hashed in *blocks* of a fixed size, and the *prefix index* remembers which endpoint has been sent which blocks.
 
 pub(crate) mod picker;
 mod prefix;
@@ -77,6 +80,7 @@ pub(crate) struct PoolHandle {
     loads: Vec<Arc<EndpointLoad>>,
     /// The endpoint picker, if any, and the behavior while it is unavailable.
     pub picker: Option<(Arc<Picker>, PickerFailureMode)>,
+    /// Reads the endpoints' metrics in the background until it is dropped.
     _scraper: Option<Scraper>,
 }
 
@@ -104,6 +108,7 @@ impl Pools {
         let pool = Arc::clone(known.entry(backend.name.clone()).or_default());
         let loads = pool.sync_endpoints(addresses);
 
+        // The scraper uses the first endpoint's connection settings for all. A pool without endpoints has no scraper.
         let transport =
             backend.endpoints.first().map(|endpoint| TransportConfig::for_endpoint(backend, endpoint));
         let scraper = transport.map(|transport| {
@@ -167,6 +172,7 @@ impl EndpointLoad {
     fn score_inputs(&self, cached_share: f64) -> ScoreInputs {
         let Scrape { metrics, in_flight, .. } =
             *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);
+        // The metrics are slightly old. This node's requests that have started or ended since then correct them.
         let in_flight_delta = f64::from(self.in_flight.load(Ordering::Relaxed)) - f64::from(in_flight);
         ScoreInputs { metrics, in_flight_delta, cached_share, distance: Distance::Far }
     }
@@ -187,23 +193,26 @@ impl PoolHandle {
         self.pool.requests.fetch_add(1, Ordering::Relaxed);
         let mut prefixes = self.pool.prefixes.lock().unwrap_or_else(PoisonError::into_inner);
         let hashes = prefixes.hashes(prompt);
+        // For each endpoint's ID, how many blocks at the start of the prompt it has probably cached.
         let mut cached_blocks: HashMap<u32, usize> = HashMap::new();
-        prefixes.for_each_match(&hashes, |server, blocks| {
-            let matched = cached_blocks.entry(server).or_default();
-            // Count only consecutive blocks, because a cached prefix cannot have gaps.
-            *matched += usize::from(*matched + 1 == blocks);
+        prefixes.for_each_match(&hashes, |endpoint_id, block_number| {
+            let matched = cached_blocks.entry(endpoint_id).or_default();
+            // Blocks are numbered from 1. Only consecutive ones count, because a cached prefix cannot have gaps.
+            if block_number == *matched + 1 {
+                *matched += 1;
+            }
         });
 
-        let share = |load: &EndpointLoad| {
+        let mut inputs: SmallVec<[(usize, ScoreInputs); 16]> = SmallVec::new();
+        for (index, load) in self.loads.iter().enumerate() {
+            let Some(distance) = usable(index) else { continue };
             let blocks = cached_blocks.get(&load.id).copied().unwrap_or(0);
-            as_f64(blocks) / as_f64(hashes.len().max(1))
-        };
-        let usable = (0..self.loads.len()).filter_map(|index| Some((index, usable(index)?)));
-        let score_input = |(index, distance): (usize, _)| {
-            (index, ScoreInputs { distance, ..self.loads[index].score_inputs(share(&self.loads[index])) })
-        };
-        let inputs: SmallVec<[_; 16]> = usable.map(score_input).collect();
+            let cached_fraction = as_f64(blocks) / as_f64(hashes.len().max(1));
+            inputs.push((index, ScoreInputs { distance, ..load.score_inputs(cached_fraction) }));
+        }
+
         let order = score::order(&inputs, rand::random());
+        // The best endpoint will probably get this prompt, and then have it cached.
         if let Some(first) = order.first() {
             prefixes.record(&hashes, self.loads[*first].id);
         }

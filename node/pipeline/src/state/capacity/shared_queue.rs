@@ -1,10 +1,12 @@
 //! A queue for provider capacity that concurrent requests share, with the task that polls it.
 //!
+//! A *Capacity* is a resource that describes a provider's limits. Requests wait in its queue until they fit.
+//!
 //! The `Queue` only decides, and this file carries out its decisions. A request that the queue admits gets a `Turn`.
 //! The limits hold across nodes because they are budgets in the quota state, which are paid in two ways.
 //!
-//! A *meter* is a limit per minute, such as tokens. The queue admits requests on credit, and then asks for a *draw*: an
-//! amount that is leased from the meter's budget to repay that credit.
+//! A *meter* is a limit per minute, such as tokens. The queue admits requests first and pays afterwards, so that they
+//! do not wait for the leader. It pays with a *draw*: an amount that is leased from the meter's budget and spent.
 //!
 //! A *slot* is one unit of a concurrency limit. It is leased before a request is admitted, and held until its turn
 //! ends.
@@ -32,19 +34,22 @@ use super::{QueueId, Queues, Turn};
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// An unused queue is dropped after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
-/// A queue that has learned a limit is kept longer.
+/// A queue that has learned a limit from the provider's responses is kept longer, so that the limit is not lost.
 const LEARNED_IDLE_TIMEOUT: Duration = Duration::from_mins(30);
-/// The result of a lease when this node has no global wallet, or no bucket for the queue.
+/// The result of a lease when this node has no global wallet (the one that leases from the leader), or no bucket for
+/// the queue. The part and the budget ID are placeholders.
 const UNREACHABLE: Refused = Refused { part: 0, reason: RefusalReason::NoBucket { budget: BudgetId(0) } };
 
 /// A queue and its waiting requests.
 pub(crate) struct SharedQueue {
     id: QueueId,
-    /// Its backend and its model. Each is empty unless the Capacity has a queue for each.
+    /// The names of the queue's backend and model. The first is empty unless the Capacity has one queue per backend,
+    /// and the second unless it has one per model.
     pub(super) subject: [String; 2],
     member: Arc<Member>,
     config: Config,
     state: Mutex<State>,
+    /// Wakes the polling task when the queue has work.
     is_busy: Notify,
 }
 
@@ -55,7 +60,7 @@ struct State {
     pool: Option<PoolGauge>,
     /// Dropping a sender tells its request that it was evicted.
     waiting: BTreeMap<Ticket, oneshot::Sender<Turn>>,
-    /// The local bucket of each meter, and under `None` that of the slots.
+    /// A cache of the local bucket of each meter. The entry for `None` is the bucket of the concurrency slots.
     local_buckets: Vec<(Option<Meter>, Arc<LocalBucket>)>,
     /// Whether a `draw_slot` task is running. There is at most one.
     is_drawing_slot: bool,
@@ -142,7 +147,7 @@ impl SharedQueue {
                 let timeout =
                     if self.with(|queue| queue.has_learned()) { LEARNED_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
                 let mut by_id = queues.lock();
-                // Only the table and this task refer to a queue without requests.
+                // Two references mean that only `queues` and this task hold the queue, and no request does.
                 if Arc::strong_count(&self) == 2 && self.idle_for() >= timeout {
                     by_id.remove(&self.id);
                     return;
@@ -179,6 +184,8 @@ impl SharedQueue {
         let latency_ms = wallet.map_or(0, |wallet| millis(wallet.latency()));
         let mut admitted = Vec::new();
         loop {
+            // `Supply` tells the queue what is at hand: one slot or none, the room in the backend's pool, and how long
+            // a lease takes.
             let headroom = state.pool.as_ref().and_then(PoolGauge::headroom);
             let supply = Supply { slots: slot.is_some().into(), headroom, latency_ms };
             for event in state.queue.poll(supply, clock::now()) {
@@ -204,6 +211,7 @@ impl SharedQueue {
                 && let Some(local_bucket) = self.local_bucket(&mut state, None)
                 && let Some(wallet) = wallet
             {
+                // The max wait is 0 ms, so this succeeds only if the node's lease already has a slot.
                 let lease = wallet.lease(Part { local_bucket: &local_bucket, amount: 1 }, 0);
                 slot = lease.now_or_never().and_then(Result::ok);
             }
@@ -234,6 +242,7 @@ impl SharedQueue {
         let result = self.lease(Some(draw.meter), draw.amount, latency_ms).await;
         let outcome = DrawResult::of(&result);
         if let Ok(reservation) = result {
+            // An empty list of actual costs spends all that was reserved.
             drop(reservation.spend(&[]));
         }
         self.update(|queue| queue.end_draw(draw, outcome, clock::now()));
@@ -242,6 +251,7 @@ impl SharedQueue {
     /// Leases one concurrency slot, and offers it to the queue.
     async fn draw_slot(self: Arc<Self>, latency_ms: u64) {
         let result = self.lease(None, 1, latency_ms).await;
+        // After a failure, tell the queue at once, and then pause before another draw can start.
         if result.is_err() {
             self.update(|queue| queue.end_slot_draw(DrawResult::of(&result), clock::now()));
             tokio::time::sleep(POLL_INTERVAL).await; // The wallet would repeat its denial at once.
@@ -252,7 +262,8 @@ impl SharedQueue {
         self.poll(state, result.ok());
     }
 
-    /// Leases from the global quota state. A regional group would keep a part of the bucket for its own nodes.
+    /// Leases `amount` of a meter, or of the concurrency slots if `meter` is `None`. It always uses the global wallet,
+    /// because a regional group would keep a part of the bucket for its own nodes.
     async fn lease(
         &self,
         meter: Option<Meter>,
@@ -261,7 +272,8 @@ impl SharedQueue {
     ) -> Result<WalletReservation, Refused> {
         let local_bucket = {
             let mut state = self.lock();
-            state.local_buckets.retain(|(known, _)| *known != meter); // The budget may have changed.
+            // Drop the cached bucket and look it up again, because the budget may have changed.
+            state.local_buckets.retain(|(known, _)| *known != meter);
             self.local_bucket(&mut state, meter)
         };
         let (wallet, local_bucket) =
@@ -278,6 +290,7 @@ impl SharedQueue {
         let (budget, terms) = self.member.node.replica().with_state(|replicated| {
             replicated.quota().budget(&name).map(|(id, budget)| (id, Terms::of(budget)))
         })?;
+        // All queues of a Capacity use the same budgets, each with buckets of its own.
         let key = Key(format!("{:016x}-{}", self.id, meter.map_or("slots", Meter::name)).into());
         let local_bucket =
             self.member.wallet.global()?.local_bucket(&BucketName { budget, key }, &terms).ok()?;
@@ -291,8 +304,9 @@ impl SharedQueue {
 }
 
 impl Waiting {
-    /// The turn, if the request need not wait. Otherwise `turn` can still be awaited, even if the request was evicted.
+    /// Returns the turn if the request was admitted at once. Otherwise the caller can await `turn`.
     pub(crate) fn take_turn(&mut self) -> Option<Turn> {
+        // `try_recv` would use up the channel of an evicted request, which could then not be awaited.
         if self.turn.is_empty() { None } else { self.turn.try_recv().ok() }
     }
 }

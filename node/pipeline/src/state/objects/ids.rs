@@ -2,9 +2,14 @@
 //!
 //! ```text
 //! ID         resp_ tg0x base32(nonce, encrypt(flags, owner, account, provider's ID))
-//! name       tg0n base32(tag, key) _ the client's name         marks an owner's objects in a provider's list
+//! name       tg0n base32(tag, key number) _ the client's name
 //! reasoning  tg0r base32(account) _ the provider's text
 //! ```
+//!
+//! - An *ID* keeps the provider's prefix, such as `resp_`, and hides the rest.
+//! - A *name*, such as a file name, is marked before it goes to the provider. The provider lists all objects of an
+//!   account together, and the mark shows which of them belong to an owner.
+//! - Encrypted *reasoning* is marked with its account, because only that account can decrypt it.
 //!
 //! The nonce is a MAC of the plaintext (SIV, RFC 5297), so one object always gets the same ID.
 //!
@@ -22,7 +27,7 @@ pub(crate) const MARKER: &str = "tg0";
 const ID_MARKER: &str = "tg0x";
 const NAME_MARKER: &str = "tg0n";
 const REASONING_MARKER: &str = "tg0r";
-/// The length of ten bytes in base32.
+/// The length of the base32 part of a marked name or reasoning, which encodes ten bytes.
 const TAG_CHARS: usize = 16;
 /// The prefixes that stay readable, because clients and people tell objects apart by them.
 const PREFIXES: [&str; 12] = [
@@ -48,11 +53,11 @@ pub struct Owner(pub(crate) [u8; 8]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackendId([u8; 6]);
 
-/// Where an object is stored. A key's number survives the rotation of its secret.
+/// Where an object is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProviderAccount {
     pub backend: BackendId,
-    /// 0 if the backend has no API keys.
+    /// The number of the backend's API key, or 0 if it has none. The number stays the same when the secret is rotated.
     pub key: u32,
 }
 
@@ -61,8 +66,9 @@ pub struct ProviderAccount {
 pub struct Origin {
     pub owner: Owner,
     pub account: ProviderAccount,
-    /// The object refers to objects that a client named by the provider's ID. They may belong to anybody, so the IDs
-    /// within this object must not be encrypted for its owner.
+    /// Whether the object refers to other objects that a client named by the provider's ID. Those may belong to
+    /// anybody. The IDs within this object must then not be encrypted for its owner, because that would grant access to
+    /// them.
     pub(crate) has_unowned: bool,
 }
 
@@ -75,11 +81,12 @@ pub struct ObjectCipher {
 impl ObjectCipher {
     pub(crate) fn new(key: [u8; 32]) -> Self {
         let mac = hmac::Key::new(hmac::HMAC_SHA256, &key);
+        // The encryption key is derived from the MAC key.
         let cipher = UnboundKey::new(&CHACHA20_POLY1305, hmac::sign(&mac, b"cipher").as_ref());
         Self { mac, cipher: LessSafeKey::new(cipher.expect("the cipher takes a 32-byte key")) }
     }
 
-    /// The secret of guardrails' placeholders.
+    /// The secret from which Guardrails derive the placeholders for masked values.
     pub(crate) fn mask_secret(&self) -> [u8; 32] {
         self.tag(&[b"masks"])
     }
@@ -103,6 +110,8 @@ impl ObjectCipher {
         let (directory, segment) = split_last_segment(provider_id);
         let prefix = PREFIXES.into_iter().find(|prefix| segment.starts_with(prefix)).unwrap_or_default();
         let rest = &segment.as_bytes()[prefix.len()..];
+        // The plaintext is one byte of flags, the owner, the account, and the provider's ID without its prefix. The
+        // prefix is authenticated but not encrypted.
         let mut data =
             [&[u8::from(origin.has_unowned)], &origin.owner.0[..], &origin.account.to_bytes(), rest].concat();
         let nonce: [u8; NONCE_LEN] = self.tag(&[b"nonce", prefix.as_bytes(), &data]);
@@ -134,7 +143,8 @@ impl ObjectCipher {
         Some((origin, [directory, prefix, std::str::from_utf8(rest).ok()?].concat()))
     }
 
-    /// The prefix for the name of an object that is listed. Providers know nothing else that could mark its owner.
+    /// The prefix that marks an object's name as its owner's. The name is the only field that a provider stores and
+    /// lists for the gateway.
     pub fn name_prefix(&self, Origin { owner, account, .. }: Origin) -> String {
         let tag: [u8; 6] = self.tag(&[b"name", &owner.0, &account.backend.0]);
         format!("{NAME_MARKER}{}_", BASE32.encode(&[&tag[..], &account.key.to_le_bytes()].concat()))
@@ -142,7 +152,8 @@ impl ObjectCipher {
 
     /// The origin of a listed object, if its name has the prefix of `owner`.
     pub fn origin_of_name(&self, name: &str, owner: Owner, backend: BackendId) -> Option<Origin> {
-        // The tag has an account's layout: six bytes, and then the key's number.
+        // The prefix has six bytes of MAC and then the key's number. An account has the same layout, so its parser
+        // extracts the number. The MAC is verified by building the prefix again.
         let (tag, _) = split_tag(name, NAME_MARKER)?;
         let key = ProviderAccount::from_bytes(tag).key;
         let origin = Origin { owner, account: ProviderAccount { backend, key }, has_unowned: false };
@@ -153,6 +164,7 @@ impl ObjectCipher {
     fn tag<const N: usize>(&self, parts: &[&[u8]]) -> [u8; N] {
         let mut context = hmac::Context::with_key(&self.mac);
         for part in parts {
+            // The length keeps different splits of the same bytes apart.
             context.update(&(part.len() as u64).to_le_bytes());
             context.update(part);
         }
@@ -165,8 +177,8 @@ impl Owner {
         hex::encode(self.0)
     }
 
-    /// A session hash for backend affinity. With it, all of an owner's new objects are in one account and can be used
-    /// together.
+    /// A hash that takes the place of a session when a backend and key are chosen. It sends all of an owner's new
+    /// objects to one account, so that they can be used together.
     pub(crate) const fn session(self) -> u32 {
         let [a, b, c, d, ..] = self.0;
         u32::from_le_bytes([a, b, c, d])
@@ -184,6 +196,7 @@ impl ProviderAccount {
         split_tag(marked, REASONING_MARKER).map(|(bytes, content)| (Self::from_bytes(bytes), content))
     }
 
+    /// Six bytes for the backend, and then four for the key's number.
     fn to_bytes(self) -> [u8; 10] {
         let mut bytes = [0; 10];
         bytes[..6].copy_from_slice(&self.backend.0);

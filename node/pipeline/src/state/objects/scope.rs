@@ -32,7 +32,7 @@ pub struct Scope {
     policy: ObjectPolicy,
     consumer: Owner,
     team: Option<Owner>,
-    /// The provider's ID and the client's ID of each object in the request.
+    /// The provider's ID and the client's ID of each object in the request, sorted by the provider's ID.
     known: Vec<(String, String)>,
     /// The account that can serve the request.
     pub(crate) pin: Option<Pin>,
@@ -62,10 +62,12 @@ pub(crate) enum Need {
     History,
 }
 
-/// Whether the `id` fields of a response are those of stored objects.
+/// What to do with a response's own `id` fields, as opposed to its references to other objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnIds {
+    /// They name stored objects, so they are replaced with the gateway's IDs.
     Stored,
+    /// They name nothing that a client could fetch, so they stay as they are.
     Unchanged,
 }
 
@@ -86,7 +88,8 @@ pub(crate) enum Involvement {
 }
 
 impl Involvement {
-    /// Returns `None` if the request can be forwarded unread. Searches substrings, so false positives are possible.
+    /// Returns `None` if the request has nothing to do with stored objects, so that it need not be parsed. This only
+    /// searches for substrings, so it may return `Some` needlessly.
     pub(crate) fn of(endpoint: Endpoint, body: &[u8], policy: ObjectPolicy) -> Option<Self> {
         static WORDS: LazyLock<[Finder<'_>; 3]> =
             LazyLock::new(|| [ids::MARKER, "\"thread\"", "\"code_execution_"].map(Finder::new));
@@ -95,6 +98,7 @@ impl Involvement {
         if matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::CreateCache) {
             return Some(Self::Response(OwnIds::Stored));
         }
+        // Under `GatewayOnly`, every request is parsed, because the provider's IDs must be refused.
         let has_ids = policy.ids == ObjectIds::GatewayOnly || has(marker);
         // Of the remaining APIs, only Anthropic's Messages has responses that name stored objects. A message's own ID
         // is that of a stored object only within a thread.
@@ -103,6 +107,7 @@ impl Involvement {
         } else if has(thread) && fields::has_member(body, "thread") {
             Some(Self::Response(OwnIds::Stored))
         } else {
+            // Anthropic's code execution tool creates containers and files, which the response names.
             (has_ids || has(code)).then_some(Self::Response(OwnIds::Unchanged))
         }
     }
@@ -123,7 +128,8 @@ impl Scope {
         }
     }
 
-    /// Everybody whose objects the caller may use. An object stays with its team if the route stops sharing.
+    /// The owners whose objects the caller may use: its consumer and its team. The team is included even if the route
+    /// does not share new objects, because earlier ones may have been shared.
     pub fn owners(&self) -> impl Iterator<Item = Owner> {
         [Some(self.consumer), self.team].into_iter().flatten()
     }
@@ -136,7 +142,8 @@ impl Scope {
         }
     }
 
-    /// Returns the origin and the provider's ID of an object of the caller. `param` is where the request names it.
+    /// Decrypts a gateway ID, and returns the object's origin and the provider's ID. Fails unless the caller owns the
+    /// object. `param` is the request field to name in that error.
     pub fn open(&mut self, id: &str, param: Option<&str>) -> Result<(Origin, String), Refusal> {
         let opened = self.cipher.decrypt(id);
         let owned = opened.filter(|(origin, _)| self.owners().any(|owner| owner == origin.owner));
@@ -146,7 +153,7 @@ impl Scope {
         Ok((origin, provider_id))
     }
 
-    /// Returns a JSON body with the provider's IDs.
+    /// Replaces the gateway's IDs in a JSON body with the provider's.
     pub fn resolve(&mut self, body: &Bytes) -> Result<Bytes, Refusal> {
         let found = fields::find_in_request(body).map_err(Refusal::Malformed)?;
         let mut changes = Vec::new();
@@ -155,6 +162,7 @@ impl Scope {
                 changes.push((field, value));
             }
         }
+        // The conversation would later return the unowned IDs encrypted for the caller, as if the caller owned them.
         if self.has_unowned && self.has_conversation {
             let message = "a conversation that this gateway created cannot take the provider's IDs; \
                            upload the file or create the object through this gateway";
@@ -170,7 +178,8 @@ impl Scope {
     ) -> Result<Option<String>, Refusal> {
         let need = match role {
             Role::Own | Role::Name => return Ok(None),
-            // Diagnostics are no reason to give up failover.
+            // A `Comparison` names an earlier response only for diagnostics. Its ID is translated, but it does not pin
+            // the request, because that would prevent failover.
             Role::Comparison if ids::is_gateway_id(value) => {
                 let (_, provider_id) = self.open(value, Some(key))?;
                 return Ok(Some(provider_id));
@@ -182,6 +191,8 @@ impl Scope {
             Role::History | Role::Compaction => Need::History,
         };
 
+        // Reasoning and compacted conversations are encrypted by the provider, and marked with their account. Any other
+        // value is an ID, either the gateway's or the provider's.
         let (account, resolved) = if matches!(role, Role::Reasoning | Role::Compaction) {
             let Some((account, content)) = ProviderAccount::of_reasoning(value) else { return Ok(None) };
             (account, content.to_owned())
@@ -281,8 +292,8 @@ impl Rewriter {
     /// The value that the client gets for a field of the response, or `None` to leave it unchanged.
     fn new_value(&self, Field { role, value, .. }: &Field<'_>) -> Option<String> {
         let Scope { known, cipher, .. } = &self.scope;
-        let as_sent = known.binary_search_by(|(known, _)| known.as_str().cmp(value));
-        match (role, as_sent) {
+        let known_index = known.binary_search_by(|(known, _)| known.as_str().cmp(value));
+        match (role, known_index) {
             (Role::Name, _) => ids::without_name_prefix(value).map(str::to_owned),
             (Role::Reasoning | Role::Compaction, _) => Some(self.origin.account.mark_reasoning(value)),
             // The request named this object, so the client gets back the ID that it sent.
@@ -292,6 +303,8 @@ impl Rewriter {
             }
             (Role::Own, _) => (self.own_ids == OwnIds::Stored).then(|| cipher.encrypt(self.origin, value)),
             (Role::History | Role::Reference | Role::Comparison, _) => {
+                // If the request named objects of unknown owners, a reference may be to one of them. Encrypting it
+                // would make the caller its owner.
                 (!self.origin.has_unowned).then(|| cipher.encrypt(self.origin, value))
             }
         }

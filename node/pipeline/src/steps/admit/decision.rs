@@ -1,21 +1,27 @@
 //! The reservation decision: how many output tokens to reserve for a request, and how to keep the response within them.
 //!
-//! | budgets | response | first choice | fallbacks |
-//! | --- | --- | --- | --- |
-//! | ample | any | the max length | |
-//! | scarce | can be stopped | the p90 length and a lead, extended while it streams | the p90; the median; finally all that is left, as a cap |
-//! | scarce, with large reservations | can be stopped | a safe length, extended while it streams | all that is left, as a cap |
-//! | scarce | cannot be stopped | a share of what is left, as a cap | a safe length, or all that is left if that is less |
+//! All lengths are in output tokens. A budget is *ample* if it has far more left than the request's max cost, and
+//! *scarce* otherwise. If all budgets are ample, the max length is reserved. Otherwise less is reserved, in one of two
+//! ways:
 //!
-//! A budget is *ample* if it has far more left than the request's max cost, and *scarce* otherwise. Lengths are in
-//! output tokens. A *cap* is a max length that is sent to the upstream. A *safe length* is one that hardly any response
-//! exceeds. A *large reservation* is far above what its request is likely to use.
+//! - A *growing* reservation starts small and is extended while the response streams. That requires a response that the
+//!   gateway can stop when the budget runs out.
+//! - A *capped* reservation has a fixed length, which is sent to the upstream as the response's max length (its *cap*).
+//!
+//! The decision is a list of sizes to try in turn. For scarce budgets, they are:
+//!
+//! | response | first choice | fallbacks |
+//! | --- | --- | --- |
+//! | can be stopped | the p90 length plus a lead, growing | the p90; the median; all that is left, capped |
+//! | can be stopped, but competes with large reservations | a safe length, growing | all that is left, capped |
+//! | cannot be stopped | a fraction of what is left, capped | a safe length, or all that is left if that is less |
+//!
+//! A *lead* is output that is reserved ahead of the response, so that it can go on while its reservation is extended. A
+//! *safe length* is one that hardly any response exceeds. A *large reservation* is far above what its request is likely
+//! to use. A *share* in this file is a fraction of a balance, not a lease.
 //!
 //! If the missing quota is reserved by other requests but not yet spent, the caller waits instead of trying a length
 //! that may be too short, because a short reservation truncates the response.
-//!
-//! A *lead* is output that is reserved ahead of the response, so that it can go on while its reservation is extended. A
-//! *share* in this file is a fraction of a balance, not a lease.
 
 use std::ops::RangeInclusive;
 
@@ -23,26 +29,28 @@ use smallvec::{SmallVec, smallvec};
 use tollgate_ratelimit::response::{DeliveryMode, has_headroom};
 use tollgate_ratelimit::unit::Amount;
 
-/// The p90 and median lengths assumed for an unknown model. They are small so that a small budget serves several requests at
-/// once; reservations grow as needed.
+/// The p90 and median lengths assumed for an unknown model. They are small so that a small budget serves several
+/// requests at once. Reservations grow as needed.
 const DEFAULT_P90_LENGTH: u64 = 64;
 const DEFAULT_MEDIAN_LENGTH: u64 = 32;
 /// The Responses API rejects a lower cap, and a shorter response is useless.
 const MIN_CAP: u64 = 16;
 /// A capped response gets 1/N of the remaining budget, which leaves some for other requests.
-const SHARE: u64 = 8;
-/// Replaces `SHARE` when no other request is using the budget.
-const SHARE_ALONE: u64 = 2;
-/// A growing reservation starts with a lead if the whole costs at most 1/N of the remaining budget.
-const LEAD_SHARE: u64 = 64;
+const CAP_DIVISOR: u64 = 8;
+/// Replaces `CAP_DIVISOR` when no other request is using the budget.
+const CAP_DIVISOR_ALONE: u64 = 2;
+/// A growing reservation gets as much lead as keeps its output within 1/N of the remaining budget.
+const LEAD_DIVISOR: u64 = 64;
 /// A request keeps its own max length if that costs at most 1/N of the remaining budget.
-const UNCHANGED_SHARE: u64 = 4;
+const UNCHANGED_DIVISOR: u64 = 4;
 /// The safe length while response lengths are unknown. OpenAI advises to leave this much for reasoning and output.
 /// <https://developers.openai.com/api/docs/guides/reasoning>
 const DEFAULT_SAFE_LENGTH: u64 = 25_000;
 /// If lengths vary, the safe length is N times the longest response so far, and at least `MIN_SAFE_LENGTH`.
 const SAFETY_FACTOR: u64 = 4;
 const MIN_SAFE_LENGTH: u64 = 8_192;
+/// If lengths hardly vary, the safe length is only N times the longest response so far.
+const UNIFORM_SAFETY_FACTOR: u64 = 2;
 
 /// One amount for each budget that covers the request.
 pub(super) type Amounts = SmallVec<[Amount; 8]>;
@@ -76,7 +84,8 @@ pub(super) struct Demand {
     pub(super) max_length: u64,
     pub(super) is_streamed: bool,
     pub(super) limits: Limited,
-    /// None until the input has been counted.
+    /// `None` in the first decision, which uses only an upper bound of the input. It is set once the input has been
+    /// counted.
     pub(super) history: Option<History>,
 }
 
@@ -99,18 +108,19 @@ pub(super) struct History {
     /// The longest recent response.
     pub(super) longest: Option<u64>,
     pub(super) has_uniform_lengths: bool,
-    /// The longest cap that the cluster has not refused.
+    /// The longest length to consider. It is lowered each time the cluster refuses a length.
     pub(super) ceiling: u64,
     /// Tokens that the provider generates before it reacts to a disconnect.
     pub(super) tokens_in_flight: u64,
-    /// Tokens that let a response continue while the cluster stalls.
+    /// The full lead: enough tokens for the response to continue while the cluster stalls.
     pub(super) lead_tokens: u64,
-    /// Tokens that the provider generates while a slow cluster grants a lease. Every growing reservation includes them.
+    /// The part of the lead that every growing reservation includes: the tokens that the provider generates while a
+    /// slow cluster grants a lease.
     pub(super) min_lead_tokens: u64,
     /// Whether the gateway sees all billed output and can stop it.
     pub(super) is_stoppable: bool,
-    /// Whether recent requests have reserved far more of these budgets than they used. Such a request can take the quota
-    /// that a small reservation needs to grow.
+    /// Whether recent requests have reserved far more of these budgets than they used. Such a request can take the
+    /// quota that a small reservation needs to grow.
     pub(super) has_large_reservations: bool,
     /// Whether the actual input is likely to be far below its upper bound.
     pub(super) has_loose_input: bool,
@@ -123,7 +133,7 @@ pub(super) struct History {
 pub(super) struct Budgets<'a> {
     /// What the request costs each budget with a response of this length.
     pub(super) cost: &'a dyn Fn(u64) -> Amounts,
-    /// None for a shadow budget, which never refuses.
+    /// What the budget at an index has left. `None` for a shadow budget, which only records usage and never refuses.
     pub(super) balance: &'a dyn Fn(usize, Balance) -> Option<Amount>,
     /// Whether the budget reserves tokens or money, not just one unit per request.
     pub(super) counts_usage: &'a dyn Fn(usize) -> bool,
@@ -134,9 +144,9 @@ pub(super) struct Budgets<'a> {
 pub(super) enum Balance {
     /// Unspent in this node's leases.
     Leased,
-    /// This node's share of what remains after the waiting requests.
+    /// This node's portion of `Available`.
     NodeShare,
-    /// What remains after the waiting requests.
+    /// What this node could reserve, minus what its waiting requests need.
     Available,
     /// All that is not spent, including what other nodes have leased and other requests have reserved.
     Unspent,
@@ -148,11 +158,13 @@ pub(super) enum Balance {
 pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> ReservationSizes {
     let max_length = demand.max_length;
     match (demand.limits, demand.history) {
+        // A budget is scarce, so the upper bound of the input is too rough.
         (Limited::Input | Limited::Output, None) if !budgets.are_ample(demand) => ReservationSizes::new(),
         (Limited::Output, Some(history)) if history.is_stoppable && !history.has_large_reservations => {
             growing(max_length, &history, budgets)
         }
         (Limited::Output, Some(history)) => capped(max_length, &history, budgets),
+        // All budgets are ample, or none limits the output.
         (Limited::Requests | Limited::Input | Limited::Output, _) => {
             smallvec![ReservationSize {
                 length: max_length,
@@ -171,13 +183,13 @@ fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reserva
     let median = history.median_length.unwrap_or(DEFAULT_MEDIAN_LENGTH).saturating_add(margin);
     // The first choice adds as much of the full lead as the budgets can spare.
     let further_lead = history.lead_tokens.saturating_sub(history.min_lead_tokens);
-    let with_lead = longest_affordable(p90..=p90.saturating_add(further_lead).saturating_add(1), |length| {
-        budgets.fits_share(length, LEAD_SHARE)
-    });
+    let search_end = p90.saturating_add(further_lead).saturating_add(1); // The search excludes its end.
+    let with_lead = longest_affordable(p90..=search_end, |length| budgets.fits_share(length, LEAD_DIVISOR));
     let mut sizes = descending([with_lead, p90, median], max_length, OutputControl::Growing);
     sizes[0].is_generous = sizes[0].length > p90;
-    // The last choice takes all that is unspent, including other nodes' leases, but no less than the median. It is tried
-    // even if it seems unaffordable, because only the leader's refusal is final.
+    // The last choice is a cap: the longest length that all unspent quota pays for, including other nodes' leases. It
+    // is at least the median without the margin. It is tried even if it seems unaffordable, because only the leader's
+    // refusal is final.
     let min = history.median_length.unwrap_or(0).max(MIN_CAP);
     let affordable = longest_affordable(min..=median, |length| budgets.can_afford(length, Balance::Unspent));
     if sizes.iter().all(|longer| longer.length > affordable) {
@@ -195,25 +207,22 @@ fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reservat
     let (min, safe) = min_and_safe_length(history, budgets);
     // The min length is tried even if it seems unaffordable, because only the leader's refusal is final.
     let min = min.max(MIN_CAP).min(max_length);
-    let longest = |fits: &dyn Fn(u64) -> bool| {
-        longest_affordable(min..=max_length.min(history.ceiling).saturating_add(1), fits)
-    };
-    // `all` is the longest length that the unspent quota pays for.
-    let all = longest(&|length| budgets.can_afford(length, Balance::Unspent));
-    let safe = safe.max(min).min(all);
+    let search_end = max_length.min(history.ceiling).saturating_add(1); // The search excludes its end.
+    let longest = |fits: &dyn Fn(u64) -> bool| longest_affordable(min..=search_end, fits);
+    let affordable = longest(&|length| budgets.can_afford(length, Balance::Unspent));
+    let safe = safe.max(min).min(affordable);
+
     // A response that can be stopped starts at the safe length. It may grow only if the budgets have more than that.
     if history.is_stoppable {
-        return descending(
-            [safe],
-            max_length,
-            if safe < all { OutputControl::Growing } else { OutputControl::Capped },
-        );
+        let control = if safe < affordable { OutputControl::Growing } else { OutputControl::Capped };
+        return descending([safe], max_length, control);
     }
+
     // The request keeps its own max length if the budgets can pay for it and other requests would not miss the quota.
     // Otherwise it is capped at a fraction of the balance, and falls back to the safe length.
     let is_unchanged =
-        all == max_length && (history.is_alone || budgets.fits_share(max_length, UNCHANGED_SHARE));
-    let divisor = if history.is_alone { SHARE_ALONE } else { SHARE };
+        affordable == max_length && (history.is_alone || budgets.fits_share(max_length, UNCHANGED_DIVISOR));
+    let divisor = if history.is_alone { CAP_DIVISOR_ALONE } else { CAP_DIVISOR };
     let fair = if is_unchanged { max_length } else { longest(&|length| budgets.fits_share(length, divisor)) };
     let mut sizes = descending([fair.max(safe), safe], max_length, OutputControl::Capped);
     sizes[0].is_generous = sizes.len() > 1;
@@ -223,26 +232,33 @@ fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reservat
 /// Returns the min length, which a budget must afford for a response to start, and the safe length.
 fn min_and_safe_length(history: &History, budgets: &Budgets<'_>) -> (u64, u64) {
     let p90 = history.p90_length.unwrap_or(0);
-    let usual = history.median_length.unwrap_or(0);
-    let Some(longest) = history.longest else { return (usual, DEFAULT_SAFE_LENGTH) };
-    // Responses that all have about the same length need only a small margin.
+    let median = history.median_length.unwrap_or(0);
+    let Some(longest) = history.longest else { return (median, DEFAULT_SAFE_LENGTH) };
     if history.has_uniform_lengths {
-        return (usual, longest.saturating_mul(2));
+        return (median, longest.saturating_mul(UNIFORM_SAFETY_FACTOR));
     }
     let safe = longest.saturating_mul(SAFETY_FACTOR).max(MIN_SAFE_LENGTH);
     // If no response was more than 1.5 times the median, the median is a sufficient min length.
-    if longest <= usual.saturating_mul(3) / 2 {
-        return (usual, safe);
+    if longest <= median.saturating_mul(3) / 2 {
+        return (median, safe);
     }
-    // A response should be truncated only when the budget is used up. If too much is reserved for the input, part of
-    // the budget stays unused, so the min length is raised to the safe length.
-    let mins = [if history.has_loose_input { safe } else { p90 }, p90];
-    // Skip a min length that is large relative to the budget's limit, because much of the budget would stay unused.
-    let is_small = |min: &u64| budgets.can_afford(min.saturating_mul(SHARE), Balance::Limit);
-    (mins.into_iter().find(is_small).unwrap_or(usual), safe)
+
+    // Lengths vary widely, so a higher min length avoids truncated responses. But a remainder of the budget below the
+    // min length is never used. A length is therefore chosen only if it costs a small part of the budget's limit.
+    let is_small = |length: u64| budgets.can_afford(length.saturating_mul(CAP_DIVISOR), Balance::Limit);
+    // If too much is reserved for the input, a short cap would truncate the response while the budget still has quota.
+    let min = if history.has_loose_input && is_small(safe) {
+        safe
+    } else if is_small(p90) {
+        p90
+    } else {
+        median
+    };
+    (min, safe)
 }
 
-/// Turns lengths into distinct sizes, longest first.
+/// Turns lengths into distinct sizes, longest first. A length that reaches `max_length` needs no `control`, and is
+/// `Full`.
 fn descending<const N: usize>(
     lengths: [u64; N],
     max_length: u64,
@@ -275,8 +291,10 @@ impl Budgets<'_> {
         })
     }
 
-    /// Whether the output costs at most `1 / divisor` of what is available after paying for the input.
+    /// Whether the output costs at most `1 / divisor` of what is available after paying for the input. For example,
+    /// with 1,000 available, an input of 200 and a divisor of 8, the output may cost 100.
     fn fits_share(&self, length: u64, divisor: u64) -> bool {
+        // The cost with no output is the cost of the input.
         let costs = (self.cost)(0).into_iter().zip((self.cost)(length));
         costs.enumerate().all(|(index, (input, total))| {
             let fits = |spare: Amount| total.saturating_sub(input) <= spare.saturating_sub(input) / divisor;

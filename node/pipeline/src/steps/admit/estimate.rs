@@ -1,7 +1,9 @@
 //! Estimates the max cost of a request at one candidate. The body size gives a cheap upper bound on the input. The
 //! tokens are counted only if that bound is too high for a budget.
 //!
-//! A *candidate* is one of the backends in the request's route rule.
+//! A *candidate* is one of the backends in the request's route rule. A *hosted tool* is one that the provider runs
+//! and bills, such as web search. A *cap* is a max output length that is sent to the upstream. An *enforced* budget can
+//! refuse requests. It is *ample* if it has far more left than the request's max cost, and *scarce* otherwise.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -37,7 +39,9 @@ const DEFAULT_TOOL_USES: u64 = 1;
 /// The default `max_tokens` of legacy completions, according to OpenAI's API description.
 const COMPLETION_DEFAULT: u64 = 16;
 /// The provider is asked to count a prompt of uncertain size if its bound takes more than 1/N of a balance.
-const UNCERTAIN_SHARE: u64 = 8;
+const UNCERTAIN_DIVISOR: u64 = 8;
+/// The divisor for `fits` that allows all of a balance.
+const WHOLE_BALANCE: u64 = 1;
 
 /// How well the size of the input is known.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,11 +63,13 @@ pub(crate) struct CostEstimate<'a> {
     /// The model name that is sent to the upstream.
     model: Cow<'a, str>,
     pub(crate) account: Arc<Account>,
+    /// What is known about the request's input.
     pub(super) prompt: Prompt,
+    /// The most that the request can use, apart from the output that `max_length` limits.
     pub(super) bound: UsageBound,
     /// The max length of one response, in tokens.
     pub(super) max_length: u64,
-    /// Whether a budget requires the worst case to be reserved.
+    /// Whether a budget is configured to reserve the worst case, which is called a *full* reservation.
     pub(super) is_full: bool,
     /// Whether `refine` has run.
     is_refined: bool,
@@ -98,7 +104,8 @@ impl<'a> CostEstimate<'a> {
         Ok(())
     }
 
-    /// Refuses hosted tools whose cost has no bound.
+    /// Refuses a request whose cost has no bound: a hosted tool without `max_uses` under a full reservation, or a
+    /// further model without a price under a cost budget.
     fn check_tools(&self) -> Result<(), BudgetRefusal> {
         let request = &self.prompt.request;
         if request.hosted.iter().any(|tool| tool.max_uses.is_none())
@@ -118,20 +125,15 @@ impl<'a> CostEstimate<'a> {
     pub(super) fn update_bound(&mut self) {
         let Self { prompt, account, model, .. } = &*self;
         let request = &prompt.request;
-        // Agents always offer hosted tools, but rarely use them.
+        // Agents offer hosted tools in every request but rarely use them, so this consumer's history is a better guide.
         let usual_uses = || account.usage_stats.tool_uses(P90).unwrap_or(DEFAULT_TOOL_USES);
         // Completions, embeddings and rerank take several inputs, and the context window limits each input separately.
         let is_one_prompt = !matches!(
             self.routed.call.kind.endpoint(),
             Some(Endpoint::Completions | Endpoint::Embeddings | Endpoint::Rerank)
         );
-        let max_tokens = || {
-            prompt.max_tokens(model, account).min(if is_one_prompt {
-                account.facts.max_prompt()
-            } else {
-                u64::MAX
-            })
-        };
+        let max_prompt = if is_one_prompt { account.facts.max_prompt() } else { u64::MAX };
+        let max_tokens = || prompt.max_tokens(model, account).min(max_prompt);
         // The input tokens and the hosted tool calls to assume. If no enforced budget counts usage, a rough value is
         // enough.
         let (tokens, uses) = if self.is_full {
@@ -142,6 +144,7 @@ impl<'a> CostEstimate<'a> {
             (request.input.saturating_add(request.attachments.tokens), ToolUses::Assumed(0))
         };
         let bound = UsageBound::new(request, [tokens, account.facts.context_window()], uses, &self.bill());
+        // Models differ in how they bill searches. `has_media` was found once, in `new`, and is kept.
         self.bound = UsageBound {
             searches: bound.searches.billed_by(model),
             has_media: self.bound.has_media,
@@ -181,7 +184,7 @@ impl<'a> CostEstimate<'a> {
         }
         // The catalog's max output may lower the client's cap, except in a full reservation, which relies only on a
         // limit that the upstream enforces.
-        let known_max = facts.known_max_output().filter(|_| !self.is_full).unwrap_or(u64::MAX);
+        let known_max = if self.is_full { u64::MAX } else { facts.known_max_output().unwrap_or(u64::MAX) };
         match exchange::enforced_client_cap(endpoint, peek, &self.target()) {
             Some(client_cap) => client_cap.min(known_max),
             None if endpoint == Endpoint::Completions => COMPLETION_DEFAULT,
@@ -237,6 +240,7 @@ impl<'a> CostEstimate<'a> {
     pub(super) async fn refine(&mut self, counter: InputCounter) -> Result<(), Refusal> {
         self.is_refined = true;
         let Kind::Model(endpoint) = self.routed.call.kind else { return Ok(()) };
+        // Counting is of no use for a full reservation or if no budget counts usage. A multipart form is not counted.
         if self.is_full || !self.counts_usage() || self.routed.call.peek.form.is_some() {
             return Ok(());
         }
@@ -248,7 +252,10 @@ impl<'a> CostEstimate<'a> {
         };
         // Asking the provider costs a round trip. It is worthwhile only if the uncertain bound takes a large part of a
         // budget, and the budgets can pay at least for the text.
-        if self.prompt.is_uncertain() && !self.fits(&self.bound, UNCERTAIN_SHARE) && self.fits(&text, 1) {
+        if self.prompt.is_uncertain()
+            && !self.fits(&self.bound, UNCERTAIN_DIVISOR)
+            && self.fits(&text, WHOLE_BALANCE)
+        {
             self.prompt.reported = counter(self.routed, self.candidate).await;
         }
         Ok(())
@@ -262,14 +269,16 @@ impl<'a> CostEstimate<'a> {
             .iter()
             .filter(|bucket| bill::counts_usage(&bucket.budget) && bill::is_enforced(&bucket.budget));
         enforced.all(|bucket| {
-            self.bill().max_charge(&bucket.budget, bound, 0).unwrap_or(0)
-                <= quota::unspent(&self.routed.gateway.member, bucket) / divisor
+            // The charge with 0 output tokens is the cost of the input.
+            let input_cost = self.bill().max_charge(&bucket.budget, bound, 0).unwrap_or(0);
+            input_cost <= quota::unspent(&self.routed.gateway.member, bucket) / divisor
         })
     }
 
     /// What the journal records for a request with a response of `length`, in case this node crashes.
     pub(crate) fn intent(&self, length: u64) -> Intent {
         let bill = self.bill();
+        // A request can have several outputs of this length, for example one for each choice.
         let output = length.saturating_mul(self.bound.outputs);
         Intent {
             key: Arc::clone(&self.account.key),

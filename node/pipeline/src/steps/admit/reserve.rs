@@ -9,9 +9,13 @@
 //!                           └─ a shorter length ─┘
 //! ```
 //!
-//! `decision` chooses the sizes to try, and defines *ample*, *cap* and *large reservation*. A denial is *final* if the
-//! budget cannot pay in this window, *temporary* if other requests have reserved the quota, and *inconclusive* if the
-//! cluster gave no decision.
+//! A *candidate* is one of the backends of the route rule. A budget is *ample* if it has far more left than the
+//! request's max cost. `decision` chooses the *sizes* to try: output lengths, longest first. A *growing* reservation is
+//! extended while the response streams. A *capped* one sends its length upstream as the response's max length. A
+//! *large* one is far above what its request is likely to use.
+//!
+//! A denial is *final* if the budget cannot pay in this window, *temporary* if other requests have reserved the quota,
+//! and *inconclusive* if the cluster gave no decision.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,20 +40,23 @@ use crate::refusal::Refusal;
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 
-/// Each further read of an outdated balance is delayed by this much more, to let the replica catch up.
+/// The nth time that an outdated balance is read again, the request first waits n times this long, so that this node's
+/// replica can catch up.
 const READ_DELAY: Duration = Duration::from_millis(10);
 /// The max number of times that a request reads the balance again after the cluster refused an amount that the balance
 /// seemed to cover.
 const MAX_OUTDATED_READS: u32 = 6;
 /// A request waits at least this long for the cluster to register a new budget.
 const MIN_NEW_BUDGET_WAIT: Duration = Duration::from_secs(1);
-/// An attempt without a decision that ends sooner than this has failed without waiting.
+/// An inconclusive attempt that took at least this long counts as a timeout. A shorter one failed without waiting.
 const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The further time that a request waits for other nodes to return their leases, before it accepts a lower cap.
 const RECALL_WAIT: Duration = Duration::from_secs(1);
+/// The input has been counted, and the cluster has not refused any length yet.
+const ANY_LENGTH: Stage = Stage::Counted { max_length: u64::MAX };
 
-/// The result of an attempt to reserve. After its error, waiting or a smaller size may still succeed. A function that
-/// returns `Result<Attempt, Denial>` uses the outer error for a denial that is final.
+/// The result of an attempt to reserve. After its error, waiting or a smaller size may still succeed. In
+/// `Result<Attempt, Denial>`, the outer error means that neither can help, and ends all attempts.
 type Attempt = Result<Box<ActiveReservation>, Denial>;
 
 /// Whether another candidate could serve the request.
@@ -74,7 +81,8 @@ pub(crate) async fn reserve_for(
     let final_deadline = deadline + gateway.limits.contention_wait;
     let mut pending = PendingReservation { routed, estimate, started, final_deadline };
     let mut contention = None;
-    // There is a size before the input is counted only if the budgets are ample, or count only requests.
+    // First try the max cost, without counting the input. `decide` offers that size only if the budgets are ample, or
+    // count only requests.
     if let Some(&full) = pending.estimate.decide(Stage::UpperBound).first() {
         let last_denial = match pending.reserve(full, deadline).await? {
             Ok(active) => return Ok(active),
@@ -87,9 +95,11 @@ pub(crate) async fn reserve_for(
             contention = Some(last_denial);
         }
     }
+
+    // Count the input, and try the sizes that fit the budgets. The time for counting is not part of the wait.
     let count_started = Instant::now();
     Box::pin(pending.estimate.refine(counter)).await?;
-    let counting = count_started.elapsed(); // Not part of the wait.
+    let counting = count_started.elapsed();
     deadline += counting;
     pending.final_deadline += counting;
     match Box::pin(pending.try_all(others, deadline)).await? {
@@ -119,6 +129,7 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
         if !is_new {
             return estimate;
         }
+        // The node limits how many requests may wait for long. The wait and its permit start in the first round.
         let take_permit = || gateway.long_waiters.take(routed.call.memory.principal());
         let (wait, permit) = wait.get_or_insert_with(|| (Wait::start(), take_permit()));
         // The wait is extended for a likely leader election, if the node has room for another long waiter.
@@ -148,33 +159,23 @@ struct PendingReservation<'a> {
 }
 
 impl PendingReservation<'_> {
-    /// Tries each reservation size in turn.
+    /// Tries each reservation size in turn, until one succeeds or a shorter one would not help.
     async fn try_all(&mut self, others: OtherCandidates, mut deadline: Instant) -> Result<Attempt, Denial> {
         self.estimate.update_bound();
+        // A small, growing reservation is risky next to large ones, which could take the quota that it needs to grow.
         let mut may_start_small = !self.estimate.has_large_reservations();
-        let mut sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
+        let mut sizes = self.estimate.decide(ANY_LENGTH);
         if may_start_small && self.wait_for_stream_lease(&mut sizes).await == StreamLease::Arrived {
             deadline = Instant::now() + self.routed.gateway.admission_wait();
         }
         let mut last_denial: Option<Denial> = None;
+        // This yields the number of each further read of the balance, and `None` once they are used up.
         let mut outdated_reads = 0..MAX_OUTDATED_READS;
         while !sizes.is_empty() {
             let size = sizes.remove(0);
-            let now = Instant::now();
-            // Keep half of the time for the next size.
-            let mut until =
-                if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { deadline };
-            if self.keeps_own_cap(size, &sizes) {
-                until += RECALL_WAIT;
-                deadline += RECALL_WAIT;
-            }
-            let mut result = self.reserve(size, until).await?;
-            // Before the response is capped because of a late lease, this size gets the rest of the time. If it fails
-            // in that way again, the shorter sizes are not tried.
-            if until < deadline && self.would_cap_in_vain(result.as_ref().err(), &sizes) {
-                result = self.reserve(size, deadline).await?;
-            }
-            if self.would_cap_in_vain(result.as_ref().err(), &sizes) {
+            let result = self.try_size(size, &sizes, &mut deadline).await?;
+            // If only a lease is late, fail and let the caller wait, instead of capping the response.
+            if self.would_cap_needlessly(result.as_ref().err(), &sizes) {
                 sizes.clear();
             }
             let denial = match result {
@@ -185,7 +186,7 @@ impl PendingReservation<'_> {
                 {
                     drop(active);
                     may_start_small = false;
-                    sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
+                    sizes = self.estimate.decide(ANY_LENGTH);
                     deadline = Instant::now() + self.routed.gateway.admission_wait();
                     continue;
                 }
@@ -194,6 +195,7 @@ impl PendingReservation<'_> {
             };
             let should_fail_over =
                 denial.on_exhausted == OnExhausted::NextPriority && others == OtherCandidates::Available;
+            // The cluster has refused the last size, so this node's balance was too high. Look for shorter sizes.
             if sizes.is_empty() && denial.is_final() {
                 sizes = self.shorter_sizes(size, outdated_reads.next()).await;
                 deadline = deadline.max(Instant::now() + self.routed.gateway.admission_wait());
@@ -220,22 +222,47 @@ impl PendingReservation<'_> {
         }))
     }
 
+    /// Tries one size, and decides how much of the time until `deadline` it gets. `next` has the sizes that follow it.
+    async fn try_size(
+        &mut self,
+        size: ReservationSize,
+        next: &[ReservationSize],
+        deadline: &mut Instant,
+    ) -> Result<Attempt, Denial> {
+        let now = Instant::now();
+        // A generous size is longer than the response needs, so it leaves half of the time for the next size.
+        let mut until =
+            if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { *deadline };
+        if self.should_wait_for_recall(size, next) {
+            until += RECALL_WAIT;
+            *deadline += RECALL_WAIT;
+        }
+        let result = self.reserve(size, until).await?;
+        // A late lease is no reason to cap the response, so this size gets the rest of the time too.
+        if until < *deadline && self.would_cap_needlessly(result.as_ref().err(), next) {
+            return self.reserve(size, *deadline).await;
+        }
+        Ok(result)
+    }
+
     /// If the reservation will grow, waits for the lease that it needs, and updates `sizes` to the new balances.
     async fn wait_for_stream_lease(&self, sizes: &mut ReservationSizes) -> StreamLease {
         let is_growing = |size: &ReservationSize| size.control == OutputControl::Growing;
         let Some(first) = sizes.first().copied().filter(is_growing) else { return StreamLease::Present };
         let lease =
             stream_lease::wait_for(self.routed, &self.estimate, first.length, self.final_deadline).await;
-        // If the cluster has become too slow, a new decision would choose a cap and wait for a second, larger lease.
+        // Decide again only if the reservation can still grow. If the cluster has become too slow for that, a new
+        // decision would choose a cap and wait for a second, larger lease.
         if lease == StreamLease::Arrived && self.estimate.can_grow() {
-            *sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
+            *sizes = self.estimate.decide(ANY_LENGTH);
         }
         lease
     }
 
-    /// Whether the next size would cap the response only because a lease is late. A partitioned region is the exception,
-    /// because what it holds is all that it will get.
-    fn would_cap_in_vain(&self, denial: Option<&Denial>, next: &[ReservationSize]) -> bool {
+    /// Whether the next size would cap the response although the quota probably exists. That is so if the cluster gave
+    /// no decision, or if other requests hold quota of a budget that is ample. In a partitioned region, a cap is never
+    /// needless, because the region will get no more quota.
+    fn would_cap_needlessly(&self, denial: Option<&Denial>, next: &[ReservationSize]) -> bool {
         let (Some(denial), Some(next)) = (denial, next.first()) else { return false };
         let member = &self.routed.gateway.member;
         let is_regional = !member.wallet.is_global(&member.wallet.current());
@@ -246,16 +273,19 @@ impl PendingReservation<'_> {
         denial.is_inconclusive() || (denial.is_temporary() && is_ample())
     }
 
-    /// Whether `size` leaves the request unchanged, the next one would lower its cap, and only other nodes can hold the quota.
-    fn keeps_own_cap(&self, size: ReservationSize, next: &[ReservationSize]) -> bool {
+    /// Whether to wait longer for other nodes to return their leases. That is worthwhile if `size` leaves the request
+    /// unchanged while the next size would cap it, no other request here competes for the quota, and the other nodes
+    /// are reachable.
+    fn should_wait_for_recall(&self, size: ReservationSize, next: &[ReservationSize]) -> bool {
         size.control == OutputControl::Full
             && next.first().is_some_and(|next| next.control == OutputControl::Capped)
             && self.estimate.is_alone()
             && self.routed.gateway.member.partition_reason().is_none()
     }
 
-    /// Decides again after the cluster refused `size`, which means that this node's balance was outdated. The balance
-    /// is read again a few times. After that, each refusal halves the length.
+    /// Decides again after the cluster refused `size`, which means that this node's balance was outdated. While
+    /// `outdated_reads` is set, the balance is read again and any shorter length may be chosen. After that, each
+    /// refusal halves the length.
     async fn shorter_sizes(&self, size: ReservationSize, outdated_reads: Option<u32>) -> ReservationSizes {
         let max_length =
             if outdated_reads.is_some() { size.length.saturating_sub(1) } else { size.length / 2 };
@@ -264,6 +294,7 @@ impl PendingReservation<'_> {
             sizes.retain(|next| next.length < size.length);
             sizes
         };
+        // Wait for a newer balance only if a shorter size exists at all.
         if let Some(reads) = outdated_reads
             && !decide().is_empty()
         {
@@ -272,12 +303,15 @@ impl PendingReservation<'_> {
         decide()
     }
 
-    /// Whether a refusal is based on default response lengths, while in-flight requests will soon provide real ones.
+    /// Whether an exhausted budget may still admit the request soon. Without statistics, the size was based on default
+    /// response lengths. Requests that are in flight will provide real lengths, which may be shorter.
     fn is_provisional(&self, denial: &Denial) -> bool {
-        let is_final = matches!(denial.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_)));
-        let is_unknown =
+        let is_exhausted = matches!(denial.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_)));
+        let has_no_statistics =
             self.estimate.limits_output() && self.estimate.account.usage_stats.length(MEDIAN).is_none();
-        is_final && is_unknown && denial.bucket.as_ref().is_some_and(|bucket| bucket.local_bucket.is_held())
+        is_exhausted
+            && has_no_statistics
+            && denial.bucket.as_ref().is_some_and(|bucket| bucket.local_bucket.is_held())
     }
 
     /// Retries until other requests release enough quota, a leader is elected, or the wait times out.
@@ -287,16 +321,19 @@ impl PendingReservation<'_> {
         others: OtherCandidates,
     ) -> Result<Box<ActiveReservation>, Denial> {
         let limits = &self.routed.gateway.limits;
+        // The node limits how many requests may wait for long. Without a permit, the wait is short.
         let permit = self.routed.gateway.long_waiters.take(self.routed.call.memory.principal());
         let max_wait =
             if permit.is_ok() { limits.contention_wait } else { self.routed.gateway.admission_wait() };
         let wait = Wait::start();
         let mut attempt_started = self.started;
-        // The last attempt needs its whole timeout. Otherwise it would settle for a smaller reservation.
+        // The wait ends one `admission_wait` before the final deadline, so that the last attempt has its whole timeout.
+        // With less time, it would accept a smaller reservation.
         let time_left = self.final_deadline.saturating_duration_since(Instant::now());
         let contention_wait = max_wait.min(time_left.saturating_sub(self.routed.gateway.admission_wait()));
         loop {
-            let max_wait = if last_denial.is_temporary() {
+            // Only two denials are worth waiting for: quota that other requests hold, and a likely leader election.
+            let wait_limit = if last_denial.is_temporary() {
                 contention_wait
             } else if last_denial.is_inconclusive()
                 && self.routed.gateway.waits_for_election(self.started.elapsed())
@@ -308,15 +345,18 @@ impl PendingReservation<'_> {
             let should_fail_over =
                 last_denial.on_exhausted == OnExhausted::NextPriority && others == OtherCandidates::Available;
 
-            // After a timeout, the request queues again at once, because a pause could miss the next batch of leases.
-            let has_timed_out = last_denial.is_inconclusive() && attempt_started.elapsed() >= MIN_TIMEOUT;
-            // The leader has just reported contention, so waiting requests do not each query it again. They retry
-            // against this node's leases, which regain the quota that other requests release.
-            if should_fail_over
-                || wait.elapsed() >= max_wait
-                || !(has_timed_out || wait.pause(max_wait).await)
-            {
+            if should_fail_over || wait.elapsed() >= wait_limit {
                 return Err(last_denial);
+            }
+
+            // Pause before the next attempt, so that other requests can release quota to this node's leases. After a
+            // timeout there is no pause, because it could miss the next batch of leases.
+            let has_timed_out = last_denial.is_inconclusive() && attempt_started.elapsed() >= MIN_TIMEOUT;
+            if !has_timed_out {
+                let has_time_left = wait.pause(wait_limit).await;
+                if !has_time_left {
+                    return Err(last_denial);
+                }
             }
             attempt_started = Instant::now();
             match self.try_all(others, Instant::now() + self.routed.gateway.admission_wait()).await? {
@@ -332,6 +372,7 @@ impl PendingReservation<'_> {
 
     /// Reserves the cost of a response of `size`, and waits for it until `until`.
     async fn reserve(&mut self, size: ReservationSize, mut until: Instant) -> Result<Attempt, Denial> {
+        // The account's budgets are looked up again at most once.
         let mut refreshed = false;
         loop {
             let amounts = self.estimate.amounts(size.length)?;
@@ -355,9 +396,10 @@ impl PendingReservation<'_> {
                 refreshed = true;
                 until = Instant::now() + self.routed.gateway.admission_wait();
             } else if self.has_alternative(index) {
+                // Try again without the budget that refused.
                 self.estimate.account = Arc::new(self.estimate.account.without(index));
             } else {
-                let refused = self.most_final(Refused { part: index, reason }, &amounts);
+                let refused = self.refusal_to_report(Refused { part: index, reason }, &amounts);
                 let amount = amounts.get(refused.part).copied().unwrap_or_default();
                 return self.denial(refused, amount);
             }
@@ -366,11 +408,12 @@ impl PendingReservation<'_> {
 
     /// Chooses the refusal to report. The wallet names the first budget that cannot pay. If a budget that refuses with
     /// 402 is spent too, the client must learn of that one, or it would retry in vain.
-    fn most_final(&self, refused: Refused, amounts: &[Amount]) -> Refused {
+    fn refusal_to_report(&self, refused: Refused, amounts: &[Amount]) -> Refused {
         let member = &self.routed.gateway.member;
         let buckets = &self.estimate.account.buckets;
-        // Such a budget refuses with 402, and neither an alternative, a fallback nor a gradual refill can help.
-        let is_final = |RequestBucket { budget, .. }: &RequestBucket| {
+        // A hard limit refuses with 402, and neither an alternative budget, another backend nor a gradual refill can
+        // help.
+        let is_hard_limit = |RequestBucket { budget, .. }: &RequestBucket| {
             budget.refusal_status == StatusCode::PAYMENT_REQUIRED
                 && budget.alternative_group.is_none()
                 && budget.budget.enforcement == Enforcement::Strict
@@ -378,12 +421,12 @@ impl PendingReservation<'_> {
                 && !matches!(budget.budget.window, Window::Rolling(_))
         };
         if !matches!(refused.reason, RefusalReason::Exhausted { .. })
-            || buckets.get(refused.part).is_none_or(is_final)
+            || buckets.get(refused.part).is_none_or(is_hard_limit)
         {
             return refused;
         }
         let is_spent = |(bucket, amount): (&RequestBucket, &Amount)| {
-            is_final(bucket) && buckets.budget_status(member, bucket).left() < *amount
+            is_hard_limit(bucket) && buckets.budget_status(member, bucket).left() < *amount
         };
         let Some(part) = buckets.iter().zip(amounts).position(is_spent) else { return refused };
         let until_ms = quota::remaining_uncached(member, &buckets[part]).until_ms.unwrap_or(u64::MAX);

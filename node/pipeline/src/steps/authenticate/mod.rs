@@ -2,6 +2,9 @@
 //! verified.
 //!
 //! The credentials are then removed from the call, so that they never reach an upstream.
+//!
+//! A client can be identified in two ways. The SecurityPolicy of its route rule (an `Access`) may define API keys or
+//! JWT issuers. Otherwise the client must be a Consumer, which it proves with an API key, a token or a certificate.
 
 mod jwt;
 pub(crate) mod network;
@@ -33,6 +36,7 @@ use crate::steps::authenticate::session_token::{InvalidToken, TokenCipher, Token
 /// The result of authenticating a request.
 #[derive(Default)]
 pub(crate) struct Authentication {
+    /// The consumer and the API key. `None` for an anonymous client.
     pub(crate) identity: Option<KeyRecord>,
     /// Where in the request the credentials were found.
     pub(crate) sources: SmallVec<[KeySource; 1]>,
@@ -40,7 +44,9 @@ pub(crate) struct Authentication {
     pub(crate) headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// The issuer that has verified `token`.
     issuer: Option<Arc<Issuer>>,
+    /// The claims of `token`.
     pub(crate) claims: Value,
+    /// The client's JWT, or an empty string.
     pub(crate) token: String,
 }
 
@@ -68,8 +74,8 @@ impl Authentication {
     }
 }
 
-/// Adds the end user that the body names, if the consumer is trusted to act for end users. The body is only searched if
-/// a budget distinguishes end users.
+/// Adds the end user that the body names, if the consumer is trusted to act for end users. An end user is a person on
+/// whose behalf an application calls. The body is searched only if the configuration distinguishes end users.
 pub(crate) fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consumer) -> Consumer {
     if let Consumer::Authenticated(known) = &consumer
         && known.trusted_for_end_users
@@ -84,7 +90,9 @@ pub(crate) fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consum
 
 /// The end user that the body names. If the consumer is a tenant, the name is prefixed with its namespace.
 pub(crate) fn end_user(consumer: &tollgate_crds::Consumer, call: &Call) -> Option<String> {
-    let name = call.kind.endpoint().and_then(|_| call.peek.end_user(&call.body))?;
+    // Only a call to a model has an endpoint, and a body that can name an end user.
+    call.kind.endpoint()?;
+    let name = call.peek.end_user(&call.body)?;
     Some(if consumer.is_tenant { format!("{}/{name}", consumer.name.namespace) } else { name.into_owned() })
 }
 
@@ -128,6 +136,7 @@ pub(crate) async fn verify(
     let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
 
     if let Some(access) = access {
+        // All fields are listed, so that a new one cannot be overlooked here.
         let Access { policy: _, jwt, api_keys, external: _, cors: _, authorization: _, csrf: _ } = &**access;
         if let Some(keys) = api_keys {
             authenticate_policy_key(Realm { config, scope }, keys, &finder, &mut auth)?;
@@ -146,6 +155,7 @@ pub(crate) async fn verify(
             (Err(refusal), Some(verified)) => (verified.identity(&config.snapshot.consumers, refusal)?, None),
             (Err(refusal), None) => return Err(refusal),
         };
+        // A tenant's consumer may be barred from this Gateway or route. No model is involved yet.
         config.snapshot.tenants.check(&identity.consumer, scope).map_err(|scope| Refusal::Forbidden {
             caller: identity.consumer.full_name.clone(),
             scope,
@@ -161,7 +171,8 @@ pub(crate) async fn verify(
     Ok(auth)
 }
 
-/// The rules for an authenticated client that do not depend on how it has authenticated.
+/// Checks that the client's user is still active, and that its address is allowed. This applies to every kind of
+/// credential.
 pub(crate) fn check_identity(
     config: &ActiveConfig,
     identity: &KeyRecord,
@@ -184,10 +195,13 @@ fn authenticate_policy_key(
     let (source, key) = presented.ok_or(Refusal::NoKey)?;
     let now_s = now_s();
     let client = clients.find(key.as_bytes(), now_s).map_err(key_refusal)?;
+    // `client` is the policy's own entry for the key. A Consumer with the same key takes its place, unless the
+    // separation of tenants forbids that.
     let consumer = config.snapshot.consumers.find(key.as_bytes(), now_s).ok();
     let consumer = consumer.filter(|record| TenantTable::may_replace_identity(&record.consumer, scope));
     auth.identity = Some(consumer.unwrap_or(client).clone());
     auth.sources.push(source.clone());
+    // The policy can ask for the client's name to be forwarded in a header.
     if let Some(name) = client_header {
         let id = HeaderValue::from_str(&client.consumer.name.name).ok();
         auth.headers.push((name.clone(), id));
@@ -219,6 +233,7 @@ async fn authenticate_consumer(
         }
     }
 
+    // The last option is a JWT. If there is none, the API key's refusal stands.
     let name = header::AUTHORIZATION;
     let prefix = "Bearer ";
     let Some(text) = finder.header(&name, prefix) else { return Err(refusal) };
@@ -240,7 +255,7 @@ async fn authenticate_consumer(
     Err(refusal)
 }
 
-/// Authenticates with a token from `tollgate token`.
+/// Authenticates a person who has signed in, by the token that the command `tollgate token` printed.
 fn authenticate_person(gateway: &Gateway, config: &ActiveConfig, token: &str) -> Result<KeyRecord, Refusal> {
     let refusal = |reason| Refusal::BadToken { reason };
     let sign_in = config.snapshot.sign_in.as_ref().ok_or(refusal("sign-in is not configured"))?;

@@ -3,7 +3,11 @@
 //!
 //! A *text* is one string that the response streams in pieces, such as a message or a tool call's arguments. A
 //! *fragment* is the piece that one event carries. Text is *final* once later fragments cannot change what the rules
-//! find in it. A *service* is an external check that a rule calls.
+//! find in it. A *service* is an external check that a rule calls. Services see a text in *windows* of several
+//! fragments, so that they are not called for each event.
+//!
+//! For example, an email address may arrive as `bob@exa` and `mple.com`. The first event is held until the address is
+//! complete, so that it can be masked in both.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,22 +21,24 @@ use tollgate_guardrails::{Finding, Phase, StreamedText};
 use super::Guard;
 use crate::refusal::Refusal;
 
-/// A service is asked when this much of a text is new.
+/// The services are asked each time that this many bytes of a text are new.
 const WINDOW_BYTES: usize = 512;
 /// The end of a window is held and shown again, so that a service sees a value across the border in one piece.
 const OVERLAP_BYTES: usize = 128;
-/// A service also gets this much of what was passed on.
+/// A window is preceded by this many bytes of the text that the client already has, as context.
 const CONTEXT_BYTES: usize = 256;
-/// Beyond either limit, all texts are decided as if they ended.
+/// If more bytes are held, or more texts are open, all texts are treated as if they had ended.
 const MAX_HELD_BYTES: usize = 4 << 20;
 const MAX_TEXTS: usize = 256;
+/// A number of cleared bytes that holds none of a text back.
+const ALL_CLEARED: usize = usize::MAX;
 
 /// The state of one stream. `T` is whatever carries an event.
 pub(crate) struct EventFilter<T> {
     pub(crate) guard: Arc<Guard>,
     texts: BTreeMap<TextId, OpenText>,
     held: VecDeque<Held<T>>,
-    /// The number of the first held event.
+    /// Events are numbered in order of arrival. This is the number of the first one in `held`.
     first: usize,
     /// The size of the held events.
     bytes: usize,
@@ -47,7 +53,7 @@ struct OpenText {
     fragments: VecDeque<OpenFragment>,
     /// The end of what was passed on, as services saw it.
     context: String,
-    /// How much of the pending text services have seen.
+    /// How many bytes of the pending text the services have seen. Pending text has arrived but is not final.
     shown: usize,
 }
 
@@ -62,12 +68,14 @@ struct OpenFragment {
 
 /// An event that waits until all its fragments are final.
 struct Held<T> {
+    /// The event as the caller gave it.
     carrier: T,
     data: Bytes,
+    /// Whether the rules have changed `data` outside its fragments.
     is_changed: bool,
     /// The number of fragments that are not final.
     open: usize,
-    /// By index, the fragments that have changed.
+    /// The new text of each fragment that has changed, by its index in the event.
     fragments: BTreeMap<usize, String>,
 }
 
@@ -92,19 +100,19 @@ impl<T> EventFilter<T> {
         }
         // Some dialects end with a word that is not JSON.
         let is_end = data.trim_ascii() == b"[DONE]";
-        let new = if is_end {
+        let masked = if is_end {
             None
         } else {
             self.guard.inspect(Phase::Response, &data, Format::Api(&skipped)).await?
         };
-        if deltas.is_ping && new.is_none() {
+        if deltas.is_ping && masked.is_none() {
             self.ping = Some(carrier);
             return Ok(());
         }
 
         let number = self.first + self.held.len();
-        let is_changed = new.is_some();
-        let data = new.unwrap_or(data);
+        let is_changed = masked.is_some();
+        let data = masked.unwrap_or(data);
         self.bytes += data.len();
         self.held.push_back(Held {
             carrier,
@@ -113,6 +121,7 @@ impl<T> EventFilter<T> {
             open: deltas.fragments.len(),
             fragments: BTreeMap::new(),
         });
+        // Append each fragment to the text that it is a part `of`.
         for (index, Fragment { of, text, .. }) in deltas.fragments.iter().enumerate() {
             let open = self.texts.entry(of.clone()).or_insert_with(|| OpenText {
                 text: StreamedText::new(of.kind, self.guard.scanners(Phase::Response)),
@@ -124,6 +133,7 @@ impl<T> EventFilter<T> {
             open.fragments.push_back(OpenFragment { event: number, index, text: text.clone() });
         }
 
+        // Process the texts that this event has extended or ended.
         let is_full = self.bytes > MAX_HELD_BYTES || self.texts.len() > MAX_TEXTS;
         let mut affected = Vec::new();
         for id in self.texts.keys() {
@@ -158,6 +168,8 @@ impl<T> EventFilter<T> {
         if fragments.is_empty() {
             return Some((carrier, is_changed.then_some(data)));
         }
+        // Write the changed fragments into the event as JSON strings. Log probabilities are removed, because their
+        // tokens would reveal the masked text.
         let replace = |(index, Fragment { range, .. }): (usize, Fragment)| {
             Some(Replacement { range, text: format!("\"{}\"", spans::escaped(fragments.get(&index)?)) })
         };
@@ -167,7 +179,8 @@ impl<T> EventFilter<T> {
         Some((carrier, Some(spans::without_logprobs(&new).into())))
     }
 
-    /// Decides as much of a text as is final.
+    /// Applies the rules to the part of a text that has become final, and releases its fragments. `is_complete` means
+    /// that the text has ended, so that all of it is final.
     async fn advance(&mut self, id: TextId, is_complete: bool) -> Result<(), Refusal> {
         let Some(mut open) = self.texts.remove(&id) else { return Ok(()) };
         if is_complete {
@@ -175,17 +188,21 @@ impl<T> EventFilter<T> {
         }
 
         let has_services = self.guard.has_services(Phase::Response);
-        // `usize::MAX` means that no service holds any of the text back.
+        // `cleared` is how many bytes of the pending text the services allow to be passed on.
         let cleared =
-            if has_services { open.ask_services(&self.guard, is_complete).await? } else { usize::MAX };
+            if has_services { open.ask_services(&self.guard, is_complete).await? } else { ALL_CLEARED };
         let (text, findings) = open.text.next_final(cleared, &self.guard.masks());
         if has_services {
+            // The final text is no longer pending. Its end becomes the context of the next window, with masked values
+            // hidden.
             open.context += &self.guard.hide(text, &findings);
             let excess = open.context.len().saturating_sub(CONTEXT_BYTES);
             open.context.drain(..open.context.floor_char_boundary(excess));
             open.shown = open.shown.saturating_sub(text.len());
         }
         let span = Span { text, message: None, is_signed: id.kind == TextKind::Signed, is_keyword: false };
+        // `decide` refuses the response, or returns the replacements for the final text. Text that the provider has
+        // signed cannot be changed.
         open.text.replace(text.len(), self.guard.decide(Phase::Response, span, findings)?);
 
         // Each fragment that is now final goes back into its event.
@@ -206,13 +223,15 @@ impl<T> EventFilter<T> {
 }
 
 impl OpenText {
-    /// Shows the services a window if it is full. Returns how much of the pending text they have cleared.
+    /// Asks the services if a window is full or the text has ended. Returns how many bytes of the pending text they
+    /// have cleared.
     async fn ask_services(&mut self, guard: &Guard, is_complete: bool) -> Result<usize, Refusal> {
+        // Services see only the part that the built-in scanners have finished with.
         let (decided, findings) = self.text.decided();
         let length = decided.len();
         // The text will be blocked anyway, so the services are not asked.
         if guard.blocks(findings.iter()) {
-            return Ok(usize::MAX);
+            return Ok(ALL_CLEARED);
         }
         if length > self.shown && (is_complete || length >= self.shown + WINDOW_BYTES) {
             let text = self.context.clone() + &guard.hide(decided, &findings);
@@ -227,6 +246,6 @@ impl OpenText {
             }
             self.shown = length;
         }
-        Ok(if is_complete { usize::MAX } else { self.shown.saturating_sub(OVERLAP_BYTES) })
+        Ok(if is_complete { ALL_CLEARED } else { self.shown.saturating_sub(OVERLAP_BYTES) })
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! body ─ spans ─▶ texts ─▶ scanners ─▶ services ─▶ findings ─ decide ─▶ replacements, or a refusal
-//! events ─ deltas ─▶ EventFilter: the same for each text of a stream, as far as it is final
 //! ```
+//!
+//! [`EventFilter`] does the same for a streamed response, as its texts arrive.
 //!
 //! A *span* is one text in a body. *Scanners* are the built-in detectors and patterns, and *services* are external
 //! checks. Both produce *findings*: the ranges that a rule matches. A masked value is replaced by a placeholder, and a
@@ -34,10 +35,12 @@ pub(crate) struct Guard {
     pub(crate) guardrails: Vec<Arc<Guardrail>>,
     /// The rules of all Guardrails. A finding has an index into this list.
     rules: Vec<Arc<GuardrailRule>>,
+    /// The masked values that are to be restored, with their placeholders.
     pub(crate) masks: Arc<Mutex<Masks>>,
     /// `None` leaves the external checks out.
     services: Option<Services>,
-    /// Whether the size of the content is fixed, so that what would be masked is blocked.
+    /// Whether the request's size must not change, as for a part of an upload. A value that would be masked is then
+    /// blocked instead.
     pub(crate) has_fixed_size: bool,
     results: Mutex<Results>,
 }
@@ -49,6 +52,7 @@ impl Guard {
         masks: Masks,
         services: Option<Services>,
     ) -> Result<Self, Refusal> {
+        // An invalid Guardrail is compiled without rules. It refuses all calls that it covers.
         if let Some(invalid) = guardrails.iter().find(|guardrail| guardrail.rules.is_empty()) {
             return Err(GuardrailRefusal::of(&invalid.name, Phase::Request, Cause::Invalid));
         }
@@ -57,7 +61,8 @@ impl Guard {
         Ok(Self { guardrails, rules, masks, services, has_fixed_size: false, results: Mutex::default() })
     }
 
-    /// Whether the content of this phase must pass [`Guard::inspect`].
+    /// Whether the content of this phase must pass [`Guard::inspect`]. A response must also pass if it may have
+    /// placeholders to restore.
     pub(crate) fn reads(&self, phase: Phase) -> bool {
         self.rules_of(phase).next().is_some() || (phase == Phase::Response && !self.masks().is_empty())
     }
@@ -69,29 +74,31 @@ impl Guard {
         body: &[u8],
         format: Format<'_>,
     ) -> Result<Option<Bytes>, Refusal> {
-        // A text without a finding is copied only if a later step reads it.
-        let keeps_all = self.has_services(phase)
+        // Normally only texts with findings are copied. All texts are needed if services check them, if a masked value
+        // must be found again elsewhere in the request, or if placeholders must be restored in the response.
+        let needs_all_texts = self.has_services(phase)
             || match phase {
                 Phase::Request => self.rules_of(phase).any(|(_, rule)| rule.restores),
                 Phase::Response => !self.masks().is_empty(),
             };
 
-        // The first pass scans each text. A span's text does not outlive its visit, so it is kept as a range of
-        // `joined`.
+        // The first pass scans each text. The visitor only borrows a text, so it is copied to `joined`, and its span is
+        // stored with an empty text and a range of `joined`. The spans get their texts back after the pass.
         let mut joined = String::new();
         let mut spans = Vec::<(Range<usize>, Span<'_>)>::new();
         let mut findings = Vec::new();
-        joined.reserve(if keeps_all { body.len() } else { 0 });
+        joined.reserve(if needs_all_texts { body.len() } else { 0 });
         let visited = spans::visit(body, format, &mut |span| {
-            // A keyword before this span may be its JSON member's name, which some detectors need as context.
+            // A keyword is a text that is not prose, such as a JSON member's name. Some detectors need the name before
+            // a value as context.
             let keyword_before = spans.last().filter(|(_, before)| before.is_keyword);
             let name = keyword_before.map(|(range, _)| &joined[range.clone()]);
             let found = self.scan(phase, span.text, name);
-            let text = if keeps_all || span.is_keyword || !found.is_empty() { span.text } else { "" };
+            let text = if needs_all_texts || span.is_keyword || !found.is_empty() { span.text } else { "" };
             spans.push((joined.len()..joined.len() + text.len(), Span { text: "", ..span }));
             joined.push_str(text);
             findings.push(found);
-            Vec::new()
+            Vec::new() // This pass replaces nothing.
         });
         if visited.has_unreadable {
             self.unreadable(phase)?;
@@ -99,10 +106,12 @@ impl Guard {
 
         let spans: Vec<_> =
             spans.into_iter().map(|(range, span)| Span { text: &joined[range], ..span }).collect();
+        // Add the services' findings, and then apply each finding's action.
         self.complete(phase, &spans, &mut findings).await?;
         let replacements =
             spans.iter().zip(findings).map(|(span, findings)| self.decide(phase, *span, findings));
         let replacements = replacements.collect::<Result<Vec<_>, _>>()?;
+        // Record which rules have run. A rule with a service has not run if external checks are left out.
         for (_, rule) in self.rules_of(phase) {
             let is_checked = rule.service.is_none() || self.services.is_some();
             if is_checked {
@@ -119,7 +128,8 @@ impl Guard {
         Ok(rewritten.body.map(Bytes::from))
     }
 
-    /// Decides about content that cannot be read.
+    /// Handles content that cannot be read, such as audio. Fails if a rule blocks such content, and otherwise records
+    /// that it went unchecked.
     pub(crate) fn unreadable(&self, phase: Phase) -> Result<(), Refusal> {
         for (_, rule) in self.rules_of(phase) {
             if rule.blocks_unreadable {
@@ -130,7 +140,7 @@ impl Guard {
         Ok(())
     }
 
-    /// A response with placeholders in place of the values that were restored, if there are any.
+    /// Puts the placeholders back into a response whose values were restored. Returns `None` if nothing was masked.
     pub(crate) fn without_restored(&self, body: &[u8]) -> Option<Vec<u8>> {
         let masks = self.masks();
         if masks.is_empty() { None } else { Some(masks.hide(body)) }
@@ -149,6 +159,7 @@ impl Guard {
             let mut more = name.map_or_else(Vec::new, |name| scanner.scan_named(name, text));
             more.retain(|finding| !found.contains(finding));
             found.append(&mut more);
+            // A scanner numbers the rules of its own Guardrail. Adding `first` gives the index in `self.rules`.
             all.extend(found.into_iter().map(|finding| Finding { rule: first + finding.rule, ..finding }));
         }
         all
@@ -196,6 +207,8 @@ impl Guard {
             match rule.action {
                 GuardrailAction::Monitor => self.note(rule, phase, Outcome::Flagged),
                 GuardrailAction::Block => return Err(self.block(rule, phase, Cause::Found)),
+                // The value cannot be masked, because the size is fixed or the text is signed. For signed text, the
+                // rule's setting for unreadable content decides whether to block.
                 GuardrailAction::Mask
                     if (self.has_fixed_size && phase == Phase::Request)
                         || (span.is_signed && rule.blocks_unreadable) =>
@@ -206,6 +219,7 @@ impl Guard {
                 GuardrailAction::Mask if span.is_signed => self.note(rule, phase, Outcome::Unmasked),
                 GuardrailAction::Mask => {
                     self.note(rule, phase, Outcome::Masked);
+                    // The flag tells whether to remember the value, so that it can be restored in the response.
                     masked.push((finding, rule.restores && phase == Phase::Request));
                 }
             }
@@ -229,7 +243,8 @@ impl Guard {
         Ok(replacements)
     }
 
-    /// The text for a service, which must not see what is masked. Its offsets stay the same.
+    /// The text for a service, with asterisks in place of the values that are masked or blocked. Byte offsets stay the
+    /// same.
     fn hide(&self, text: &str, findings: &[Finding]) -> String {
         let mut hidden = text.to_owned();
         for Finding { range, .. } in

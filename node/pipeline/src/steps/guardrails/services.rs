@@ -1,4 +1,8 @@
-//! Asks the external checks of a call's rules, side by side.
+//! Calls the external services that a call's Guardrail rules name, concurrently.
+//!
+//! A service gets texts and returns a *verdict*. That either rejects the content as a whole, or lists *findings*: the
+//! ranges that match in each text. Long texts are cut into *pieces*, and one or more pieces make up a *check*, which is
+//! one request to the service.
 
 use std::sync::Arc;
 
@@ -28,6 +32,7 @@ use crate::state::verdict_cache::Key;
 use crate::steps::send::auth::CredentialRequest;
 use crate::steps::send::transport;
 
+/// The max number of concurrent requests to one service for one set of texts.
 const CONCURRENT_CALLS: usize = 8;
 /// A long text is sent in pieces, because services limit its size: spaCy refuses more than a million characters. The
 /// pieces overlap by this much, so that a value on a border is seen whole.
@@ -46,7 +51,7 @@ pub(crate) struct Services {
     call: Value,
 }
 
-/// Why a service gave no decision. It never has a part of the response, which may repeat the content or a key.
+/// Why a service gave no decision. The message never quotes the response, which may repeat the content or a key.
 #[derive(Debug, thiserror::Error)]
 enum ServiceError {
     #[error("it has no usable address or credential")]
@@ -62,7 +67,8 @@ enum ServiceError {
 }
 
 impl Guard {
-    /// Returns the findings of each text.
+    /// Asks the service of each rule, and returns the findings for each text. Fails if a service rejects the content,
+    /// or if a required one gives no decision.
     pub(super) async fn ask_services(
         &self,
         phase: Phase,
@@ -80,7 +86,7 @@ impl Guard {
         }
         let verdicts = join_all(checks).await;
 
-        let mut all = vec![Vec::new(); texts.len()];
+        let mut findings_by_text = vec![Vec::new(); texts.len()];
         let mut failed_rule = None;
         for ((index, service), verdict) in asked.into_iter().zip(verdicts) {
             let rule = &self.rules[index];
@@ -89,13 +95,14 @@ impl Guard {
                 Ok(Verdict { is_rejected: true, .. }) if monitors => self.note(rule, phase, Outcome::Flagged),
                 Ok(Verdict { is_rejected: true, .. }) => return Err(self.block(rule, phase, Cause::Found)),
                 Ok(Verdict { findings, .. }) => {
-                    for (all, found) in all.iter_mut().zip(findings) {
-                        all.extend(found.into_iter().map(|finding| Finding { rule: index, ..finding }));
+                    for (of_text, found) in findings_by_text.iter_mut().zip(findings) {
+                        of_text.extend(found.into_iter().map(|finding| Finding { rule: index, ..finding }));
                     }
                 }
                 Err(error) => {
                     tracing::warn!(rule = &*rule.name, "a guardrail's service failed: {error}");
                     self.note(rule, phase, Outcome::Failed);
+                    // A failure refuses the call, unless the service is optional or the rule only monitors.
                     if !service.fails_open && !monitors {
                         failed_rule.get_or_insert(&rule.name);
                     }
@@ -104,7 +111,7 @@ impl Guard {
         }
         match failed_rule {
             Some(rule) => Err(GuardrailRefusal::of(rule, phase, Cause::ServiceFailed)),
-            None => Ok(all),
+            None => Ok(findings_by_text),
         }
     }
 }
@@ -142,11 +149,12 @@ impl Services {
     ) -> Result<Verdict, ServiceError> {
         let size = service.protocol.piece_bytes();
         let mut pieces = Vec::new();
+        // For each piece, the index of its text and its offset in that text.
         let mut places = Vec::new();
         for (index, &Text { text, message }) in texts.iter().enumerate() {
-            for start in (0..text.len()).step_by(size) {
-                let end = text.floor_char_boundary(start.saturating_add(size));
-                let start = text.floor_char_boundary(start.saturating_sub(OVERLAP_BYTES));
+            for boundary in (0..text.len()).step_by(size) {
+                let end = text.floor_char_boundary(boundary.saturating_add(size));
+                let start = text.floor_char_boundary(boundary.saturating_sub(OVERLAP_BYTES));
                 pieces.push(Text { text: &text[start..end], message });
                 places.push((index, start));
             }
@@ -162,7 +170,8 @@ impl Services {
         Ok(Verdict { findings, is_rejected })
     }
 
-    /// Sends only the texts that the service has not seen recently, each once.
+    /// Returns the service's verdict on the texts. Only those that are not in the verdict cache are sent, and equal
+    /// texts are sent once.
     async fn check(
         &self,
         service: &GuardrailService,
@@ -172,21 +181,22 @@ impl Services {
         let cache = &self.gateway.verdicts;
         let keys = self.keys(service, phase, texts);
         // `known` maps each key to its text's findings. A text that is not cached gets an empty entry for now, and is
-        // added to `new`.
+        // added to `new_texts`.
         let mut known = hashbrown::HashMap::new();
         let mut new_keys = Vec::new();
-        let mut new = Vec::new();
+        let mut new_texts = Vec::new();
         for (key, text) in keys.iter().zip(texts) {
             known.entry(*key).or_insert_with(|| {
                 cache.get(key).unwrap_or_else(|| {
                     new_keys.push(*key);
-                    new.push(*text);
+                    new_texts.push(*text);
                     Vec::new()
                 })
             });
         }
 
-        let checks = service.protocol.checks(&new);
+        // Each check covers a `range` of `new_texts`, and so of `new_keys`.
+        let checks = service.protocol.checks(&new_texts);
         // Verdicts are cached as they arrive, so a retry after a timeout sends only the rest.
         let remember = |check: &Check<'_>, verdict: &Verdict| {
             if !verdict.is_rejected {
@@ -202,7 +212,8 @@ impl Services {
         let deadline = tokio::time::Instant::now() + service.timeout;
         for check in &checks {
             let next = tokio::time::timeout_at(deadline, verdicts.try_next()).await;
-            let verdict = next.map_err(|_| ServiceError::Timeout)??.ok_or(ServiceError::Invalid)?;
+            let result = next.map_err(|_| ServiceError::Timeout)?;
+            let verdict = result?.ok_or(ServiceError::Invalid)?;
             if verdict.is_rejected {
                 return Ok(verdict);
             }
@@ -211,7 +222,7 @@ impl Services {
         Ok(Verdict { findings: keys.iter().map(|key| known[key].clone()).collect(), is_rejected: false })
     }
 
-    /// The verdict cache's key for each text.
+    /// The verdict cache's key for each text: a hash of the service, the caller, the phase and the text.
     fn keys(&self, service: &GuardrailService, phase: Phase, texts: &[Text<'_>]) -> Vec<Key> {
         let mut start = Context::new(&SHA256);
         start.update(format!("{:?}", (&service.identity, &self.caller, phase)).as_bytes());
@@ -248,6 +259,7 @@ impl Services {
         check.verdict(&response).ok_or(ServiceError::Invalid)
     }
 
+    /// Builds a request to the service, with the rule's API key and the backend's own credential, if they have any.
     async fn request(
         &self,
         service: &GuardrailService,

@@ -1,5 +1,7 @@
 //! Passes a response through its call's Guardrails. A stream is checked event by event, the results of a batch line by
 //! line, and any other body as a whole, before its headers are sent.
+//!
+//! A *Guardrail* is a policy whose rules block, mask or flag text. A *part* is an event or a line.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,6 +26,8 @@ use crate::steps::guardrails::{self, EventFilter, Guard};
 
 /// The max size of a body or line that is checked as a whole.
 const MAX_BYTES: usize = 64 << 20;
+/// A shorter first chunk cannot show whether a file is binary.
+const MIN_BINARY_SIGNATURE_BYTES: usize = 4;
 
 /// How a protocol's responses are read, and how they report a block.
 #[derive(Clone, Copy)]
@@ -36,10 +40,12 @@ pub(crate) enum Protocol {
     Http,
 }
 
-/// Checks one response. The request is recorded when this is dropped, at the earliest.
+/// Checks one response. The request's log record is not written before this is dropped, so that it includes the
+/// results.
 pub(crate) struct ResponseGuard {
     guard: Arc<Guard>,
     protocol: Protocol,
+    /// Collects the results for the request's log record.
     check: Arc<PendingCheck>,
     request_id: String,
     memory: Permit,
@@ -51,6 +57,7 @@ struct Parts {
     body: Option<ResponseBody>,
     owner: ResponseGuard,
     framing: Framing,
+    /// The output that has been checked, and waits for the client to read it.
     ready: VecDeque<Result<Bytes, ResponseAborted>>,
 }
 
@@ -66,8 +73,9 @@ enum Framing {
 /// The state of a stream of server-sent events.
 struct Events {
     splitter: Splitter,
-    /// Holds each event with its block, which is the event's raw bytes in the stream.
+    /// Holds events until they may be passed on. Each is kept with its *block*: its raw bytes in the stream.
     filter: EventFilter<Bytes>,
+    /// Writes the events in the client's format. Set only for a model's stream.
     writer: Option<StreamWriter>,
 }
 
@@ -101,7 +109,8 @@ impl ResponseGuard {
         })
     }
 
-    /// A backend's error may quote the prompt or the output.
+    /// Checks and masks a backend's error, which may quote the prompt or the output. `Format::File` reads a message as
+    /// plain text.
     async fn read_error(self, refusal: &mut Refusal) -> Result<(), Refusal> {
         if let Refusal::Upstream { body, .. } = refusal
             && let Some(new) = self.guard.inspect(Phase::Response, body, Format::API).await?
@@ -132,7 +141,8 @@ impl ResponseGuard {
         let has_lines = is_http && guardrails::content_type(&head.headers).contains("ndjson");
         let has_events = filter::is_event_stream(&head.headers);
         if is_http && (has_lines || has_events) {
-            // Each part is checked, but how an unknown API joins their texts cannot be told.
+            // Each part is checked, but in an unknown API a value that is split across parts would be missed. The
+            // response therefore also counts as unreadable, which a rule may block.
             self.guard.unreadable(Phase::Response)?;
         }
 
@@ -166,16 +176,17 @@ impl ResponseGuard {
             };
             // The body is counted twice, because masking makes a copy.
             self.memory.grow(2 * chunk.len())?;
-            let is_first = whole.is_empty();
-            let ends_line = !has_line && chunk.contains(&b'\n');
+            let is_first_chunk = whole.is_empty();
+            let ends_first_line = !has_line && chunk.contains(&b'\n');
             whole.extend_from_slice(&chunk);
-            has_line |= ends_line;
+            has_line |= ends_first_line;
 
-            if ends_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole) {
+            // A batch's result file is recognized by its first line.
+            if ends_first_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole) {
                 return Ok(self.in_parts(body, Framing::Lines(BytesMut::new()), whole.freeze()));
             }
-            // A first chunk of fewer than four bytes is too short to tell.
-            let starts_binary = is_first && whole.len() >= 4 && files::is_binary(&whole);
+            let starts_binary =
+                is_first_chunk && whole.len() >= MIN_BINARY_SIGNATURE_BYTES && files::is_binary(&whole);
             let is_too_large = whole.len() > MAX_BYTES;
             if starts_binary || is_too_large {
                 self.guard.unreadable(Phase::Response)?;
@@ -202,10 +213,12 @@ impl ResponseGuard {
     /// Returns a body that checks each part as it arrives. `start` is what has been read of `body` already.
     fn in_parts(self, body: ResponseBody, framing: Framing, start: Bytes) -> ResponseBody {
         let parts = Parts { body: Some(body), owner: self, framing, ready: VecDeque::new() };
+        // Each call yields the next checked chunk. It reads the body until one is ready, and returns `None` at the end.
         let next = async |(mut parts, mut start): (Parts, Option<Bytes>)| loop {
             if let Some(chunk) = parts.ready.pop_front() {
                 if chunk.is_err() {
-                    tokio::task::yield_now().await; // hyper discards what it has not written when a body fails.
+                    // When a body fails, hyper discards what it has not written, so let it write first.
+                    tokio::task::yield_now().await;
                 }
                 return Some((chunk, (parts, start)));
             }
@@ -220,13 +233,15 @@ impl ResponseGuard {
         ResponseBody::Guarded(stream::unfold((parts, Some(start)), next).fuse().boxed())
     }
 
-    /// Returns the error message that replaces one refused MCP message or batch result, so that the rest of the
-    /// response can go on. An empty result leaves the message out. `None` means that the whole response must fail.
+    /// Returns an error message to replace one refused MCP message or batch result, so that the rest of the response
+    /// can go on. Empty bytes mean that the message is left out. `None` means that the whole response must fail.
     fn substitute(&self, message: &[u8], refusal: &Refusal) -> Option<Bytes> {
         let text = refusal.to_string();
         let substitute = match self.protocol {
             Protocol::Mcp => match Message::read(message) {
+                // The server's own requests and notifications are dropped.
                 Ok(message) if *message.kind() != Kind::Response => Vec::new(),
+                // A tool's result becomes a tool error, which the model can read.
                 Ok(message)
                     if message.result_fields().is_some_and(|result| result.get("content").is_some()) =>
                 {
@@ -234,6 +249,7 @@ impl ResponseGuard {
                     let result = json!({"content": content, "isError": true, "resultType": "complete"});
                     Message::result(message.id_or_null(), &result).to_json()
                 }
+                // Any other response becomes a JSON-RPC error. If the message cannot be parsed, there is no substitute.
                 message => Message::failure(message.ok()?.id_or_null(), REFUSED, &text).to_json(),
             },
             Protocol::File => {
@@ -287,6 +303,8 @@ impl Parts {
                 (Err(_), None) => is_aborted = true,
                 (Err(refusal), Some(writer)) => {
                     let is_block = matches!(&refusal, Refusal::Guardrail(refusal) if refusal.is_block());
+                    // Blocked content ends the stream as a content filter would. Any other refusal ends it with an
+                    // error.
                     let end = if is_block { StreamWriter::filter } else { StreamWriter::fail };
                     end(writer, &refusal.into_error(), &self.owner.request_id, &mut out);
                     writer.close(&mut out);
@@ -349,6 +367,7 @@ impl Events {
         result
     }
 
+    /// Moves the events that the filter has released to `out`, with their masked data.
     fn drain(&mut self, out: &mut Vec<Bytes>) {
         while let Some((block, new)) = self.filter.pop() {
             let block = new.map_or_else(|| block.clone(), |data| sse::with_data(&block, &data));
@@ -367,12 +386,13 @@ async fn push_lines(
     owner: &ResponseGuard,
     out: &mut Vec<Bytes>,
 ) -> Result<(), Refusal> {
-    let complete = match chunk {
+    // The complete lines reach up to the chunk's last line feed. At the end of the body, the rest counts as a line.
+    let complete_bytes = match chunk {
         Some(chunk) => memchr::memrchr(b'\n', chunk).map_or(0, |at| pending.len() + at + 1),
         None => pending.len(),
     };
     pending.extend_from_slice(chunk.unwrap_or_default());
-    let lines = pending.split_to(complete).freeze();
+    let lines = pending.split_to(complete_bytes).freeze();
     for line in lines.split_inclusive(|byte| *byte == b'\n') {
         match owner.guard.inspect(Phase::Response, line, Format::File).await {
             Ok(new) => out.push(new.unwrap_or_else(|| lines.slice_ref(line))),

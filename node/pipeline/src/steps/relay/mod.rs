@@ -2,6 +2,10 @@
 //!
 //! When a client disconnects, its body is dropped. That cancels the upstream request and settles the usage so far. If
 //! the provider would bill the whole response anyway, the rest is read in the background instead.
+//!
+//! The response's *processor* meters the upstream body and translates it for the client. Its `Mode` is `Stream` if the
+//! client gets events as they arrive. In `Pass` the body is forwarded unchanged, and in `Collect` and `Gather` the
+//! client gets one body at the end.
 
 mod coalesce;
 pub mod filter;
@@ -47,25 +51,27 @@ use waiting::Waiting;
 pub enum ResponseBody {
     /// A body that is complete in memory.
     Complete { chunks: VecDeque<Bytes>, remaining_bytes: u64 },
-    /// Keep-alives, until a backend has output.
+    /// A stream whose backend has no output yet. It sends keep-alives, and then turns into the real body.
     Waiting(Box<Waiting>),
     /// A model response that is still arriving.
     Streaming(Box<ModelStream>),
     /// The response to an HTTPRoute request or an MCP message.
     Relay(Box<Relay>),
-    /// Another body, changed for the client.
+    /// Another body, rewritten for the client, for example with the gateway's object IDs.
     Filtered(Box<FilteredBody>),
-    /// Another body, as Guardrails let it pass or while a ContentLog collects it.
+    /// Another body that passes through Guardrails, or that a ContentLog records.
     Guarded(BoxStream<'static, Result<Bytes, ResponseAborted>>),
 }
 
 /// Forwards a model response while metering it and enforcing its budgets and timeouts.
 pub struct ModelStream {
+    /// The output for the client. It gathers chunks that arrive close together, so that they are written at once.
     buffer: Coalescer,
     upstream: UpstreamResponse,
     metered: Metered,
     settlement: SettlementGuard,
-    /// The journal record of the settlement, which the last chunks wait for.
+    /// The journal write of the settlement, while it is pending. The last chunks wait for it, so that a client never
+    /// has a complete response that is not recorded.
     unwritten: Option<PendingWrite>,
     state: State,
     timeouts: Timeouts,
@@ -132,6 +138,7 @@ impl ModelStream {
             scratch: Vec::new(),
             is_detached: false,
         };
+        // The upstream body may have ended with the chunks that were already read.
         if stream.has_last_byte() {
             match stream.metered.response.processor.mode() {
                 // An empty body has no usage to parse.
@@ -142,9 +149,12 @@ impl ModelStream {
         stream
     }
 
+    /// Returns the next chunk for the client. If none is buffered, reads from the upstream as far as the reservation
+    /// allows.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         loop {
             if let Some(write) = &self.unwritten {
+                // A failed write is ignored, because the journal's next checkpoint stores the settlement.
                 let _stored_by_the_next_checkpoint = ready!(write.poll(cx));
                 self.unwritten = None;
             }
@@ -180,6 +190,7 @@ impl ModelStream {
                     self.fail(EndReason::UpstreamClosed, &read_error(&error.to_string()));
                 }
                 Poll::Ready(None) => self.on_upstream_end(),
+                // Output is buffered, and the upstream has nothing more yet. Poll it a few more times before flushing.
                 Poll::Pending if !self.buffer.is_empty() => {
                     self.buffer.record_empty_poll();
                     if !self.buffer.should_flush() {
@@ -188,6 +199,7 @@ impl ModelStream {
                         return Poll::Pending;
                     }
                 }
+                // Nothing is buffered. Wait for data, for the next keep-alive or for a timeout.
                 Poll::Pending => {
                     if let Some(Poll::Ready(bytes)) = self.keep_alive.as_mut().map(|timer| timer.poll(cx)) {
                         return Poll::Ready(Some(Ok(Frame::data(bytes))));
@@ -238,6 +250,7 @@ impl ModelStream {
         self.state = State::Ended;
         self.settlement.context().end = EndReason::Complete;
         self.unwritten = self.settlement.finish(&self.metered);
+        // Settling changes the end reason to `Truncated` if the response reached a length limit that a budget had set.
         if self.settlement.context().end == EndReason::Truncated {
             self.write_truncation_comment();
             self.buffer.extend(self.scratch.drain(..));
@@ -357,6 +370,7 @@ impl Body for ResponseBody {
             Self::Complete { remaining_bytes, .. } => SizeHint::with_exact(*remaining_bytes),
             Self::Waiting(_) | Self::Filtered(_) | Self::Guarded(_) => SizeHint::default(),
             Self::Streaming(stream) => match stream.metered.response.processor.mode() {
+                // Only an unchanged body has a known length: what is unread plus what is buffered.
                 Mode::Pass => stream.upstream.size_hint().exact().map_or_else(SizeHint::default, |unread| {
                     SizeHint::with_exact(unread + stream.buffer.bytes() as u64)
                 }),

@@ -1,5 +1,8 @@
-//! Calls one provider account about its stored objects. There is no failover, because no other account has them, and no
-//! retry, because a repeated creation would leave a duplicate.
+//! Calls one provider account about its stored objects, such as files and batches. An *account* is a backend with one
+//! of its API keys.
+//!
+//! There is no failover, because no other account has the objects. There is no retry either, because repeating a
+//! creation would leave a duplicate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,22 +36,24 @@ use crate::state::objects::api;
 /// The max time for the response headers, and for a body that is read whole.
 pub const TIMEOUT: Duration = Duration::from_mins(2);
 const MAX_BATCH_BYTES: usize = 256 * 1024 * 1024;
-/// The reason for a batch that can never be read.
+/// The error text for a batch that is too large to read. Callers compare with it to learn that a retry cannot help.
 pub(crate) const OVERSIZED_BATCH: &str = "the batch with its results is larger than 256 MiB or --body-memory";
 /// The max time for an upload.
 const UPLOAD_TIMEOUT: Duration = Duration::from_hours(1);
 
-/// A backend of a rule, and one of its keys. Only the driver creates one.
+/// A client for one account.
 #[derive(Clone)]
 pub struct AccountClient {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) config: Arc<ActiveConfig>,
     pub(crate) rule: Arc<Rule>,
+    /// The index of the backend in `rule`.
     pub(crate) candidate: usize,
+    /// The number of the backend's API key, or 0 if it has none.
     pub(crate) key: u32,
     /// The headers of the client's request.
     pub(crate) headers: HeaderMap,
-    /// An empty permit of the caller, for what is read from the account.
+    /// Identifies the consumer whose memory limit counts the responses. It holds no memory itself.
     pub(crate) memory: Arc<Permit>,
 }
 
@@ -70,7 +75,7 @@ pub enum Payload {
         /// Ends with `None`. Closing the channel before that aborts the request.
         chunks: mpsc::Receiver<Option<Bytes>>,
         length: Option<u64>,
-        /// `None` keeps the client's.
+        /// `None` keeps the content type of the client's request.
         content_type: Option<HeaderValue>,
     },
 }
@@ -111,7 +116,8 @@ impl AccountClient {
         &self.rule.candidates[self.candidate]
     }
 
-    /// Whether the account is an Azure resource, whose `/openai/v1` API a backend can also call with OpenAI's schema.
+    /// Whether the account is an Azure resource. The host is checked too, because a backend with OpenAI's schema can
+    /// point at Azure's `/openai/v1` API.
     pub fn is_azure(&self) -> bool {
         let Backend { schema, endpoints, .. } = &*self.candidate().backend;
         let is_azure_host = |host: &str| host.ends_with(".azure.com");
@@ -137,12 +143,14 @@ impl AccountClient {
     pub async fn send(&self, request: AccountRequest<'_>) -> Result<Response<PermitBody>, Refusal> {
         let AccountRequest { method, segments, query, payload } = request;
         let backend = &self.candidate().backend;
+        // The client must not select another account at the provider with a query parameter.
         let query: Vec<_> =
             query.iter().filter(|(name, _)| !credentials::is_account_parameter(name)).cloned().collect();
         let path = api(backend).path(segments, &query).map_err(Refusal::Untranslatable)?;
         let (upstream, endpoint, mut request) = self.begin(method, &path)?;
 
-        let (body, signed, timeout) = match payload {
+        // AWS signs the body. That is not possible for a form, which is still arriving.
+        let (body, body_to_sign, timeout) = match payload {
             Payload::Json(body) => (Segments::from(body.clone()).into(), Some(body.into()), TIMEOUT),
             Payload::Form { chunks, length, content_type } => {
                 let headers = request.headers_mut();
@@ -156,10 +164,11 @@ impl AccountClient {
                 (UpstreamBody::Channel(chunks), None, UPLOAD_TIMEOUT)
             }
         };
-        let credential = self.authenticate(upstream, &mut request, signed.as_ref()).await?;
+        let credential = self.authenticate(upstream, &mut request, body_to_sign.as_ref()).await?;
         let request = request.map(|()| body);
 
-        // A failure may be the client's, so it does not count against the circuit breaker.
+        // The request bypasses the backend's circuit breaker, because a failure may be the client's fault, such as an
+        // aborted upload.
         let response = match with_timeout(Some(timeout), transport::start(endpoint, request)).await {
             Some(result) => result.map_err(SendError::Connection),
             None => Err(SendError::Timeout(timeout)),
@@ -200,6 +209,7 @@ impl AccountClient {
         }
     }
 
+    /// Passes a success response on, and turns any other into a refusal.
     async fn check_status(
         &self,
         response: Response<PermitBody>,
@@ -222,6 +232,7 @@ impl AccountClient {
         }
     }
 
+    /// Adds the account's credential to the request. `body` is needed only for an AWS signature.
     pub(crate) async fn authenticate(
         &self,
         upstream: &Upstream,
@@ -236,11 +247,13 @@ impl AccountClient {
             uri: request.uri(),
             body,
             affinity: KeyAffinity::Required(self.key),
+            // The request is not for a model, and its key is fixed.
             model: "",
             timeout: Some(TIMEOUT),
         };
         let credential = unsigned.apply(&self.gateway, upstream, &mut headers).await;
         *request.headers_mut() = headers;
+        // Record any secrets in the URL, so that they are removed from the backend's errors.
         UrlSecrets::mark(&self.candidate().backend, request);
         credential.map_err(|error| match error {
             CredentialError::TimedOut => self.unreachable("no valid access token is available"),
@@ -262,6 +275,7 @@ impl AccountClient {
         let endpoint = upstream.sticky_endpoint(None, self.gateway.elapsed_ms());
         let endpoint = endpoint.ok_or_else(|| self.unreachable("it has no address"))?;
         let mut request = Request::new(());
+        // The headers that the provider's API requires.
         let required = api(&candidate.backend).headers(&self.headers);
         *request.method_mut() = method;
         *request.uri_mut() = endpoint.uri(path).map_err(|_| self.unreachable("its URI is invalid"))?;

@@ -1,5 +1,8 @@
 //! Authenticates the gateway to a backend, and handles rejected credentials. A rejected gateway credential is not the
 //! client's fault, and another key or backend may succeed.
+//!
+//! A backend can have several API keys. A key that is rejected or rate limited is *paused*: it is skipped for a while,
+//! either for all models or under the name of one model or API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +58,7 @@ pub(crate) struct CredentialRequest<'a> {
     pub(crate) uri: &'a Uri,
     /// `None` for a body that is still arriving, and so cannot be signed.
     pub(crate) body: Option<&'a Segments>,
+    /// Which API key the request prefers or requires.
     pub(crate) affinity: KeyAffinity,
     /// Keys that are paused for this model are avoided.
     pub(crate) model: &'a str,
@@ -69,7 +73,8 @@ pub(crate) enum CredentialError {
     Refused(Box<Refusal>),
 }
 
-/// The status that the backend sent, and the one that its error means.
+/// The status that the backend sent, and the one that its error means. For example, Gemini reports an invalid key with
+/// 400, which has the effective status 401.
 #[derive(Clone, Copy)]
 pub(crate) struct Statuses {
     pub(crate) status: StatusCode,
@@ -121,6 +126,7 @@ impl CredentialRequest<'_> {
             tracing::debug!(backend = %self.backend.name, %error, "cannot sign the request");
             self.unreachable("AWS request signing failed")
         })?;
+        // The signer returns the keys only if it used the gateway's own.
         Ok(keys.map_or(Credential::ClientOrNone, Credential::Signature))
     }
 
@@ -140,6 +146,7 @@ impl Credential {
     /// Sets the headers for an access token.
     pub(crate) fn from_token(token: Token, backend: &Backend, headers: &mut HeaderMap) -> Self {
         token.set_headers(headers);
+        // These headers select the OpenAI organization and project.
         for (name, value) in backend.openai.iter().flat_map(|account| &account.headers) {
             headers.insert(name, value.clone());
         }
@@ -183,8 +190,10 @@ impl Credential {
     }
 }
 
-/// Replaces the secret with `REDACTED`. The transport has already masked all but short secrets, as `REDACTED***…` with
-/// the secret's length. Those masks are shortened too, so that they do not reveal the length.
+/// Replaces the secret with `REDACTED`.
+///
+/// The transport has already replaced all but short secrets with a mask of the same length, such as `REDACTED****` for
+/// 12 characters. Those masks are shortened too, so that they do not reveal the length.
 fn redact(text: &str, secret: &str) -> String {
     let padded_mask = format!("{REDACTED:*<width$}", width = secret.len());
     text.replace(secret, REDACTED).replace(&padded_mask, REDACTED)
@@ -213,6 +222,7 @@ impl Attempt<'_> {
             body: Some(&outgoing.body),
             affinity: self.plan.affinity.key(self.index),
             model: self.health_name(),
+            // Only a backend with access tokens may have to wait for its credential.
             timeout: upstream.auth.tokens.as_ref().and_then(|_| self.read_timeout()),
         };
         request.apply(self.gateway, upstream, &mut outgoing.headers).await.map_err(|error| match error {
@@ -247,7 +257,8 @@ impl Attempt<'_> {
         Refusal::EarlyStreamError(error)
     }
 
-    /// If `status` means that the credential was rejected, records that and returns the cause.
+    /// If `status` means that the gateway's credential was rejected, pauses or invalidates it and returns the cause.
+    /// That is `Key` if the backend has another usable key, and `Backend` otherwise.
     pub(crate) fn record_rejection(
         &self,
         call: &UpstreamCall<'_>,
@@ -266,6 +277,7 @@ impl Attempt<'_> {
                 let number = key.number();
                 tracing::warn!(%backend, key = number, %status, "the backend rejected an API key");
                 let now_ms = self.gateway.elapsed_ms();
+                // A key may lack only the permission to count tokens, so it stays in use for model calls.
                 if self.endpoint.only_counts() {
                     pause_for_api(key, self.health_name(), now_ms);
                 } else {

@@ -1,5 +1,9 @@
 //! Send: makes one request to one backend, and reads the response until its first output. The client has received
 //! nothing yet, so a failure needs no rollback. The driver decides what follows it.
+//!
+//! An *attempt* is the work at one *candidate*, which is one of the route rule's backends. It may send several
+//! requests, for example to another address or with another API key. An `Endpoint` here is one address of the backend,
+//! and an `ApiEndpoint` is the API that the client called, such as chat completions.
 
 pub(crate) mod account;
 pub(crate) mod auth;
@@ -48,6 +52,7 @@ use transport::{Blame, SendError, Sending};
 /// The max size of a response that must be buffered completely for translation.
 pub(crate) const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
 
+/// Azure sets this header if it has moved a request from a provisioned deployment to one that is billed by tokens.
 /// <https://learn.microsoft.com/azure/ai-foundry/openai/how-to/spillover-traffic-management>
 static SPILLOVER_HEADER: HeaderName = HeaderName::from_static("x-ms-spillover-from-deployment");
 
@@ -66,13 +71,15 @@ pub(crate) struct Tracking {
     pub(crate) upstream_request_id: OnceLock<Box<str>>,
     /// The number of extra requests made with other API keys.
     pub(crate) key_retries: AtomicU32,
+    /// Set when the request body starts to go out. From then on, the provider may bill the attempt.
     pub(crate) was_sent: Arc<AtomicBool>,
     /// The number of the API key that was used last, or 0.
     pub(crate) key: AtomicU32,
     /// Whether the response has [`SPILLOVER_HEADER`].
     pub(crate) has_spilled: AtomicBool,
+    /// Headers for the backend's endpoint picker, the service that chooses an address for each request.
     pub(crate) picker_headers: Option<PickerHeaders>,
-    /// Set when the account has reached its rate limit, with all its keys.
+    /// Set when the provider has rate limited all API keys of the backend.
     pub(crate) throttle: OnceLock<Throttle>,
 }
 
@@ -90,6 +97,7 @@ pub(crate) struct Attempt<'a> {
     pub(crate) call: &'a Call,
     pub(crate) endpoint: ApiEndpoint,
     pub(crate) failover: &'a Failover<'a>,
+    /// The index of the candidate in the rule.
     index: usize,
     /// The model name that is sent to the backend.
     pub(crate) model: Cow<'a, str>,
@@ -126,7 +134,8 @@ impl<'a> Attempt<'a> {
         Ok(Addressed { upstream, prepared, selection })
     }
 
-    /// Sends a request to its next address. If that fails and another is left, the request is put into `unsent`.
+    /// Sends a request to its next address, and reads the start of the response. If sending fails and another address
+    /// is left, the request is put into `unsent`, so that the caller can try it there.
     pub(crate) async fn request<'u>(
         &self,
         addressed: Addressed<'u>,
@@ -161,6 +170,7 @@ impl<'a> Attempt<'a> {
             // The key's number identifies the account that stores the response's objects, and is 0 without a key. A
             // translated response has no such objects.
             let key = (!prepared.is_translated).then(|| call.credential.key().map_or(0, KeyGuard::number));
+            // These count the request as in flight at its address, connection and key until the response ends.
             let guards = ResponseGuards {
                 _in_flight: in_flight,
                 _permit: permit,
@@ -195,6 +205,8 @@ impl<'a> Attempt<'a> {
         UrlSecrets::mark(&self.candidate().backend, &mut request);
 
         let timeout = self.headers_timeout().or_else(|| self.read_timeout());
+        // `blame` says which failures count against the address's circuit breaker. A failure to count tokens says
+        // little about model calls, unless the connection failed.
         let blame = if self.endpoint.only_counts() { Blame::ConnectFailure } else { Blame::AnyFailure };
         match transport::send(self.gateway, endpoint, request, Sending { timeout, blame }).await {
             Ok(response) => Ok(SendOutcome { response, credential }),
@@ -248,6 +260,7 @@ impl<'a> Attempt<'a> {
         (has_fast_headers && self.failover.has_fallback()).then_some(timeout)
     }
 
+    /// Counts a read timeout against the address's circuit breaker, and returns its error.
     fn timed_out(&self, endpoint: &Endpoint) -> AttemptError {
         self.timed_out_after(&endpoint.breaker, self.read_timeout())
     }
@@ -257,6 +270,8 @@ impl<'a> Attempt<'a> {
         self.timeout_error(timeout)
     }
 
+    /// The error after the timeout `limit` has passed. If the whole call's deadline has passed too, that is reported
+    /// instead, and no other backend is tried.
     fn timeout_error(&self, limit: Option<Duration>) -> AttemptError {
         let is_past_deadline = self.tracking.deadline.is_some_and(|deadline| deadline <= Instant::now());
         let timeout = if is_past_deadline { self.plan.rule.request_timeout } else { limit };

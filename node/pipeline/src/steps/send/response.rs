@@ -1,4 +1,13 @@
 //! Reads a backend's response: the first bytes of a success response, or the body of an error response.
+//!
+//! A response's *processor* meters it and translates it for the client, in one of four modes:
+//!
+//! - `Pass` forwards the body unchanged.
+//! - `Collect` buffers the body, and translates it when it is complete.
+//! - `Stream` forwards events as they arrive.
+//! - `Gather` reads a stream, and builds one body from its events.
+//!
+//! An `Endpoint` is one address of the backend. Its circuit `Breaker` takes it out of use after repeated failures.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -46,11 +55,12 @@ impl Attempt<'_> {
     ) -> Result<ModelResponse, AttemptError> {
         let endpoint = call.endpoint;
         let (head, mut body) = response.into_parts();
+        // Known encodings have been decoded and their header removed, so this one is unknown.
         if let Some(encoding) = head.headers.get(header::CONTENT_ENCODING) {
             let reason = format!("unexpected Content-Encoding {encoding:?}");
             return Err(self.invalid_response(&endpoint.breaker, &reason));
         }
-        // No API responds with a page. It comes from a proxy, or from a wrong address.
+        // No model API responds with HTML. Such a page comes from a proxy, or from a wrong address.
         if content_type(&head.headers).starts_with("text/html") {
             return Err(self.invalid_response(&endpoint.breaker, "it is an HTML page"));
         }
@@ -60,13 +70,14 @@ impl Attempt<'_> {
             .with_clock(|| clock::unix_ms() / 1_000)
             .with_headers(&head.headers);
         let mut processor = Box::new(response_context.begin_as(content_type(&head.headers)));
+        // Remember whether the backend streams when it is asked to.
         if response_context.wants_stream() {
             let is_streaming = matches!(processor.mode(), Mode::Stream | Mode::Gather);
             call.upstream.capabilities.record_streaming(is_streaming);
         }
 
         let content = match processor.mode() {
-            // An empty body has nothing to parse.
+            // A JSON body is read ahead, unless it is empty.
             Mode::Pass
                 if !body.is_end_stream() && content_type(&head.headers).starts_with("application/json") =>
             {
@@ -75,6 +86,8 @@ impl Attempt<'_> {
             Mode::Pass | Mode::Gather => Content::Streaming(Vec::new(), body),
             Mode::Stream => {
                 let mut chunks = Vec::new();
+                // Read the first frame. `mid_response` marks an error as one after which the provider may bill the
+                // request.
                 let frame = with_timeout(self.read_timeout(), body.frame()).await;
                 let frame = frame.ok_or_else(|| self.timed_out(endpoint).mid_response())?;
                 let is_open = self.feed(&endpoint.breaker, frame, &mut processor, &mut chunks)?;
@@ -101,7 +114,8 @@ impl Attempt<'_> {
         Ok(self.build_response(head, processor, content))
     }
 
-    /// Buffers a short response completely, so that its cost can be reported in the response headers.
+    /// Buffers a short response completely, so that its cost can be reported in the response headers. A longer one is
+    /// returned as `Streaming`, with the chunks that were read so far.
     async fn read_short_body(
         &self,
         endpoint: &Endpoint,
@@ -138,6 +152,7 @@ impl Attempt<'_> {
     ) -> Result<bool, AttemptError> {
         let is_open = frame.is_some();
         let result = match frame {
+            // A frame without data has trailers, which are ignored.
             Some(Ok(frame)) => frame.into_data().map_or(Ok(()), |data| processor.feed(data, chunks)),
             Some(Err(_)) => {
                 return Err(self.invalid_response(breaker, "the body is incomplete").mid_response());
@@ -219,6 +234,8 @@ impl Attempt<'_> {
         let effective_status = exchange::effective_status(status, &body);
         let is_account_limit =
             status.is_client_error() && ApiError::from_response(status, &body).is_account_limit();
+        // An account limit means no credit or a spend limit at the provider. An "own fault" concerns only this request,
+        // such as one that is larger than the whole rate limit, so it does not affect the backend's health.
         let cause = if is_account_limit {
             self.record_account_limit(&call.endpoint.breaker, call.credential.key())
         } else if health::is_own_fault(status, &body) {
@@ -226,9 +243,12 @@ impl Attempt<'_> {
         } else {
             self.record_error_status(call, effective_status, retry_after)
         };
+        // Providers report a prompt that exceeds the context window with one of these statuses.
         let is_too_long = matches!(status.as_u16(), 400 | 413 | 422) && exchange::exceeds_context(&body);
         let cause = if is_too_long { self.retry_on_overflow(cause) } else { cause };
 
+        // The gateway may have caused the error itself, by the output limit that it set or by fields that it added. The
+        // remedy tells the retry what to change.
         let rejected_fields = request.added_fields.named_in(status, &body);
         let remedy = match request.output_cap {
             Some(cap) if exchange::is_cap_too_large(status, &body) => Some(Remedy::SmallerCap(cap)),
@@ -249,6 +269,7 @@ impl Attempt<'_> {
             rejected_fields,
             ..AttemptError::new(refusal, cause)
         };
+        // A backend that does not know the path may still serve the request as a chat completion.
         let is_other_api = request.may_fall_back_to_chat && error.is_unknown_path();
         AttemptError { remedy: if is_other_api { Some(Remedy::ChatApi) } else { remedy }, ..error }
     }

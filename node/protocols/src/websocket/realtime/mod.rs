@@ -1,11 +1,14 @@
-//! OpenAI's Realtime API. Events are relayed between the client and one backend, and each response is a turn.
+//! OpenAI's Realtime API. Events are relayed between the client and one backend, and each response is a *turn*
+//! with its own reservation.
 //!
 //! ```text
 //! response.create ─▶ reserve ─▶ requested ─┐
 //! audio ──────────▶ reserve ─▶ standby ────┴▶ response.created ─▶ response.done ─▶ settle
 //! ```
 //!
-//! The provider starts a response by itself when speech ends. So audio is forwarded only while a reservation is held.
+//! The provider starts a response by itself when speech ends. Audio is therefore forwarded only while a reservation is
+//! held for that response, which is called the *standby*. If the provider starts a response that cannot be admitted, it
+//! is *refused*: the gateway cancels it, and charges its usage without a reservation.
 
 mod conversation;
 mod from_client;
@@ -44,14 +47,15 @@ const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 struct Session<'a> {
     client: &'a Client,
     link: RealtimeLink,
+    /// Tracks the conversation that the provider keeps, which is the input of each response.
     conversation: Conversation,
     /// The responses that are requested or running, oldest first.
     turns: Vec<Turn>,
     /// The reservation for a response that the provider may start.
     standby: Option<Turn>,
-    /// The responses that the provider started, that were refused, and whose usage has not arrived yet.
+    /// The IDs of the refused responses whose usage has not arrived yet.
     refused: Vec<String>,
-    /// Who pays for refused responses: the payer of the last turn.
+    /// The budgets and the ledger row of the last turn, to which refused responses are charged.
     payer: Option<Payer>,
     /// The error that closes the connection when no turn runs any more.
     ending: Option<Failure>,
@@ -102,6 +106,7 @@ pub(super) async fn serve(client: &Client, mut socket: Socket, link: RealtimeLin
             }
         }
     };
+    // The client's connection is closed while the turns are settled.
     tokio::join!(close, session.finish(reason));
 }
 
@@ -122,18 +127,26 @@ impl Session<'_> {
                 Input::Text(text) => match self.on_client_event(&text).await {
                     Ok(Forward::Event(cleared, event)) => self.link.send(cleared, event).await?,
                     Ok(Forward::Cancel(id)) => self.link.cancel(id.as_deref()).await?,
-                    Err(failure) if failure.close.is_some() => _ = self.ending.get_or_insert(failure),
+                    Err(failure) if failure.close.is_some() => self.end_after_turns(failure),
                     Err(failure) => socket.send(failure.event.to_string()).await,
                 },
                 Input::Tick => self.check(socket).await?,
-                Input::Ending(failure) => _ = self.ending.get_or_insert(failure),
+                Input::Ending(failure) => self.end_after_turns(failure),
                 Input::Gone(failure) => return Err(End::Local(failure)),
             },
         }
         Ok(())
     }
 
-    /// Passes a provider's event on. A guardrail that blocks it ends the session, because the provider would go on.
+    /// Makes the session close with `failure` once its running turns have ended. An earlier failure takes precedence.
+    fn end_after_turns(&mut self, failure: Failure) {
+        if self.ending.is_none() {
+            self.ending = Some(failure);
+        }
+    }
+
+    /// Passes a provider's event on to the client. If a Guardrail blocks it, the session ends, because the provider
+    /// would continue the response.
     async fn relay(&mut self, text: Utf8Bytes, socket: &mut Socket) -> Result<(), End> {
         let text = self.on_provider_event(text).await?;
         let mut ready = Vec::new();
@@ -148,7 +161,7 @@ impl Session<'_> {
         })
     }
 
-    /// Ends a session that is idle, or that the client could no longer open.
+    /// Runs on each tick. Ends the session if it is idle, or if the client is no longer authorized.
     async fn check(&mut self, socket: &mut Socket) -> Result<(), End> {
         socket.keep_alive().await;
         if let Some(failure) = socket.idle_failure() {
@@ -163,6 +176,7 @@ impl Session<'_> {
 
         if self.ending.is_none() && socket.is_check_due() {
             let mut context = self.context();
+            // The event is empty, because only the client's credentials and permissions are checked.
             match self.authorize(Bytes::new(), &mut context).await {
                 // A temporary failure of the check itself does not end the session.
                 Ok(_)
@@ -189,7 +203,7 @@ impl Session<'_> {
         self.link.authorize(self.client.ingress(&config), &self.client.handshake, event, context).await
     }
 
-    /// Reserves for one response. `event` is empty unless the client has asked for it.
+    /// Reserves for one response. `event` is the client's request for it, and is empty for a standby.
     async fn admit(&mut self, demand: TurnSize, event: Bytes) -> Result<(Turn, Cleared), Failure> {
         let mut context = self.context();
         context.request_bytes = event.len();
@@ -205,14 +219,18 @@ impl Session<'_> {
     /// Settles every turn: with the provider's usage if it still arrives, and otherwise with an estimate.
     async fn finish(mut self, reason: EndReason) {
         if reason == EndReason::ClientGone {
+            // After a timeout or an error, the remaining turns are settled with estimates below.
             let _estimated_below = timeout(USAGE_TIMEOUT, self.read_final_usage()).await;
         }
         for turn in std::mem::take(&mut self.turns) {
             turn.settle(None, &mut self.conversation, reason);
         }
+        // `None` means that no usage was reported.
         for _ in std::mem::take(&mut self.refused) {
             self.charge_unreserved(None);
         }
+        // Transcriptions and audio that is billed by duration are settled as a request of their own. The 0 leaves no
+        // audio for later. If that request cannot be admitted, they are charged without a reservation.
         if self.settle_transcriptions(0).await.is_err() {
             self.charge_unreserved(Some(CallUsage::default()));
         }
@@ -235,9 +253,11 @@ impl Session<'_> {
             self.link.clear_audio().await?;
         }
         while has_audio
-            || self.turns.len() + self.refused.len() > 0
+            || !self.turns.is_empty()
+            || !self.refused.is_empty()
             || self.conversation.open_transcriptions > 0
         {
+            // Cancel each response that has started. `is_abandoned` marks those that are already cancelled.
             while let Some(turn) = self
                 .turns
                 .iter_mut()
@@ -248,7 +268,9 @@ impl Session<'_> {
                 self.link.cancel(Some(&id)).await?;
             }
             if let Message::Text(text) = self.link.next().await? {
-                has_audio &= !text.contains("\"input_audio_buffer.cleared\"");
+                if text.contains("\"input_audio_buffer.cleared\"") {
+                    has_audio = false;
+                }
                 // A refusal does not stop the reading, because the session is already ending.
                 if matches!(self.on_provider_event(text).await, Err(End::ProviderFailed)) {
                     return Err(End::ProviderFailed);

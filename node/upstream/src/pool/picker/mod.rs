@@ -3,9 +3,11 @@
 //!
 //! ```text
 //!  gateway ─▶ picker: request headers (and allowed endpoints), body
-//!  gateway ◀─ picker: headers with x-gateway-destination-endpoint, body to forward │ 429, 503
+//!  gateway ◀─ picker: headers with x-gateway-destination-endpoint, body to forward; or a refusal (429, 503)
 //!  gateway ─▶ picker: response headers, serving endpoint; the stream ends with the response
 //! ```
+//!
+//! A *pool* is a backend that consists of several model servers, and an *endpoint* is the address of one of them.
 
 mod dial;
 mod messages;
@@ -50,6 +52,7 @@ const PICK_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Max time to wait for a picker to close a finished stream.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval of HTTP/2 keep-alive pings.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// Envoy sends no larger body chunks, and some pickers reject them.
 const CHUNK_BYTES: usize = 60_000;
@@ -104,6 +107,7 @@ impl Picker {
     /// Creates a client that connects on first use. The connection runs on `runtime`.
     pub(crate) fn new(picker: &crds::Picker, runtime: &Handle) -> Result<Self, String> {
         let connector = PickerConnector::new(picker)?;
+        // tonic spawns the connection's task on the current runtime.
         let _entered = runtime.enter();
         // The connector ignores this host name. The scheme is "http" because the connector handles TLS, not tonic.
         let endpoint = Endpoint::from_static("http://endpoint-picker")
@@ -121,6 +125,7 @@ impl Picker {
         })
     }
 
+    /// Sends the request to the picker, and reads its messages until the decision is complete.
     async fn exchange(&self, request: &PickRequest<'_>) -> Result<PickResult, PickError> {
         let unavailable = |status: tonic::Status| PickError::Unavailable(status.to_string());
         // The stream starts with the request, and stays open for the message that `report_served` sends later.
@@ -170,6 +175,7 @@ impl PickRequest<'_> {
             protocol_config: Some(mode),
         }];
 
+        // The body is stored in several parts. Each is cut into chunks of at most `CHUNK_BYTES`.
         let chunks = self.body.parts().iter().flat_map(|part| {
             (0..part.len())
                 .step_by(CHUNK_BYTES)
@@ -196,7 +202,9 @@ impl PickerStream {
             protocol_config: None,
         };
         // It is not an error if the picker has closed the stream.
-        let _gone = self.open.as_ref().map(|(sender, _)| sender.try_send(message));
+        if let Some((sender, _)) = &self.open {
+            let _picker_may_be_gone = sender.try_send(message);
+        }
     }
 }
 
@@ -216,6 +224,7 @@ fn metadata(MetadataField { namespace, name }: MetadataField, value: Value) -> M
     Metadata { filter_metadata: BTreeMap::from([(namespace.to_owned(), Struct::with_field(name, value))]) }
 }
 
+/// Converts HTTP/2 pseudo-headers, such as `:path`, and ordinary headers into the protocol's message.
 fn headers(pseudo: &[(&str, &str)], headers: &HeaderMap) -> HttpHeaders {
     let to_proto = |key: &str, value: &[u8]| ProtoHeader {
         key: key.to_owned(),
