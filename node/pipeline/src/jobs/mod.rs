@@ -137,7 +137,7 @@ impl Job {
     ) -> Result<(), ReserveError> {
         let wait = Wait::start();
         if !self.has_fair_share() {
-            return Err(ReserveError::Refused(Unavailable::JobBucket.into()));
+            return Err(ReserveError::Refused(Unavailable::JobShare.into()));
         }
         loop {
             // `use_alternative` below changes `cost`, so the charges are derived again in each round.

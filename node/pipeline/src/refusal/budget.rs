@@ -68,7 +68,7 @@ pub enum Unavailable {
     JobLimit,
     /// One consumer holds too many of the cluster's open jobs.
     #[error("you have reached your share of the cluster's limit of running batches")]
-    JobBucket,
+    JobShare,
     #[error("the cluster refused the reservation")]
     Rejected,
     #[error("batches need data format 6; finish the upgrade of all nodes")]
@@ -85,7 +85,7 @@ impl Unavailable {
             Self::Draining => "draining",
             Self::QueueFull => "queue_full",
             Self::TokenizerFailed => "tokenizer_failed",
-            Self::JobLimit | Self::JobBucket => "job_limit",
+            Self::JobLimit | Self::JobShare => "job_limit",
             Self::Rejected => "reservation_rejected",
             Self::UpgradePending => "upgrade_pending",
         }
