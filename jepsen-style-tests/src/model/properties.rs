@@ -49,8 +49,10 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
                 && truth.spent.iter().zip(&truth.highest).any(|(spent, limit)| spent >= limit)
         }),
         Property::sometimes("every event in the scope has occurred", |model: &QuotaModel, state: &State| {
-            let (scope, world) = (&model.scope, &state.world);
-            let (counts, truth) = (&world.counts, &world.truth);
+            let scope = &model.scope;
+            let world = &state.world;
+            let counts = &world.counts;
+            let truth = &world.truth;
             world.clock + 1 == scope.times_ms.len()
                 && (counts.crashes, counts.forgotten) == (scope.crashes, scope.forgotten)
                 && counts.limits == scope.limits.len()
