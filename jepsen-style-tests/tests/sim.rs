@@ -77,19 +77,15 @@ fn a_refund_to_a_reopened_bucket_is_lost() {
 fn regression_seeds_pass() {
     #[rustfmt::skip]
     let seeds = [
-        (  7, "the journal recorded spend by bucket although a lease had arrived in the meantime"),
-        ( 54, "a restart reported such spend both by bucket and by lease"),
-        (817, "a node left after it had requested a session to replace a lost one"),
+        (Cluster::OneRegion,   7, "the journal recorded spend by bucket although a lease had arrived in the meantime"),
+        (Cluster::OneRegion,  54, "a restart reported such spend both by bucket and by lease"),
+        (Cluster::OneRegion, 817, "a node left after it had requested a session to replace a lost one"),
+        (Cluster::Combined,  131, "the property expected the refills that a forfeited share never reported"),
+        (Cluster::Combined,  213, "the property expected the refills that a forfeited share never reported"),
     ];
-    for (seed, bug) in seeds {
-        let result = Campaign {
-            cluster: Cluster::OneRegion,
-            seeds: seed..seed + 1,
-            events: EVENTS,
-            fault: None,
-            threads: 1,
-        }
-        .run(1);
+    for (cluster, seed, bug) in seeds {
+        let result =
+            Campaign { cluster, seeds: seed..seed + 1, events: EVENTS, fault: None, threads: 1 }.run(1);
         assert!(result.failed.is_empty(), "{bug}: {:?}", result.failed);
     }
 }

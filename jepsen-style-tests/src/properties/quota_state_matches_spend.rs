@@ -1,6 +1,7 @@
 //! At the end of a run no lease is outstanding, and the global quota state matches the actual spend in each window. If
 //! a journal was lost, the quota state may count more than was spent. For a strict budget, it never counts less than
-//! was spent from leases. The budgets of a Capacity are exempt, because nodes do not journal what they draw from them.
+//! was spent from leases, except for a forfeited share's unreported refills. The budgets of a Capacity are exempt,
+//! because nodes do not journal what they draw from them.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +76,8 @@ const fn certain(spent: Spent) -> u64 {
 fn min_recorded(budget: BudgetId, comparison: &Comparison, truth: &GroundTruth) -> u64 {
     if comparison.has_losses {
         return match truth.budgets[&budget].enforcement {
-            Enforcement::Strict => comparison.attributed.leased,
+            // A refill and the spend that it pays for cancel out, so the bucket's balance is right without either.
+            Enforcement::Strict => comparison.attributed.leased - truth.unreported_refills(budget),
             Enforcement::Bounded { .. } | Enforcement::Shadow => 0,
         };
     }

@@ -16,7 +16,7 @@ use tollgate_ratelimit::{QuotaState, Row, RowKey};
 use super::action::Job;
 use super::log::{GLOBAL, LogId};
 use super::sent::{FinishedStream, SentRequest};
-use super::spend::{Bucket, Lease, LeaseOrigin, Session, SpendSource, Spent};
+use super::spend::{Bucket, Lease, LeaseOrigin, RollingLease, Session, SpendSource, Spent};
 
 /// When the bucket of an agent session may expire, and what it may have forgotten.
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +69,8 @@ pub struct GroundTruth {
 
     /// Every lease that was granted to a node.
     pub leases: BTreeMap<Lease, LeaseOrigin>,
+    /// The leases on rolling buckets that their holders have not closed.
+    pub(super) rolling_leases: BTreeMap<Lease, RollingLease>,
     /// The spend in each bucket.
     pub spent: BTreeMap<Bucket, Spent>,
     /// The part of each bucket's leased spend that the leases of regional groups paid for.
@@ -143,6 +145,7 @@ impl GroundTruth {
                     self.overran.insert(origin.name.budget);
                 }
 
+                self.rolling_leases.entry(*lease).and_modify(|rolling| rolling.spent += spent.leased);
                 let bucket = origin.bucket();
                 if lease.log != GLOBAL {
                     *self.leased_in_groups.entry(bucket.clone()).or_default() += spent.leased;
@@ -264,6 +267,7 @@ impl GroundTruth {
                 if lease.log != GLOBAL {
                     *self.leased_in_groups.entry(origin.bucket()).or_default() -= excess.leased;
                 }
+                self.rolling_leases.entry(*lease).and_modify(|rolling| rolling.spent -= excess.leased);
                 self.spent.entry(origin.bucket()).or_default()
             }
             SpendSource::Unleased(session, name) => {
@@ -278,6 +282,16 @@ impl GroundTruth {
     /// Whether a fenced session may have forfeited leases of this budget, although its journal is intact.
     pub(crate) fn may_forfeit_when_fenced(&self, budget: BudgetId) -> bool {
         !self.fenced.is_empty() && matches!(self.budgets[&budget].window, Window::Rolling(_))
+    }
+
+    /// What the holders of forfeited shares of `budget` spent from refills that they never reported. Call this after all
+    /// sessions are closed, when every lease that its holder did not close has been forfeited.
+    pub(crate) fn unreported_refills(&self, budget: BudgetId) -> Amount {
+        let shares = self
+            .rolling_leases
+            .iter()
+            .filter(|(lease, rolling)| rolling.is_share && self.leases[lease].name.budget == budget);
+        shares.map(|(_, share)| share.spent.saturating_sub(share.counted)).sum()
     }
 
     /// The number of jobs that the provider ran and the global quota state has settled. Each has a row with one

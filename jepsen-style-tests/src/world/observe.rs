@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::BudgetId;
 use tollgate_ratelimit::quota_state::command::{
-    Adjustment, Batch, BucketAdjustment, Command, NodeId, Target,
+    Adjustment, Batch, BucketAdjustment, Command, Item, NodeId, Target,
 };
 use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
 use tollgate_ratelimit::window::Window;
@@ -59,6 +59,7 @@ impl World {
         }
 
         for (item, item_response) in batch.items.iter().zip(&response.items) {
+            self.observe_rolling_lease(log, item, item_response);
             let ItemResponse::Lease(state) = item_response else { continue };
             let (Target::Current(name) | Target::Next(name) | Target::Ahead { bucket: name, .. }) =
                 &item.target
@@ -67,6 +68,28 @@ impl World {
             };
             let origin = LeaseOrigin { name: name.clone(), window: state.window, session };
             self.truth.leases.entry(Lease { log, id: state.lease }).or_insert(origin);
+        }
+    }
+
+    fn observe_rolling_lease(&mut self, log: LogId, item: &Item, response: &ItemResponse) {
+        let leases = &mut self.truth.rolling_leases;
+        match (&item.target, response) {
+            (Target::Current(name), ItemResponse::Lease(state)) => {
+                let budget = self.truth.budgets.get(&name.budget);
+                if budget.is_some_and(|budget| matches!(budget.window, Window::Rolling(_))) {
+                    leases.entry(Lease { log, id: state.lease }).or_default().counted = state.granted;
+                }
+            }
+            (target, ItemResponse::Lease(state)) => {
+                if let Some(lease) = leases.get_mut(&Lease { log, id: state.lease }) {
+                    lease.is_share |= target.wanted() > 0;
+                    lease.counted = state.granted.saturating_sub(item.returned);
+                }
+            }
+            (Target::Lease(id) | Target::Share { lease: id, .. }, ItemResponse::Closed) => {
+                leases.remove(&Lease { log, id: *id });
+            }
+            _ => {}
         }
     }
 

@@ -53,6 +53,17 @@ impl LeaseOrigin {
     }
 }
 
+/// How much of a lease on a rolling bucket was spent, and how much of that its quota state can know about.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RollingLease {
+    /// Whether the holder has asked to keep the lease as a share, which it refills by itself.
+    pub(super) is_share: bool,
+    /// The total that the quota state counts as spent if it forfeits the lease. It includes the reported refills.
+    pub(super) counted: Amount,
+    /// The actual spend from the lease.
+    pub(super) spent: Amount,
+}
+
 /// The source that paid for an amount.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SpendSource {
