@@ -12,8 +12,8 @@ use tollgate_ratelimit::fault::{ALL, PlantedFault};
 /// The number of events per run.
 const EVENTS: u64 = 10_000;
 const THREADS: u64 = 2;
-/// The seeds that run with regional groups, a Capacity and all kinds of faults. Seed 0 has a test of its own.
-const COMBINED_SEEDS: Range<u64> = 1..21;
+/// The seeds that run with regional groups, a Capacity and all kinds of faults.
+const COMBINED_SEEDS: Range<u64> = 0..21;
 
 #[test]
 fn five_hundred_seeds_satisfy_every_property() {
@@ -63,16 +63,6 @@ fn combined_faults_satisfy_every_property() {
     assert!(runs_with_every_fault >= 3, "only {runs_with_every_fault} runs had every kind of fault");
 }
 
-/// A known bug. A batch is reserved in a window, whose bucket closes and is then reopened by a partitioned group's late
-/// claim. The batch's refund goes to the reopened bucket, which has no spend, so the past window's total stays too high.
-/// Once that is fixed, add this seed to `COMBINED_SEEDS`.
-#[test]
-fn a_refund_to_a_reopened_bucket_is_lost() {
-    let report = run(&Plan::new(Cluster::Combined, 0, EVENTS), None, Tracing::Off);
-    let violation = report.violation.expect("the bug is not fixed yet");
-    assert_eq!(violation.property, "quota state matches spend", "{violation}");
-}
-
 #[test]
 fn regression_seeds_pass() {
     #[rustfmt::skip]
@@ -80,6 +70,7 @@ fn regression_seeds_pass() {
         (Cluster::OneRegion,   7, "the journal recorded spend by bucket although a lease had arrived in the meantime"),
         (Cluster::OneRegion,  54, "a restart reported such spend both by bucket and by lease"),
         (Cluster::OneRegion, 817, "a node left after it had requested a session to replace a lost one"),
+        (Cluster::Combined,  101, "a batch's refund to a reopened bucket was lost"),
         (Cluster::Combined,  131, "the property expected the refills that a forfeited share never reported"),
         (Cluster::Combined,  213, "the property expected the refills that a forfeited share never reported"),
     ];

@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::QuotaState;
 use super::command::SessionId;
 use super::limits::{MAX_JOB_PARTS, MAX_OPEN_JOBS, MAX_SETTLED_JOBS, MAX_TASK_BYTES};
 use super::outcome::{LeaseNotification, Rejected};
 use super::rows::{Row, RowKey};
+use super::{BudgetEntry, QuotaState};
 use crate::budget::{BucketName, Enforcement};
 use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -105,7 +105,31 @@ impl Jobs {
     }
 }
 
+/// What happens to a job's refund if a late claim has reopened the bucket of its window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LateRefunds {
+    /// What the reopened bucket cannot take lowers the window's closed total.
+    #[default]
+    Recorded,
+    /// That part is dropped. This is the effect up to data format 8, which every member must reproduce for the log
+    /// entries that released versions apply too.
+    Dropped,
+}
+
+impl BudgetEntry {
+    /// Lowers the total of the closed window that began at `start`. Forfeited amounts are never refunded.
+    fn refund_closed(&mut self, start: Timestamp, amount: Amount) {
+        let closed = self.closed.get_mut(&start).unwrap_or(&mut self.earlier);
+        closed.spent -= amount.min(closed.spent.saturating_sub(closed.forfeited));
+    }
+}
+
 impl QuotaState {
+    /// Selects the effect that the cluster's data format has. Snapshots do not store it.
+    pub const fn set_late_refunds(&mut self, late_refunds: LateRefunds) {
+        self.late_refunds = late_refunds;
+    }
+
     /// The jobs.
     pub const fn jobs(&self) -> &Jobs {
         &self.jobs
@@ -253,11 +277,18 @@ impl QuotaState {
                 (unused - refilled).min(self.buckets[slot].missing(self.rule_of(slot)))
             }
             (Window::Rolling(_), None) => return, // The bucket closed because it was full again.
-            (Window::Fixed(_) | Window::Lifetime, Some(_)) => unused,
+            (Window::Fixed(_) | Window::Lifetime, Some(slot)) => {
+                // A group's late claim can reopen a closed bucket. The reservation is then in the closed totals.
+                let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
+                let beyond_bucket = unused.saturating_sub(self.buckets[slot].spent - forfeited);
+                if self.late_refunds == LateRefunds::Recorded {
+                    entry.refund_closed(part.start, beyond_bucket);
+                }
+                unused
+            }
             (Window::Fixed(_) | Window::Lifetime, None) => {
-                // The bucket has closed, so correct the budget's history. Forfeited amounts are never refunded.
-                let closed = entry.closed.get_mut(&part.start).unwrap_or(&mut entry.earlier);
-                closed.spent -= unused.min(closed.spent.saturating_sub(closed.forfeited));
+                // The bucket has closed, so correct the budget's history.
+                entry.refund_closed(part.start, unused);
                 return;
             }
         };

@@ -89,6 +89,7 @@ pub struct QuotaState {
     /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
     excess: BTreeMap<u32, Excess>,
     resizing: Resizing,
+    late_refunds: jobs::LateRefunds,
     /// See `set_max_budgets`.
     max_budgets: Option<usize>,
     sessions: BTreeMap<SessionId, Session>,

@@ -132,6 +132,7 @@ impl QuotaState {
             overruns,
             excess,
             resizing: _,
+            late_refunds: _,
             max_budgets: _,
             sessions,
             next_session,

@@ -82,6 +82,10 @@ impl Harness {
         &self.quota_states[&GLOBAL]
     }
 
+    pub(crate) fn global_mut(&mut self) -> &mut QuotaState {
+        self.quota_states.entry(GLOBAL).or_default()
+    }
+
     pub(crate) fn apply(&mut self, quota_state: SessionId, command: impl Into<Command>) -> Outcome {
         let command = command.into();
         self.log.extend(encode_command(&command).ok().filter(|_| matches!(command, Command::Region(_))));

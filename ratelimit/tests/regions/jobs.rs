@@ -1,7 +1,7 @@
 //! Jobs beside nodes and regional groups that lease from the same bucket.
 
 use tollgate_ratelimit::budget::BudgetId;
-use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
+use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId, LateRefunds};
 use tollgate_ratelimit::quota_state::outcome::{Rejected, Verdict};
 use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::window::Window;
@@ -48,6 +48,34 @@ fn a_job_is_charged_once_to_the_window_in_which_it_began() {
         assert_eq!(totals(&sim), (70 + LIMIT, 1));
     }
     assert_eq!(reserve(&mut sim, 3, 1), unfunded(false), "the refund went to the earlier window");
+}
+
+#[test]
+fn a_refund_reaches_a_window_that_a_late_claim_has_reopened() {
+    assert_eq!(totals_after_a_late_refund(LateRefunds::Recorded), (70 + 10, 1));
+    assert_eq!(totals_after_a_late_refund(LateRefunds::Dropped), (200, 1), "as in data format 8");
+}
+
+/// A job reserves 200 and costs 70. In between, a late claim of 10 reopens its bucket.
+fn totals_after_a_late_refund(late_refunds: LateRefunds) -> (u64, u64) {
+    let mut sim = Harness::new(minutes());
+    let start = sim.now;
+    let node = sim.create_group(0).unwrap();
+    sim.sync(&[node], 2);
+    assert_eq!(reserve(&mut sim, 1, 200), Outcome::Done);
+
+    // The group is partitioned and its node still holds a lease when the window ends.
+    assert_eq!(sim.spend(node, "alice", 10, &[]), Verdict::Granted);
+    assert!(sim.ask(node, "alice", 5).is_some_and(|lease| lease.granted > 0));
+    sim.sync(&[], 60);
+    assert!(sim.global().bucket(&bucket("alice"), start).is_none(), "the bucket has closed");
+    sim.sync(&[node], 1);
+    let reopened = sim.global().bucket(&bucket("alice"), start).expect("the late claim reopens it");
+    assert_eq!(reopened.spent, 10);
+
+    sim.global_mut().set_late_refunds(late_refunds);
+    settle(&mut sim, 1, 70);
+    totals(&sim)
 }
 
 #[test]

@@ -27,6 +27,7 @@ pub mod warnings;
 
 use tollgate_ratelimit::quota_state::Resizing;
 use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::jobs::LateRefunds;
 use tollgate_ratelimit::quota_state::limits::{FORMER_MAX_BUDGETS, MAX_BUDGETS};
 use tollgate_ratelimit::quota_state::outcome::LeaseNotification;
 use tollgate_ratelimit::{Command, QuotaState};
@@ -176,6 +177,12 @@ impl State {
         }
         let keeps_spend = self.has_format(quota::RESIZING_FORMAT);
         self.quota.set_resizing(if keeps_spend { Resizing::KeepsSpend } else { Resizing::KeepsContent });
+        let records_refunds = self.has_format(quota::LATE_REFUNDS_FORMAT);
+        self.quota.set_late_refunds(if records_refunds {
+            LateRefunds::Recorded
+        } else {
+            LateRefunds::Dropped
+        });
         self.quota.set_max_budgets(if self.has_large_limits() { MAX_BUDGETS } else { FORMER_MAX_BUDGETS });
     }
 

@@ -26,6 +26,8 @@ pub const RESIZING_FORMAT: u32 = 8;
 pub const SESSIONS_FORMAT: u32 = 8;
 /// The first data format with the current limits on budgets and resources.
 pub const LARGE_LIMITS_FORMAT: u32 = 8;
+/// The first data format that records a job's refund to a reopened bucket.
+pub const LATE_REFUNDS_FORMAT: u32 = 9;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(
