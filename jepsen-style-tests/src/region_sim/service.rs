@@ -228,8 +228,8 @@ impl<'a> Service<'a> {
         }
         // The traffic takes this long to send `limit` requests. At a load of 80 %, the period is 80 % of that time.
         let time_to_limit_us = limit * traffic.interval_us;
-        let period_us = period_ms * 1_000;
-        period_us <= time_to_limit_us * SERVED_LOAD_PERCENT / 100
+        let window_us = period_ms * 1_000;
+        window_us <= time_to_limit_us * SERVED_LOAD_PERCENT / 100
     }
 
     /// An upper bound on the part of a fixed window's limit that a request cannot use.
