@@ -64,7 +64,8 @@ fn escaped(text: &str) -> Option<(char, usize)> {
         b'b' => '\u{8}',
         b'f' => '\u{c}',
         b'u' => {
-            // A `\uXXXX` escape has six bytes. A surrogate pair takes two of them, and otherwise `second` is not used.
+            // An escape such as `\u00e9` has six bytes.
+            // A surrogate pair takes two of them, and otherwise `second` is not used.
             let first = code_unit(text)?;
             let second = text.get(6..).and_then(code_unit);
             let char = char::decode_utf16([Some(first), second].into_iter().flatten()).next()?.ok()?;
