@@ -41,6 +41,7 @@ impl Format {
         #[rustfmt::skip]
         let endings = [
             ("chat/completions", Self::Chat), ("completions", Self::Completions), ("responses", Self::Responses),
+            // `Content` ends both `generateContent` and `streamGenerateContent`.
             ("messages", Self::Messages), ("Content", Self::Gemini), ("chat", Self::Cohere), ("generations", Self::Images),
             ("transcriptions", Self::Transcriptions), ("embeddings", Self::Embeddings), ("embed", Self::CohereEmbeddings),
         ];
@@ -151,6 +152,7 @@ impl Format {
             Self::Transcriptions => (&[], r#"{"type":"transcript.text.delta","delta":"$"}"#, &[r#"{"type":"transcript.text.done","text":"$",USAGE}"#]),
             Self::Embeddings | Self::CohereEmbeddings => panic!("embeddings are not streamed"),
         };
+        // Opening and closing events get the whole payload, because some APIs repeat it at the end.
         let all = chunks.concat();
         let joined = |templates: &[&str]| templates.iter().map(|template| event(&self.fill(&all, template))).collect::<String>();
         let deltas = chunks.iter().map(|chunk| event(&self.fill(chunk, delta)));
@@ -160,6 +162,7 @@ impl Format {
     /// Extracts the payload from a response. A stream must end with its normal final event.
     #[rustfmt::skip]
     pub fn payload(self, response: &TestResponse) -> String {
+        // JSON pointers to the text of a complete response and of one event, and a word that marks the stream's end.
         let (complete, delta, end) = match self {
             Self::Chat => ("/choices/0/message/content", "/choices/0/delta/content", "[DONE]"),
             Self::Completions => ("/choices/0/text", "/choices/0/text", "[DONE]"),

@@ -46,6 +46,7 @@ impl Drop for TokenEndpoint {
 }
 
 impl TokenEndpoint {
+    /// Starts an endpoint whose tokens are valid for `expires_in` seconds.
     pub async fn start(expires_in: u64) -> Self {
         let file: Value = serde_json::from_str(KEY_FILE).unwrap();
         let pem = file["private_key"].as_str().unwrap();
@@ -103,7 +104,8 @@ impl TokenEndpoint {
         file.to_string()
     }
 
-    /// A Secret with a key file that points at this endpoint, and a BackendSecurityPolicy for these backends.
+    /// A Secret with a key file that points at this endpoint, and a BackendSecurityPolicy for these backends. `fields`
+    /// holds additional fields of the policy's spec, one per line.
     pub fn policy(&self, backends: &[&str], fields: &str) -> String {
         let data = base64::prelude::BASE64_STANDARD.encode(self.key());
         let target =

@@ -136,6 +136,7 @@ impl Script {
         let response = match self.framing {
             Framing::Length => response.header(header::CONTENT_LENGTH, self.body().len()),
             Framing::Chunked | Framing::Grpc => response,
+            // HTTP/1.0 has no chunked encoding, so the body ends when the connection closes.
             Framing::Close => response.version(Version::HTTP_10),
             Framing::Gzip => {
                 self.steps = vec![Step::Data(gzip(&self.body()))];

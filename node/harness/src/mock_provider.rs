@@ -58,7 +58,8 @@ impl MockProvider {
         requests
     }
 
-    /// Resets the stats and replaces the failure script.
+    /// Resets the stats and replaces the failure script. The script is the `fail` parameter of `/simulate/reset`, and
+    /// says which requests fail and how.
     pub async fn play(&self, script: &str) {
         let path = format!("/simulate/reset?fail={script}");
         self.client.send(&TestRequest::post(&path, "")).await.expect(200);

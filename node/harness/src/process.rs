@@ -117,7 +117,7 @@ impl Process {
         assert!(sent.unwrap().success());
     }
 
-    /// Sets the process's limit on open files.
+    /// Sets the process's limit on open files. The trailing colon tells `prlimit` to change only the soft limit.
     pub fn limit_files(&self, max: u32) {
         let id = self.child.id().to_string();
         let limit = format!("--nofile={max}:");

@@ -69,6 +69,7 @@ pub fn consumer(
         model_aliases: [].into(),
         allowlist: own.map_or_else(Allowlist::default, |own| own.allowlist.clone()),
         end_user: None,
+        // No stored Consumer stands behind this value, so it has no identity number.
         identity: 0,
         is_tenant: false,
     }))

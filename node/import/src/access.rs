@@ -39,6 +39,7 @@ impl Models {
         let is_group = |name: &String| self.deployments.iter().any(|one| one.access_groups.contains(name));
         let mut patterns: Vec<String> =
             list.iter().filter(|name| !is_group(name) && !name.is_empty()).cloned().collect();
+        // A bare name is one without a provider's prefix.
         let bare: Vec<String> = patterns.iter().flat_map(|pattern| self.without_provider(pattern)).collect();
         patterns.extend(bare);
 

@@ -1,4 +1,8 @@
 //! The connection parameters of Azure, Bedrock and Vertex AI deployments.
+//!
+//! Strings are *templates*, which may contain `${NAME}` (see `variables`). `evaluate` gives a template's current value,
+//! `escape` makes a template of a literal, and `or_default` gives unset variables a default. An empty `secretRef` is
+//! filled in when the backend is written. The Python paths are in LiteLLM's source.
 
 use std::path::Path;
 
@@ -82,6 +86,7 @@ pub(super) fn azure_ai(
     } else if domains.iter().any(|domain| uri.host().is_some_and(|host| host.ends_with(domain))) {
         json!({"url": with_path(import, &base, &uri, "/openai/v1")})
     } else {
+        // Any other host gets the URL as it is, with no path appended.
         address(import, &base, "", "OpenAI")?
     };
     spec["apiKey"] = api_key(import, provider, params).into();
@@ -116,6 +121,7 @@ pub(super) fn bedrock(
     let region = variables.or_default(&region, AWS_REGION, &mut import.report);
 
     let standard = format!("https://bedrock-runtime.{region}.amazonaws.com");
+    // A custom endpoint takes precedence over the region's standard one.
     let own = params.template("aws_bedrock_runtime_endpoint").or_else(|| params.template("api_base"));
     let own = own.or_else(|| variables.first_set(&provider.url_variables));
     let default = variables.evaluate(&standard).unwrap_or_default();
@@ -131,6 +137,7 @@ pub(super) fn bedrock(
         return Ok(Connection { spec, ..Connection::default() });
     }
     let secret = aws_keys(import, params).map(|file| json!({"credentials": file}));
+    // Without a credentials file, the node uses AWS's default credential chain.
     let file = secret.as_ref().map(|_| json!({"secretRef": {}}));
     let policy =
         json!({"type": "AWSCredentials", "awsCredentials": {"region": region, "credentialsFile": file}});
@@ -240,6 +247,7 @@ pub(super) fn vertex(
     let url =
         params.template("api_base").map(|url| variables.or_default(&url, &standard, &mut import.report));
     let url = url.unwrap_or(standard);
+    // Keep only the URL's origin.
     let url = with_path(import, &url, &parse_url(import, &url)?, "");
 
     let schema = if model.starts_with("claude") { "GCPAnthropic" } else { "GCPVertexAI" };

@@ -1,4 +1,6 @@
 //! Parses the database export: one JSON object with the rows of each table of `proxy/schema.prisma`.
+//!
+//! A *template* is a string in the syntax of manifests, in which a literal `$` is written `$$`.
 
 use std::collections::BTreeMap;
 
@@ -84,6 +86,7 @@ impl Database {
             |mut row: Row| Some((row.get("id")?.to_string(), row.remove("aliases").unwrap_or_default()));
         let team_aliases = rows.filter_map(aliases).collect();
 
+        // Takes a table by its name, its ID columns, and the column with a readable name (empty if it has none).
         let mut table = |name: &'static str, id: &[&str], alias: &str| {
             let rows = export.remove(name).ok_or(TableError::Missing);
             rows.and_then(|rows| Table::parse(rows, id, alias))
@@ -121,6 +124,7 @@ impl Table {
             }
         }
 
+        // Labels must be unique, so a repeated one gets a suffix: `a`, `a-2`, `a-3`.
         let mut taken = std::collections::BTreeSet::new();
         for (id, alias) in aliases {
             // A key without an alias is named by the start of its hash.

@@ -48,6 +48,7 @@ pub(super) fn labels(import: &Import<'_>, metadata: &mut Fields<'_>) -> Vec<Stri
     let names = metadata.peek("guardrails").and_then(texts).unwrap_or_default();
     let is_readable = metadata.peek("guardrails").and_then(texts).is_some();
     if is_readable && names.iter().all(|name| import.guardrails.contains_key(name)) {
+        // Taking the field marks it as read, so that it is not reported.
         metadata.take("guardrails");
     }
     names.iter().filter_map(|name| import.guardrails.get(name)?.clone()).collect()
@@ -78,6 +79,7 @@ fn enforcing_rules(
 ) -> Option<Vec<Value>> {
     let has = |known: &[&str]| modes.iter().any(|mode| known.contains(&&**mode));
     let timeout = params.number("timeout");
+    // A rule without `applyTo` checks requests.
     let mut rule = match (has(&REQUEST_MODES), has(&RESPONSE_MODES)) {
         (true, true) => json!({"applyTo": "Both"}),
         (true, false) => json!({}),
@@ -125,6 +127,7 @@ fn presidio(import: &Import<'_>, params: &mut Fields<'_>) -> Option<Value> {
 fn bedrock(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option<Value> {
     let identifier = params.template("guardrailIdentifier")?;
     let version = params.text("guardrailVersion")?;
+    // `clouds::bedrock` expects a model and may edit it. The identifier stands in, because its ARN can name the region.
     let connection =
         clouds::bedrock(import, providers::named("bedrock")?, params, &mut identifier.clone()).ok()?;
     let backend = import.manifests.name("AIServiceBackend", &format!("guardrail-{name}"));

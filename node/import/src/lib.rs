@@ -62,6 +62,7 @@ pub struct Input<'a> {
     pub database: Option<&'a str>,
     /// Whether the operator enforces `allowed_ips` elsewhere.
     pub ignores_allowed_ips: bool,
+    /// Looks up an environment variable.
     pub variable: &'a dyn Fn(&str) -> Option<String>,
     pub read_file: ReadFile<'a>,
 }
@@ -129,6 +130,7 @@ pub fn convert(input: Input<'_>) -> Result<Output, ImportError> {
             .report
             .dropped(format!("environment_variables.{name}"), "No imported setting uses this variable");
     }
+    // Give every variable that is still unset a default, or a node would reject its resource.
     // Names in aliases and fallbacks can have variables too.
     let report = RefCell::new(import.report);
     import.manifests.map_strings(&|text| variables.or_default(text, UNSET, &mut report.borrow_mut()));

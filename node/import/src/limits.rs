@@ -1,4 +1,6 @@
 //! Converts spending limits and rate limits into Budgets.
+//!
+//! In LiteLLM's names, `rpm` is requests per minute, `tpm` tokens per minute, and `tpd` tokens per day.
 
 use serde_json::{Value, json};
 
@@ -47,6 +49,7 @@ impl Scope {
 pub(super) fn write_all(import: &mut Import<'_>, scope: &Scope, row: &mut Fields<'_>, models: &Models) {
     write_entry(import, scope, row);
     for mut window in row.children("budget_limits", &mut import.report) {
+        // This is LiteLLM's state, not a setting. Taking it keeps it out of the report.
         window.take("reset_at");
         write_entry(import, &Scope { spent: 0.0, ..scope.clone() }, &mut window);
         window.finish(&mut import.report);
@@ -107,6 +110,7 @@ pub(super) fn write_rate(import: &mut Import<'_>, scope: &Scope, unit: &str, rat
 /// Writes a spending limit, whose duration is read from `entry`.
 pub(super) fn write_cost(import: &mut Import<'_>, scope: &Scope, usd: f64, entry: &mut Fields<'_>) {
     let duration = entry.text("budget_duration").or_else(|| entry.text("time_period"));
+    // Without a duration, or with a limit of 0, the budget never resets.
     let mut window = None;
     if let Some(duration) = duration
         && decimal(usd) != "0"

@@ -115,6 +115,7 @@ fn remove_nulls(value: &mut Value) {
     if let Value::Object(fields) = value {
         fields.retain(|name, field| {
             remove_nulls(field);
+            // An empty `spec` is kept.
             name == "spec" || !(field.is_null() || *field == json!({}) || *field == json!([]))
         });
     } else if let Value::Array(items) = value {

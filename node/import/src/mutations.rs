@@ -34,7 +34,8 @@ pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fi
         given.finish(&mut import.report);
     }
 
-    // A placeholder would make the provider refuse every request.
+    // A placeholder would make the provider refuse every request. A header whose variable is not set is therefore left
+    // out.
     headers.retain(|(name, value)| {
         let is_set = variables.evaluate(value).is_some();
         if !is_set {

@@ -38,10 +38,12 @@ const FALLBACK_OUTPUT_USD: &str = "25";
 
 /// Returns a deployment's entry for a PriceList, without its model and backend.
 pub(super) fn read(model: &str, params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Value> {
-    // Both places are always read, so that neither is reported as unknown.
+    // Both places are always read, so that neither is reported as unknown. `params` is the deployment's
+    // `litellm_params`, which takes precedence, and `info` its `model_info`.
     let mut number = |name: &str| params.number(name).or(info.number(name));
     let mut tokens = Map::new();
     for (from, to) in PRICES {
+        // A PriceList has prices per million tokens.
         if let Some(per_token) = number(from) {
             tokens.insert(to.to_owned(), decimal((per_token * 1e6).min(MAX_PRICE_USD)).into());
         }
@@ -71,6 +73,7 @@ pub(super) fn read(model: &str, params: &mut Fields<'_>, info: &mut Fields<'_>) 
         tokens.entry("input").or_insert_with(|| "0".into());
         entry.insert("perMillionTokens".to_owned(), tokens.into());
     } else {
+        // Without custom prices, the base model supplies the prices, and the limits that were not given.
         for (field, value) in base.into_iter().flatten() {
             entry.entry(field).or_insert(value);
         }
@@ -155,9 +158,11 @@ fn report_unpriced(import: &mut Import<'_>, backends: &[Backend]) {
         tollgate_crds::parse("", &import.manifests.yaml_of_kinds(&kinds), import.input.variable);
     let (snapshot, _) = tollgate_crds::compile(&loaded);
     let compiled: BTreeMap<_, _> = snapshot.backends.iter().map(|one| (&one.name.name, one)).collect();
+    // Prices are looked up for today, in days since the Unix epoch.
     let day = u32::try_from(clock::unix_ms() / 86_400_000).unwrap_or_default();
     for Backend { name, models, .. } in backends.iter().filter(|backend| !backend.connection.is_self_hosted) {
         let Some(backend) = compiled.get(name) else { continue };
+        // A pattern or a name with a variable is not one model, so it has no price to look up.
         for (model, _) in models.iter().filter(|(model, _)| !model.contains(['*', '$'])) {
             if snapshot.quota.prices.find(backend, model, day).is_none() {
                 let reason = "Add a PriceList, or run `tollgate prices import` with LiteLLM's price file";

@@ -41,7 +41,9 @@ const MAX_DIFFERENCES: usize = 50;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Unenforced,
+    /// An environment variable has no value.
     Unset,
+    /// A whole model or key was not imported.
     LeftOut,
     Unpriced,
     Changed,

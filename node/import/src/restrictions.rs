@@ -1,4 +1,7 @@
 //! Decides whether a virtual key can be imported, and with which restrictions.
+//!
+//! A *virtual key* is an API key that LiteLLM has issued. It, its team, its user and its organization are each a row in
+//! LiteLLM's database. The Python paths below are in LiteLLM's source.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};

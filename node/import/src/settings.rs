@@ -75,6 +75,7 @@ pub(super) fn write(
     {
         limits::write_cost(import, &Scope::new("all", &Value::Null), usd, library);
     }
+    // `write_all` reads a database row, so present this one setting as a row.
     let mut per_model = Fields::new(
         library.path.clone(),
         json!({"model_max_budget": library.take("model_max_budget")}),
@@ -112,6 +113,7 @@ fn write_master_key(
     let hash = value.as_ref().map(|key| hex::encode(digest(&SHA256, key.as_bytes())));
     // A literal key is written as its hash. A key from a variable stays a reference to that variable.
     let entry = match &hash {
+        // `fix` substitutes the variables, so it changes nothing if the key has none.
         Some(hash) if import.variables.fix(&key).as_ref() == Some(&key) => {
             json!({"name": "master", "hash": format!("sha256:{hash}")})
         }
@@ -119,7 +121,8 @@ fn write_master_key(
     };
 
     if value.is_none() {
-        // It gets no default, which would be a key that everybody knows.
+        // It gets no default, which would be a key that everybody knows. The report names the variable if the key is
+        // exactly `${NAME}`, and otherwise the setting.
         let name = key.trim_start_matches("${").trim_end_matches('}');
         let name = if name.contains(['$', '}']) { "general_settings.master_key" } else { name };
         import.report.add(

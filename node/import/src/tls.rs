@@ -20,6 +20,7 @@ pub(super) fn apply(
 ) -> Result<(), DeploymentError> {
     let path = params.path_of("ssl_verify");
     let setting = params.text("ssl_verify").and_then(|template| import.variables.evaluate(&template));
+    // `true` is the default, and needs no Backend.
     let setting = setting.filter(|setting| !setting.eq_ignore_ascii_case("true"));
     let (Some(setting), Some(url)) = (setting, connection.spec["url"].as_str()) else { return Ok(()) };
     let uri = parse_url(import, url)?;
@@ -27,6 +28,7 @@ pub(super) fn apply(
 
     // The third part of `https://host/path` is the host.
     let is_public = |url: &str| url.split('/').nth(2) == Some(host);
+    // Any other value than `false` is the path of a CA bundle.
     let tls = if !setting.eq_ignore_ascii_case("false") {
         json!({"caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": bundle(import, &setting)?}]})
     } else if PROVIDERS.iter().filter_map(|provider| provider.default_url).any(is_public) {

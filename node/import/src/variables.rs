@@ -18,6 +18,7 @@ pub(super) const UNSET: &str = "unset";
 const REFERENCE: &str = r"\$\{([A-Za-z_][A-Za-z0-9_]*)(?::-([^}$]*))?\}";
 /// LiteLLM does not expand `${NAME}`, but files that are passed through `envsubst` use it.
 static IN_INPUT: LazyLock<Regex> = LazyLock::new(|| Regex::new(&format!(r"{REFERENCE}|\$")).expect("valid"));
+/// Matches an escaped `$` or a reference.
 static IN_TEMPLATE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(&format!(r"\$\$|{REFERENCE}")).expect("valid"));
 
@@ -27,11 +28,13 @@ pub(super) struct Variables<'a> {
     process: &'a dyn Fn(&str) -> Option<String>,
     /// The templates of the file's variables.
     defined: BTreeMap<String, String>,
+    /// The names in `defined` that something has referred to.
     used: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> Variables<'a> {
     pub(super) fn new(process: &'a dyn Fn(&str) -> Option<String>, defined: Option<&Value>) -> Self {
+        // The file's variables are converted while none is defined, so they can refer only to the process's.
         let empty = Self { process, defined: BTreeMap::new(), used: RefCell::default() };
         let defined = defined.and_then(Value::as_object).into_iter().flatten();
         let template = |value| empty.to_template(&scalar(value).unwrap_or_default());
@@ -48,6 +51,7 @@ impl<'a> Variables<'a> {
         if let Some(name) = text.strip_prefix("os.environ/") {
             return self.reference(name.trim());
         }
+        // A reference to one of the file's variables is expanded, any other is kept, and a lone `$` is escaped.
         let convert = |found: &Captures<'_>| match found.get(1) {
             Some(name) if self.defined.contains_key(name.as_str()) => self.reference(name.as_str()),
             Some(_) => found[0].to_owned(),

@@ -1,6 +1,9 @@
 //! Finds the addresses at which clients reach the Gateways of this Kubernetes cluster.
 //!
 //! Either all Gateways share one Service (`--gateway-service`), or each has its own (`--service-per-gateway`).
+//!
+//! The *mirror* is this node's copy of the API server's objects. A *node port* is a port that Tollgate's nodes listen
+//! on for one Gateway.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -53,6 +56,7 @@ impl Exposure {
         let of_service = |name: &str| mirror.service(name).map(|service| service.addresses.clone());
 
         let mut exposure = Self::default();
+        // The registry assigns node ports only with `--service-per-gateway`.
         if registry.gateway_ports.is_none() {
             exposure.shared =
                 name.and_then(of_service).unwrap_or_else(|| Addresses::from_nodes(shared, registry));

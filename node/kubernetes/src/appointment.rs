@@ -2,6 +2,9 @@
 //!
 //! The leader watches its own cluster. In every other cluster, any node replaces a watcher that is gone, is draining or
 //! cannot reach the API server. See `config::clusters` for the registry.
+//!
+//! A cluster's *watcher* is the one node that mirrors its resources into the store. The *registry* is the replicated
+//! list of Kubernetes clusters, with their nodes and watchers.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,7 +38,9 @@ pub(super) enum Appointment {
     },
     Watcher {
         cluster: ClusterNumber,
+        /// Increases with each new watcher, so that a node that is appointed again has a new appointment.
         epoch: u64,
+        /// Whether this is the config cluster, whose resources are served. Any other is a standby cluster.
         is_config: bool,
     },
 }
@@ -141,6 +146,7 @@ impl Registration {
         if next != view.registry {
             let store = Arc::clone(&self.shared.store);
             let write = async move { write_registry(&store, &view, &next).await };
+            // `None` means that the node is shutting down, which is no error.
             self.shared.on_cluster_runtime(write).await.unwrap_or(Ok(()))?;
         }
         // Report a failed check only now, after the registry has recorded it.
@@ -219,6 +225,7 @@ pub(super) async fn deregister(store: Arc<Store>, node: u64) {
         let view = store.view();
         let mut next = view.registry.clone();
         next.remove_nodes(|other| other == node);
+        // A replica that lags may not show the node's entry yet, so its absence counts only after catching up.
         if next == view.registry && store.has_caught_up() {
             return;
         }

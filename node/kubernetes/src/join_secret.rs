@@ -163,6 +163,7 @@ impl JoinSecret {
         self.put(token, secret.metadata.resource_version.as_deref()).await
     }
 
+    /// Writes the token. If `version` is given, this fails unless the Secret still has that resource version.
     async fn put(&self, token: &JoinToken, version: Option<&str>) -> Result<(), Cause> {
         let body = json!({"metadata": {"resourceVersion": version}, "stringData": {KEY: token.to_string()}});
         self.api.patch(&self.name, &PatchParams::default(), &Patch::Merge(&body)).await?;

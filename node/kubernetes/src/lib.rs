@@ -68,6 +68,7 @@ pub struct Setup {
     pub store: Arc<Store>,
     pub config: Config,
     pub member: Arc<Member>,
+    /// Operators' requests for what would change if this cluster became the one whose resources are served.
     pub differences: DifferenceRequests,
 }
 
@@ -77,8 +78,10 @@ pub struct Options {
     pub is_enabled: Option<bool>,
     /// The `controllerName` of the GatewayClasses that this node serves.
     pub controller: String,
+    /// The name of this node's Kubernetes cluster.
     pub kubernetes_cluster: Option<String>,
     pub platform_namespaces: BTreeSet<String>,
+    /// The `namespace/name` of the Service that the Gateways share.
     pub gateway_service: Option<String>,
     pub service_per_gateway: Option<ServiceOptions>,
     /// The name of this node's StatefulSet pod.
@@ -126,6 +129,7 @@ pub fn start(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, 
     let node = setup.member.node.id();
     let is_started = is_enabled(&options) && start_thread(options, setup, metrics)?;
     if !is_started {
+        // An earlier run of this node may have registered it, perhaps as a watcher.
         store.runtime().clone().spawn(appointment::deregister(store, node));
     }
     Ok(is_started)

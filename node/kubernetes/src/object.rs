@@ -20,6 +20,7 @@ const KEPT_ANNOTATIONS: [&str; 3] =
 #[derive(Debug)]
 pub(crate) struct Object {
     pub key: ResourceKey,
+    /// The object's UID and resource version.
     pub origin: Origin,
     /// The object as the store would hold it. `None` if it cannot be parsed.
     pub resource: Option<Arc<StoredResource>>,
@@ -82,6 +83,7 @@ impl ObjectParser<'_> {
         fields.insert("kind".to_owned(), self.kind.into());
         fields.insert("metadata".to_owned(), Value::Object(reduce_metadata(metadata)));
 
+        // `fields` points into `value`, which is now the reduced object.
         let source = Source::Kubernetes(origin.clone());
         let (resource, problems) = parse_manifest(&value.to_string(), cached(&key), source, self.at_s);
         let api_version = self.api_version.to_owned();

@@ -1,6 +1,9 @@
 //! Decides which objects this controller owns. A GatewayClass names its controller, a Gateway its class, and a route
 //! its Gateways. Other controllers' objects are ignored. Kinds without an owner, such as backends and policies, are
 //! always included.
+//!
+//! The *mirror* is this node's copy of the API server's objects. It is *authoritative* for a kind if an object that it
+//! lacks is known not to exist.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,8 @@
 //! Builds `status.parents`, a list shared with other controllers. An HTTPRoute has one entry per parent reference. An
 //! InferencePool has one per Gateway whose routes refer to it.
+//!
+//! `Validation::rejected` has the problems for which an object was rejected. A problem's `field` is its path in the
+//! object, and `expected` is its explanation, from whose words Gateway API's reasons are derived.
 
 use std::collections::BTreeMap;
 
@@ -100,6 +103,7 @@ pub(super) fn pool_status(
     let mut entries: Vec<Value> = current.iter().filter(|entry| !is_owned(entry)).cloned().collect();
 
     let missing = missing_picker(view, pool);
+    // A problem in a reference, such as `endpointPickerRef`, fails `ResolvedRefs`. Any other fails `Accepted`.
     let unresolved = validation.rejected.iter().find(|problem| problem.field.contains("Ref")).copied();
     let invalid = validation.rejected.iter().find(|problem| !problem.field.contains("Ref")).copied();
 

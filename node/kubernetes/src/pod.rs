@@ -92,6 +92,8 @@ pub async fn wait_for_removal(node: &Node, data: &Path) -> String {
     let is_removed = |error: &CallError| matches!(error, CallError::Refused(Refusal::Forgotten { .. }));
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        // The request is empty, because only the refusal matters: peers refuse any call from a node that they have
+        // forgotten.
         let responses = node.peer_query().clone().query_all(bytes::Bytes::new(), TIMEOUT).await;
         if responses.iter().any(|one| one.response.as_ref().is_err_and(is_removed))
             || node.replica().with_state(|state| state.nodes().is_forgotten(node.id()))

@@ -1,4 +1,6 @@
 //! Writes changed statuses to the API server, only while this node is the watcher.
+//!
+//! The *watcher* is the one node of a Kubernetes cluster that is appointed to watch its API server.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -154,6 +156,8 @@ async fn write(shared: &Shared, appointment: Appointment, update: &StatusUpdate)
     let mut body = json!({
         "apiVersion": api_version, "kind": key.kind, "metadata": {"name": key.name, "uid": uid}, "status": status,
     });
+    // Without a version, the status is written with server-side apply. With one, it is a merge patch that fails if the
+    // object has changed since.
     let written = match resource_version {
         None => {
             api.patch_status(&key.name, &PatchParams::apply(FIELD_MANAGER).force(), &Patch::Apply(&body))

@@ -4,6 +4,9 @@
 //! Service selects only pods of its own namespace, so they are next to the `--gateway-service`, which owns them.
 //!
 //! A *node port* is a port that Tollgate's nodes listen on for one Gateway, not a Kubernetes `NodePort`.
+//!
+//! The *watcher* is the node that is appointed to watch a Kubernetes cluster. The *config cluster* is the one whose
+//! resources are served. A resource's `written` version is its latest, and its `good` version the last valid one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -176,7 +179,8 @@ impl GatewayService<'_> {
     }
 }
 
-/// Whether `manifest` was applied, and the Service still has its type, selector and ports.
+/// Whether `manifest` was applied, and the Service still has its type, selector and ports. `ports` maps each listener
+/// port to its node port.
 fn is_applied(service: &Object, manifest: &Value, ports: &BTreeMap<u16, u16>) -> bool {
     metadata(service)["annotations"][HASH_ANNOTATION] == manifest["metadata"]["annotations"][HASH_ANNOTATION]
         && service.spec_str("type") == manifest["spec"]["type"].as_str()

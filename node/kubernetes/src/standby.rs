@@ -1,4 +1,7 @@
 //! Compares the global resources of a standby cluster with those that are served, which come from the config cluster.
+//!
+//! A *global* resource applies in all clusters, while a *local* one describes only its own. A cluster's *watcher* is
+//! the node that is appointed to watch its API server, and the *mirror* is its copy of the objects there.
 
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
@@ -98,6 +101,7 @@ impl Difference {
                 (_, None) => Action::Delete,
                 (None, Some(_)) => Action::Create,
                 (Some(served), Some(entry)) => {
+                    // Only the content is compared, so the revision (0) does not matter.
                     if is_same(served, &StoredResource::parse(0, entry)) {
                         return None;
                     }
@@ -127,6 +131,7 @@ pub(super) fn mismatch(object: &Object, served: &ResourceMap, config_cluster: &s
     };
     let expected =
         format!("{expected} in the config cluster {config_cluster} (this standby copy is not served)");
+    // The problem is about the whole object, so it has no field path and no value.
     let problem = copy.written.as_ref()?.problem("", "", expected);
     // The Gateway's address keeps serving, with the config cluster's version.
     let is_serving = object.key.kind == "Gateway" && served.contains_key(&object.key);

@@ -1,6 +1,8 @@
 //! Runs one watcher per kind, and starts and stops watchers as periodic discovery finds and loses kinds.
 //!
 //! In this module, a watcher is kube's list-and-watch stream for one kind.
+//!
+//! The *session* is the task that receives the events of all kinds.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -219,6 +221,7 @@ fn convert_event(
         at_s: clock::unix_ms() / 1_000,
     };
     let ParseCache { current, previous } = cache;
+    // Parses an object. The parser gets the cached version, so that it can reuse it if the manifest is unchanged.
     let mut object = |object: DynamicObject| {
         let value = serde_json::to_value(object).ok()?;
         let object = parser.parse(value, |key| current.remove(key).or_else(|| previous.remove(key)))?;

@@ -51,6 +51,7 @@ pub(crate) const REQUESTS: usize = 0;
 pub struct Counters(pub(crate) [i64; PROVISIONAL + 1]);
 
 impl Counters {
+    /// Lays out a row and its corrections (`change`) in the order of `COUNTER_NAMES`. The derived counter stays 0.
     pub(crate) fn from_row(row: &Row, change: &Change) -> Self {
         let signed = |number| i64::try_from(number).unwrap_or(i64::MAX);
         let unpriced = if row.is_unpriced() { row.requests } else { 0 };
@@ -92,6 +93,7 @@ impl Counters {
             unknown_requests,
             unknown_usage,
             cost_nano_usd,
+            // Sums do not track the version of the price list.
             prices: 0,
         }
     }

@@ -93,6 +93,7 @@ impl Directory {
         let files =
             fs::read_dir(self.root.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());
         for path in files {
+            // Replacing the extension makes a checksum file share the fate of its rollup.
             if wanted.iter().all(|rollup| self.rollup(rollup.name) != path.with_extension("parquet")) {
                 let _retried_later = fs::remove_file(path);
             }

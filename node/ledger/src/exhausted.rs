@@ -57,7 +57,8 @@ impl ExhaustedBuckets {
         }
     }
 
-    /// The buckets to examine now. Older refusals are remembered while there is room, because requests may be rare.
+    /// The buckets to examine now. Older refusals are remembered while there is room, because requests may be rare. A
+    /// bucket is due from `REPORT_DELAY` after its first refusal until `REFUSAL_TTL` after its last.
     pub(crate) fn recent(&self) -> Vec<(BucketName, Refusals)> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() > MAX_BUCKETS / 2 {

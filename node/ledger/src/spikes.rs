@@ -2,6 +2,8 @@
 //! webhook which sessions spent the most.
 //!
 //! Nothing is replicated. The leader tells the other nodes about each alert, so that its successor does not repeat it.
+//!
+//! A *subject* is a team, a user, or a consumer that has no user. A *session* is a client's agent session.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,6 +85,7 @@ impl Watcher {
         let group_by = [Column::Team, Column::User, Column::Consumer].map(Field::Column).into();
         let mut spent: BTreeMap<Subject, Amount> = BTreeMap::new();
         for line in self.run(Query { hours: (hour, hour + 1), group_by, ..Query::default() })? {
+            // The values are the team, the user and the consumer, in the order of `group_by`.
             let mut values = line.values();
             for subject in Subject::all(std::array::from_fn(|_| values.next().unwrap_or_default())) {
                 *spent.entry(subject).or_default() += line.counters.row().cost_nano_usd;
@@ -159,6 +162,7 @@ impl Watcher {
         let text = format!("{name} has spent {} in this hour, {usually}{top}", format_usd(spent));
 
         let cluster = u128::from_be_bytes(self.cluster.with_state(State::cluster_id));
+        // The ID depends only on the cluster, the hour and the subject, so a repeated alert has the same one.
         let hash = hex::encode(&digest(&SHA256, name.as_bytes()).as_ref()[..8]);
         let sessions: Vec<_> =
             sessions.iter().map(|(session, spent)| json!({"session": session, "spent": spent})).collect();

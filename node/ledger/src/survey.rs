@@ -41,6 +41,7 @@ impl BucketUsage {
     /// Builds the status from the quota state's view of a bucket.
     pub fn from_view(budget: &Arc<Budget>, view: &BucketView) -> Self {
         let (spent, allowed) = match &budget.window {
+            // A rolling bucket refills. `missing` is what it lacks to be full.
             Window::Rolling(_) => (view.missing, view.limit.capacity),
             Window::Fixed(_) | Window::Lifetime => {
                 (view.spent, Amount::try_from(view.allowed.max(0)).unwrap_or(Amount::MAX))
@@ -60,7 +61,8 @@ impl BucketUsage {
         (u128::from(self.spent) * 1_000_000).checked_div(self.allowed.into()).unwrap_or(1_000_000)
     }
 
-    /// Whether the bucket is a rate limit. Rate limits are expected to be reached, so they trigger no warnings.
+    /// Whether the bucket is a rate limit. Rate limits are expected to be reached, so they trigger no warnings. A rate
+    /// limit has a rolling window, or one that is shorter than an hour.
     pub fn is_rate_limit(&self) -> bool {
         matches!(self.budget.window, Window::Rolling(_)) || self.window.end.since(self.window.start) < HOUR_MS
     }
@@ -68,6 +70,7 @@ impl BucketUsage {
     /// Whether the bucket gets warnings and a spending history. A session's bucket gets neither, because they would
     /// outlast the session.
     pub(crate) fn is_watched(&self) -> bool {
+        // Only a budget per session has an idle timeout.
         !self.is_rate_limit() && self.budget.idle_ms().is_none()
     }
 
@@ -81,6 +84,7 @@ impl BucketUsage {
     /// Forecasts spending from the history that `burn` returned. Returns `None` for a rate limit, and if the history
     /// does not show whether the bucket will last.
     pub fn forecast(&self, cluster: &Cluster, burn: &SpendHistory) -> Option<Forecast> {
+        // Below the limit on sampled buckets, no bucket has been left out.
         let samples_all =
             cluster.with_state(|state| state.history().warnings.spending.len() < MAX_SAMPLED_BUCKETS);
         self.forecast_at(clock::stamp(), burn, samples_all)
@@ -128,6 +132,7 @@ pub fn active_budgets(cluster: &Cluster) -> Vec<(BudgetId, Budget)> {
 
 /// Visits the buckets of all current windows.
 pub fn for_each(cluster: &Cluster, mut visit: impl FnMut(BucketUsage)) {
+    // This node's clock may be behind the quota state's.
     let now = cluster.with_state(|state| clock::stamp().max(state.quota().now()));
     let mut next = Some(0);
     while let Some(offset) = next {
@@ -156,6 +161,7 @@ pub fn most_used(cluster: &Cluster, mut visit: impl FnMut(&BucketUsage)) -> Vec<
     let mut budgets: BTreeMap<BudgetId, Vec<BucketUsage>> = BTreeMap::new();
     for_each(cluster, |usage| {
         visit(&usage);
+        // Keep each budget's fullest buckets, in descending order.
         let max = if usage.is_rate_limit() { MAX_RATE_LIMITS_PER_BUDGET } else { MAX_SAMPLED_BUCKETS };
         let (_, name) = &usage.bucket;
         let kept = budgets.entry(name.budget).or_default();

@@ -2,6 +2,9 @@
 //! delivers them to the webhook.
 //!
 //! Any node reports a bucket at 80 % or more as exhausted if its refusals show that (see `exhausted`).
+//!
+//! A `Level` is the percentage that a bucket has reached. `State::keeps_history` is false while the cluster uses data
+//! format 1, which cannot store samples or warnings.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -97,6 +100,7 @@ fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
     }
     let record = cluster.with_state(|state| {
         let warnings = &state.history().warnings;
+        // The empty record only asks whether the cluster's data format has this kind of record.
         if state.supports_record(&Record::Exhausted(Vec::new())) {
             levels.retain(|level| warnings.is_new_exhaustion(level));
             return (!levels.is_empty()).then_some(Record::Exhausted(levels));
@@ -113,6 +117,7 @@ fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
 /// The highest threshold that a bucket has reached, unless the bucket gets no warnings.
 fn level(usage: &BucketUsage) -> Option<Level> {
     let BucketUsage { bucket, spent, allowed, .. } = usage;
+    // One percent is 10,000 millionths.
     let reached =
         THRESHOLDS.into_iter().rfind(|percent| usage.spent_millionths() >= u128::from(*percent) * 10_000);
     usage.is_watched().then(|| Level {
@@ -144,6 +149,7 @@ fn deliver(cluster: &Cluster, webhook: &Webhook) -> Result<(), String> {
     Ok(())
 }
 
+/// The JSON body of a warning. Its `id` is the same on every node, so that the receiver can drop duplicates.
 fn webhook_body(state: &State, Warning { id: (index, position), at, level }: &Warning) -> Value {
     let Level { bucket: (end, bucket), percent, spent, allowed } = level;
     let budget = state.quota().budget_by_id(bucket.budget);
@@ -167,6 +173,7 @@ fn webhook_body(state: &State, Warning { id: (index, position), at, level }: &Wa
         "counts": budget.map(|budget| budget.unit.name()),
         "spent": spent,
         "allowed": allowed,
+        // A lifetime budget's window has no end.
         "until_ms": (*end < Span::ALWAYS.end).then_some(end.0),
     })
 }

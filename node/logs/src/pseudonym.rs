@@ -65,6 +65,7 @@ impl Pseudonymizer {
 
     /// The pseudonym of a name. Placeholders and pseudonyms stay as they are.
     pub fn pseudonym(&self, name: &str) -> String {
+        // `Rows::OTHER` is the ledger's placeholder for names that did not fit in its table.
         if name.is_empty() || name == Rows::OTHER || is_pseudonym(name) {
             return name.to_owned();
         }
@@ -104,7 +105,8 @@ impl Pseudonymizer {
         (new != old).then_some(new)
     }
 
-    /// Whether a consumer, key, user or end user with this name could be the person's.
+    /// Whether a consumer, key, user or end user with this name could be the person's. It may err towards true: the
+    /// last part of a name such as `namespace/consumer/key` matches too.
     pub(crate) fn may_be_named_by(&self, value: &str) -> bool {
         self.owns(value)
             || self.person.names.iter().any(|name| name == value || name.rsplit('/').next() == Some(value))
@@ -124,6 +126,8 @@ impl Pseudonymizer {
     pub(crate) fn text(&self, text: &str) -> String {
         let replace_word = |word: &str| {
             let name = word.trim_matches(['`', '(', ')', ',', ';', ':', '.']);
+            // A word may be the person's consumer (`namespace/name`), a key of that consumer (`namespace/name/key`), or
+            // the person's key at someone else's consumer.
             let (parent, last) = name.rsplit_once('/')?;
             let new = if self.owns(name) {
                 self.consumer_pseudonym(name)

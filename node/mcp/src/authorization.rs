@@ -1,4 +1,8 @@
 //! Decides which servers a client can see, and which messages it may send them.
+//!
+//! A server is identified by its index in the route, which also selects its entry in `rules` and `namings`. A *subject*
+//! is the tool, prompt, resource or task that a message names. Clients may know it under a name that is prefixed with
+//! the server's.
 
 use serde_json::{Value, json};
 use tollgate_api::mcp::{Kind, Message, Subject};
@@ -24,6 +28,8 @@ impl McpContext {
     pub(super) fn selected_servers(&self) -> impl Iterator<Item = usize> {
         (0..self.route.servers.len()).filter(|index| {
             let server = &self.route.servers[*index].name;
+            // The selector is asked whether the client may initialize this server. A rule's first candidate is the
+            // server's backend.
             let operation = McpOperation { method: "initialize", server, tool: None, params: &Value::Null };
             let selector = self.route.selector.as_ref();
             self.caller.may_use(&self.route.rules[*index].candidates[0])
@@ -51,6 +57,7 @@ impl McpContext {
                 Subject::Prompt(_) => server.prompts.is_explicit_list(),
                 Subject::Tool(_) | Subject::Resource(_) | Subject::Task(_) => server.tools.is_explicit_list(),
             };
+            // The lowest rank wins, and `false` sorts first.
             (!naming.is_prefixed, !is_listed)
         };
 
@@ -60,7 +67,7 @@ impl McpContext {
         owners
     }
 
-    /// Checks that the client may send this message to a server. `subject` has the server's name.
+    /// Checks that the client may send this message to a server. `subject` is named as that server knows it.
     pub(super) fn authorize(
         &self,
         index: usize,
@@ -84,6 +91,7 @@ impl McpContext {
         let server = &self.route.servers[index].name;
         let caller = self.mcp_caller();
         let operation = McpOperation { method, server, tool, params: &params };
+        // A lenient verdict ignores the route's default: only a matching rule can deny.
         let verdict = if is_basic {
             authorization.lenient_verdict(&caller, &operation)
         } else {
@@ -124,11 +132,13 @@ impl McpContext {
     /// Whether the client may subscribe to a resource, given by its client-facing URI. Returns the server's URI.
     pub(super) fn subscribable_uri(&self, index: usize, uri: &str) -> Option<String> {
         let subject = self.namings[index].server_subject(&Subject::Resource(uri.to_owned()))?;
+        // This request is only authorized and never sent, so its ID does not matter.
         let request = Message::request(&0, "resources/subscribe", &json!({"uri": uri}));
         self.authorize(index, &request, Some(&subject)).is_ok().then(|| subject.text().to_owned())
     }
 
-    /// Whether the client may see this entry of a server's list.
+    /// Whether the client may see this entry of a server's list. `list` is the list's method. An entry is visible if
+    /// the client could use it with some parameters.
     pub(super) fn is_visible(&self, index: usize, list: &str, name: &str) -> bool {
         let server = &self.route.servers[index];
         let (method, is_selected) = match list {

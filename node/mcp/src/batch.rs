@@ -42,6 +42,7 @@ impl Batch {
         authorized: Authorized,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
+        // The POST request is admitted only as a carrier, which skips the Guardrails. Each message passes them itself.
         let admitted = authorized.carrier().admit(context).await?;
         context.streamed = self.messages.iter().any(|message| matches!(message.kind(), Kind::Request { .. }));
         let contexts: Vec<RequestContext> = self.messages.iter().map(|_| context.for_part()).collect();
@@ -67,6 +68,7 @@ impl Batch {
             let response = response.unwrap_or_else(refuse);
 
             let (head, mut body) = context.finish(response).into_parts();
+            // A stream is passed on as it arrives. A JSON body is collected and becomes one event.
             let mut json = Vec::new();
             while let Some(Ok(frame)) = body.frame().await {
                 let bytes = frame.into_data().unwrap_or_default();

@@ -1,4 +1,8 @@
 //! Forwards a request to one MCP server and relays the response.
+//!
+//! A request goes either *directly* to an HTTP server, in the client's own session, or through the *broker*, on a
+//! *connection* that the gateway owns and that may be on another node. A route is *passthrough* if it has one server,
+//! whose names pass unchanged.
 
 use std::time::Duration;
 
@@ -32,13 +36,15 @@ const STATELESS_JSON_WAIT: Duration = Duration::from_millis(500);
 
 /// A client's request for one server.
 pub(crate) struct ServerCall {
+    /// The server, as this client uses it.
     pub(super) link: Link,
     pub(super) message: Message,
     /// The tool, prompt, resource or task, under the name that the server uses.
     pub(super) subject: Option<Subject>,
     /// The node whose connection has the task.
     pub(super) node: Option<u64>,
-    /// The node with the suspended call that this request continues.
+    /// The node with the suspended call that this request continues. A call is suspended while its server waits for
+    /// input from a stateless client.
     pub(super) resumes: Option<u64>,
 }
 
@@ -52,9 +58,11 @@ impl ServerCall {
         let link = self.link.clone();
         let rule = &link.context.route.rules[link.index];
         context.set_rule(rule);
+        // The rule's first candidate is the server's backend.
         context.begin_attempt(rule, 0, &context.original_model.clone());
         let result = self.send(admitted).await;
         let response = result.map_err(|failure| {
+            // A rejected attempt is not charged.
             if !failure.may_have_run() {
                 admitted.fail_attempt(AttemptState::Rejected);
             }
@@ -67,6 +75,7 @@ impl ServerCall {
     /// Sends the request directly if the client has a session with the server, and otherwise through the broker.
     async fn send(&mut self, admitted: &mut Admitted) -> Result<Response<Unmetered>, Failure> {
         let link = self.link.clone();
+        // Replace the client's name for the subject with the server's, if they differ.
         let client_subject = Subject::of(&self.message);
         if let Some(subject) = &self.subject
             && self.subject != client_subject
@@ -135,14 +144,17 @@ impl ServerCall {
             set_sse_headers(&mut headers);
             relayed.stream_body(body).into_body()
         } else if is_too_large && self.link.naming().is_passthrough {
+            // The body is too large to buffer, so it is streamed unchanged.
             McpStream::raw(body).into_body()
         } else {
             let body = read_body(body).await?;
             let body = relayed.relay.message(body.into()).unwrap_or_default();
             error = relayed.relay.error.take();
+            // What the status means if it is an error.
             let failure = Failure::Status(head.status.as_u16());
             let has_run = head.status.is_success() || failure.may_have_run();
-            // An HTTP error would make the client give up on the other servers too.
+            // If the route has several servers, an HTTP error would make the client give up on the others too. A
+            // failure becomes a JSON-RPC response instead.
             if head.status.is_server_error() && self.link.context.namings.len() > 1 {
                 return Err(failure);
             }
@@ -170,6 +182,7 @@ impl ServerCall {
         let mut relayed = Relayed::new(&self.link, Some(&self.message));
         let mcp = &self.link.context;
         let accept = header_str(&mcp.head.headers, header::ACCEPT).unwrap_or_default();
+        // A client with capabilities may get requests from the server, which only a stream can carry.
         let can_stream = accept.contains("text/event-stream") || !mcp.client.capabilities.is_empty();
         let wait = if mcp.client.is_stateless { STATELESS_JSON_WAIT } else { JSON_WAIT };
         let deadline = Instant::now() + if can_stream { wait } else { CALL_TIMEOUT };
@@ -179,6 +192,7 @@ impl ServerCall {
         while let Ok(Some(event)) = timeout_at(deadline, events.next()).await {
             match event {
                 Event::Failed(failure) => return Err(failure),
+                // The connection is open on this node.
                 Event::Ready(node) => {
                     relayed.set_node(node);
                     seen = vec![event];

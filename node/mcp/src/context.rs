@@ -62,16 +62,19 @@ impl McpClient {
         Sender { caller, head }: Sender<'_>,
         message: Option<&Message>,
     ) -> Result<Self, Refusal> {
+        // A request that names no version, in its `_meta` or in a header, has the version `BATCHING` (2025-03-26).
         let meta = message.map(Message::meta).unwrap_or_default();
         let header = header_str(&head.headers, VERSION_HEADER);
         let version =
             meta.text(VERSION_META).or(header.map(str::to_owned)).unwrap_or_else(|| BATCHING.to_owned());
+        // A session ID takes precedence over a stateless version.
         let session_id = header_str(&head.headers, SESSION_HEADER);
         if session_id.is_none() && is_stateless(&version) {
             let capabilities = normalize(meta.get(CAPABILITIES_META).map(serde_json::value::RawValue::get));
             return Ok(Self { session: None, is_stateless: true, version, capabilities });
         }
 
+        // Here, the subject is the consumer that owns the session.
         let subject = &*caller.consumer.owner();
         let session = if let Some(initialize) = message.filter(|message| message.method() == "initialize") {
             let capabilities =
@@ -81,6 +84,8 @@ impl McpClient {
             Some(ClientSession { subject, legs: Vec::new(), capabilities, id: random_id(), node })
         } else {
             let session = session_id.map(|id| decrypt_session(gateway, route, subject, id)).transpose()?;
+            // A leg is the client's session with one server, which may have negotiated a version that the gateway does
+            // not list.
             let is_known = |version: &str| {
                 let mut legs = session.iter().flat_map(|session| &session.legs);
                 SESSION_VERSIONS.contains(&version)
@@ -115,7 +120,8 @@ fn decrypt_session(
     if gateway.mcp.ended_sessions.get(&session.id).is_some() { Err(session_not_found()) } else { Ok(session) }
 }
 
-/// Gives equal capabilities the same text, so that their clients share a connection.
+/// Gives equal capabilities the same text, so that their clients share a connection. The text is empty if there are
+/// none, or if they cannot be made small enough.
 fn normalize(capabilities: Option<&str>) -> String {
     let Some(Value::Object(mut all)) = capabilities.and_then(|text| serde_json::from_str(text).ok()) else {
         return String::new();

@@ -3,6 +3,9 @@
 //!
 //! The client's own credentials are not forwarded by default. A server receives only MCP and trace headers, the headers
 //! that the route lists, and the gateway's credential.
+//!
+//! Throughout this file, `index` is the server's position in the route. A route's key that is `only_if_absent` is a
+//! fallback: a client may send its own key in the same header.
 
 use std::time::Duration;
 
@@ -67,6 +70,8 @@ impl McpContext {
     /// The client's headers that the server receives, under the server's names.
     fn forwarded_headers(&self, index: usize) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
         let server = &self.route.servers[index];
+        // Three kinds are forwarded: headers that were filled from JWT claims, the client's own key, and the headers
+        // that the route lists. Only the last can be renamed.
         let issuers = self.route.rules[index].access.iter().filter_map(|access| access.jwt.as_ref());
         let claims =
             issuers.flat_map(|jwt| &jwt.issuers).flat_map(|issuer| &issuer.claims).map(|claim| &claim.header);
@@ -145,10 +150,12 @@ impl McpContext {
             Some(key) => forwarded.is_some_and(|(_, name)| key_header(key) != Some(name)),
             None => forwarded.is_some(),
         };
+        // A token exchange, an AWS signature or a fixed header would overwrite the client's value.
         let name = forwarded.map_or(header::AUTHORIZATION, |(_, name)| name.clone());
         let is_replaced = server.exchange.is_some()
             || backend.aws.is_some()
             || server.headers.iter().any(|(fixed, _)| *fixed == name);
+        // If the client sent the header but it is gone, the gateway's own authentication has consumed it.
         is_used && !is_replaced && (has_token || !self.caller.sent_authorization())
     }
 
@@ -175,6 +182,7 @@ impl McpContext {
         true
     }
 
+    /// The cache key of an exchanged token: a hash of the exchange's settings and the user's token.
     fn token_key(&self, TokenExchange { endpoint, client, fields, .. }: &TokenExchange) -> String {
         let client = client.as_ref().map_or("", |(id, _)| id);
         hash([endpoint, client, &format!("{fields:?}"), &self.caller.token])

@@ -57,6 +57,7 @@ impl McpContext {
         };
 
         let is_list = list_member(method).is_some();
+        // A passthrough route has one server, at index 0. It counts only if this client may use it.
         let only_server =
             (self.is_passthrough() && self.selected_servers().next().is_some()).then(|| self.link(0));
         // A route's only server gets the message as it is, unless the gateway must filter the list, or the message is
@@ -65,6 +66,7 @@ impl McpContext {
             (_, "initialize") if !is_stateless => return self.initialize(&message, context).await,
             (None, _) => false,
             (Some(_), _) if is_list => self.is_unfiltered(0),
+            // A direct session is the client's own with the server, as opposed to a connection that the gateway owns.
             (Some(link), "initialize" | "server/discover" | "ping" | "logging/setLevel" | LISTEN) => {
                 link.direct_session().await.map_err(|failure| link.refusal(failure))?.is_some()
             }
@@ -72,12 +74,14 @@ impl McpContext {
         };
         if is_forwarded && let Some(link) = only_server {
             self.authorize(0, &message, None)?;
+            // `subscriptions/listen` is reduced to what the client may subscribe to.
             let message = if method == LISTEN { link.allowed_subscription(&message) } else { message };
             return ServerCall { link, message, subject: None, node: None, resumes: None }
                 .forward(admitted, context)
                 .await;
         }
 
+        // The gateway responds itself, after asking the servers if necessary.
         match method {
             _ if is_list => self.list(&message).await,
             "server/discover" => self.discover(&message).await,

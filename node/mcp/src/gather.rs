@@ -1,4 +1,6 @@
 //! Queries several servers so that a slow one delays nobody, and announces a skipped server when it is back.
+//!
+//! A `Link` is one server as one client uses it, and its *principal* is that client's identity there.
 
 use std::time::Duration;
 
@@ -32,7 +34,8 @@ impl Link {
     }
 }
 
-/// Queries every link. Once one has succeeded, the others get at most `max_wait` from the start.
+/// Queries every link. Once one has succeeded, the others get at most `max_wait` from the start. If only servers that
+/// were slow last time are left, the limit is `SLOW_SERVER_WAIT` instead. The results are in the order of `links`.
 pub(crate) async fn gather<T, F>(
     links: &[Link],
     max_wait: Duration,
@@ -82,6 +85,7 @@ where
 
 /// Repeats a failed list request in the background, and tells the principal's listeners when it succeeds.
 pub(crate) fn probe(link: Link, mut request: Message) {
+    // Each principal has at most one probe.
     let mut probed = lock(&link.health().probed);
     if probed.len() >= MAX_PROBES || !probed.insert(link.principal.clone()) {
         return;
@@ -91,6 +95,7 @@ pub(crate) fn probe(link: Link, mut request: Message) {
         let recover = async {
             let mut backoff = Backoff::new();
             loop {
+                // A zero duration means that the previous attempt failed, so the delay keeps growing.
                 backoff.wait(Duration::ZERO).await;
                 request.set_id(&negotiate::request_id());
                 let session = link.context.client.session.as_ref();
@@ -99,6 +104,7 @@ pub(crate) fn probe(link: Link, mut request: Message) {
                 {
                     return false;
                 }
+                // A server that does not support this list has recovered too, because it responds.
                 let response = link.request(&request).await;
                 if response
                     .is_ok_and(|response| response.error_code().is_none_or(|code| code == UNKNOWN_METHOD))

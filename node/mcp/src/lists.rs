@@ -28,12 +28,14 @@ impl McpContext {
     pub(super) async fn list(self: &Arc<Self>, request: &Message) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
         let outcomes = gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await }).await;
+        // Fail if a server's authentication challenge has to reach the client.
         self.check_token(&links, &outcomes)?;
 
         // Probe the servers that failed, but not for a request with a cursor, which may be the client's mistake.
         if request.params().get("cursor").is_none() {
             for (link, outcome) in links.iter().zip(&outcomes) {
                 match outcome {
+                    // A probe retries in the background. That cannot fix a missing token or an unsupported method.
                     Ok(_) | Err(Failure::Challenge(..)) => {}
                     Err(Failure::Rejected(error)) if error.error_code() == Some(UNKNOWN_METHOD) => {}
                     Err(_) => probe(link.clone(), request.clone()),
@@ -60,7 +62,7 @@ impl McpContext {
     }
 
     /// Returns the index of the server that owns `subject`, and that server's name for it. If several may, it is the
-    /// first that lists the name.
+    /// first that lists the name. If none lists it, it is the first candidate.
     pub(super) async fn find_owner(self: &Arc<Self>, subject: &Subject) -> Option<(usize, Subject)> {
         let mut owners = self.owners(subject);
         if owners.len() < 2 {
@@ -91,6 +93,7 @@ impl Link {
     async fn list(&self, request: &Message) -> Result<Page, Failure> {
         let mcp = &self.context;
         let method = request.method();
+        // A list may depend on who asks and on the client's capabilities, so both are part of the cache key.
         let owner = format!("{} {}", self.principal, mcp.client.capabilities);
         let key = ListKey { server: self.server_key(), method: method.to_owned(), owner };
         let cache = &mcp.gateway.mcp.list_cache;
@@ -108,6 +111,7 @@ impl Link {
             (results, Duration::ZERO)
         };
 
+        // A public list is the same for all clients, so shared caches may keep it.
         let mut merged = Page { is_public: !mcp.is_per_user(self.index), ..Page::default() };
         for result in &*results {
             let page =
@@ -117,6 +121,7 @@ impl Link {
             merged.ttl_ms = [merged.ttl_ms, page.ttl_ms].into_iter().flatten().min();
             merged.next = if mcp.namings.len() == 1 { page.next } else { None };
         }
+        // The time in the gateway's cache counts against the list's lifetime.
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         merged.ttl_ms = merged.ttl_ms.map(|ttl| ttl.saturating_sub(age_ms));
         Ok(merged)

@@ -1,4 +1,8 @@
 //! Serves one JSON-RPC message: validates it, finds the server that it is for, and passes it through the driver.
+//!
+//! The *driver* is the pipeline's sequence of steps: a request is `Authorized`, then admitted against its budgets, and
+//! settled when it is responded to. A *subject* is the tool, prompt, resource or task that a message names. A
+//! *passthrough* route has one server, whose names pass unchanged.
 
 use std::sync::Arc;
 
@@ -46,6 +50,7 @@ impl McpContext {
 
         if let Content::Call(ServerCall { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &request
         {
+            // For logs, budgets and prices, a tool's name takes the place of a model's.
             context.original_model.clone_from(tool);
             context.set_rule(&self.route.rules[link.index]);
             // The request that started a suspended call has paid for it.
@@ -61,6 +66,7 @@ impl McpContext {
             request = self.resolve(Message::read(&masked)?).await?;
         }
         if let Content::Call(ServerCall { message, .. }) = &request {
+            // Store the message in the ContentLog, if one applies.
             authorized.record(|| message.to_json(), context)?;
         }
 
@@ -107,19 +113,23 @@ impl McpContext {
             self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
         self.authorize(index, &message, Some(&server_subject))?;
         let link = self.link(index);
+        // A task's client-facing ID is signed, and names the node whose connection has the task.
         let mut node = None;
         if let Subject::Task(client_id) = &subject {
             if let Some((id, task_node)) = link.own_task(client_id) {
                 server_subject = Subject::Task(id);
                 node = task_node;
             } else if self.is_passthrough() {
-                // The only server reports an unknown task itself, after the checks that precede that.
+                // The only server reports an unknown task itself, after the checks that precede that. It gets a random
+                // ID, so that the client cannot reach another client's task.
                 server_subject = Subject::Task(random_id());
             } else {
                 return Err(unknown_subject(&subject));
             }
         }
 
+        // A call is suspended while its server waits for a stateless client's input. If this request brings that input,
+        // its `requestState` names the node that holds the call.
         let mut resumes = None;
         if self.client.is_stateless
             && let Some(state) = message.params().text("requestState")
@@ -160,6 +170,7 @@ impl McpContext {
                 "the {VERSION_HEADER} header does not match `_meta`"
             )));
         }
+        // The version is newer than the newest that the gateway supports.
         if version != STATELESS && is_stateless(&version) {
             return Err(JsonRpcError::unsupported_version(&version, &[STATELESS.to_owned()]));
         }

@@ -1,4 +1,8 @@
 //! The client's messages that get no JSON-RPC response: notifications, responses, and the end of its session.
+//!
+//! A `Link` is one server as this client uses it. The client has either its own session there, or uses a *connection*
+//! that the gateway owns, possibly on another node. A *passthrough* route has one server, whose names and IDs pass
+//! unchanged.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +39,7 @@ impl McpContext {
             (_, None) => links.clear(),
             ("notifications/cancelled", _) if !links.is_empty() => {
                 let is_cancelled = params.get("requestId").is_some_and(|request| self.cancel(request));
+                // The connection tells its server itself, so no other server needs the notification.
                 if is_cancelled {
                     links.clear();
                 }
@@ -76,9 +81,11 @@ impl McpContext {
         mut response: Message,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(&response);
+        // Translate the ID of the task that the response belongs to. A task that is not this client's gets an empty ID.
         rewrite_related_task(&mut response, &|id| {
             links.iter().find_map(|link| link.own_task(id)).map(|(id, _)| id).unwrap_or_default()
         });
+        // A question is a server's request that came over a connection, and so has an ID that the gateway issued.
         let question = QuestionId::of_message(&response);
         if let Some(question) = question
             && self.answer(question, &links, &response).await
@@ -86,6 +93,8 @@ impl McpContext {
             return Ok(empty_response(StatusCode::ACCEPTED));
         }
 
+        // Otherwise the request came in the client's own session. Unless the route is passthrough, its ID is the
+        // server's index followed by the server's own ID.
         let id = response.id_or_null();
         let origin = if self.is_passthrough() { Some((0, id.to_owned())) } else { Naming::server_id(id) };
         let direct = origin.and_then(|(index, id)| {

@@ -25,7 +25,9 @@ pub(crate) struct ServerError(pub(crate) Option<String>);
 /// A response on its way to the client.
 pub(crate) struct Relayed {
     link: Link,
+    /// Rewrites the server's messages for the client, and tracks the call's outcome.
     pub(super) relay: Relay,
+    /// The last event ID, with which the client can resume the stream.
     cursor: EventCursor,
     /// `None` for a resumed stream.
     request: Option<RequestHead>,
@@ -57,6 +59,7 @@ impl Relayed {
         self.request.as_ref().map_or("", |request| &request.method)
     }
 
+    /// Records which node holds the connection to the server. The task IDs that the client gets name that node.
     pub(super) fn set_node(&mut self, node: u64) {
         self.relay = self.link.relay(self.method(), Some(node));
     }
@@ -64,6 +67,7 @@ impl Relayed {
     /// Relays a server's event stream.
     pub(super) fn stream_body(self, mut body: PermitBody) -> McpStream {
         self.stream(|mut this, out| async move {
+            // This chunk has no bytes. It reports the charge before the server has sent anything.
             out.send(this.chunk(Vec::new())).await;
             while let Some(Ok(frame)) = body.frame().await {
                 let chunk = frame.into_data().unwrap_or_default();
@@ -117,6 +121,7 @@ impl Relayed {
     {
         let mcp = Arc::clone(&self.link.context);
         let id = self.request.as_ref().map(|request| request.id.clone());
+        // A resumed stream and `subscriptions/listen` have no call to cancel, so they just end.
         let watched = if matches!(self.method(), "" | LISTEN) { Watched::Listener } else { Watched::Call };
         McpStream::new(move |out| async move {
             tokio::select! {
@@ -164,6 +169,8 @@ impl Relayed {
     /// call again, so only the last round is charged. A suspended call continues, so its first round is charged.
     pub(super) fn charge(&self) -> Option<Charge> {
         let mcp = &self.link.context;
+        // A call is suspended if the gateway keeps it open on a session-based server while it asks the client for
+        // input. The gateway has then issued the `requestState` itself.
         let is_suspended =
             |state: &String| QuestionId::of_request_state(&mcp.gateway.mcp.cipher, state).is_some();
         match &self.relay.outcome {
@@ -173,6 +180,7 @@ impl Relayed {
             {
                 None
             }
+            // The server has sent nothing yet. The call is charged shortly, unless the server rejects it first.
             Outcome::Pending => Some(Charge::DueSoon),
             // The server itself wants input, and will run the call again in the next round.
             Outcome::InputRequired(state)

@@ -27,6 +27,7 @@ const REJECTION_TIME: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Chunk {
     pub(super) bytes: Bytes,
+    /// Whether the call must be paid for. `None` leaves the earlier decision in place.
     pub(super) charge: Option<Charge>,
     /// The number of progress notifications.
     pub(super) progress: u64,
@@ -142,9 +143,11 @@ impl ToolStream for McpStream {
         }
         let Some(timer) = &mut self.keep_alive else { return Poll::Pending };
         ready!(timer.poll_unpin(cx));
+        // An empty SSE comment.
         Poll::Ready(Some(Ok(self.frame(Bytes::from_static(b":\n\n")))))
     }
 
+    /// Returns each decision about the charge once.
     fn take_charge(&mut self) -> Option<Charge> {
         self.charge.take()
     }

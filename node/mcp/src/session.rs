@@ -1,5 +1,7 @@
 //! The state that clients store for the gateway: sessions, task IDs and `requestState`. It is encrypted or
 //! authenticated with the cluster's secret, so that any node can use it, even after a restart.
+//!
+//! A *principal* is a hash of everything by which one server can tell clients apart.
 
 use std::io::{BufReader, Read as _};
 
@@ -85,7 +87,7 @@ impl StateCipher {
         Self { secret, cluster, task_key }
     }
 
-    /// Encrypts a value. The result is valid only for `scope`.
+    /// Encrypts a value. The result is valid only for `scope`. A session's scope is the name of its route.
     pub(super) fn encrypt(&self, scope: &str, value: &impl Serialize) -> String {
         let mut plaintext = serde_json::to_vec(value).expect("serializing to JSON cannot fail");
         if plaintext.len() > COMPRESS_ABOVE_BYTES {
@@ -117,6 +119,7 @@ impl StateCipher {
     /// Binds a server's task ID to its owner, and to the node whose connection has the task. The same input always
     /// gives the same ID, because clients compare them.
     pub(super) fn sign_task(&self, principal: &str, id: &str, node: Option<u64>) -> String {
+        // The result is `ID.NODE.TAG`. The node is in hexadecimal, and empty if there is none.
         let signed = format!("{id}.{}", node.map(|node| format!("{node:x}")).unwrap_or_default());
         let tag = hmac::sign(&self.task_key, format!("{principal} {signed}").as_bytes());
         format!("{signed}.{}", BASE64.encode(&tag.as_ref()[..TAG_BYTES]))
@@ -136,6 +139,7 @@ impl StateCipher {
 pub(crate) fn hash(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
     let mut context = digest::Context::new(&digest::SHA256);
     for part in parts {
+        // The length keeps `["ab", "c"]` and `["a", "bc"]` apart.
         context.update(&(part.as_ref().len() as u64).to_le_bytes());
         context.update(part.as_ref());
     }

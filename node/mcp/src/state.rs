@@ -50,11 +50,14 @@ impl std::ops::Deref for McpGateway {
 /// The MCP state that all requests on a node share.
 pub struct McpState {
     pub(super) cipher: Arc<StateCipher>,
+    /// The connections to servers that the gateway owns.
     pub pool: Arc<Pool>,
     pub(super) broker: Arc<BrokerState>,
     pub(super) servers: Arc<ServerCaches>,
+    /// Which servers were slow or are being probed.
     pub(super) health: Health,
     pub(super) list_cache: Arc<ListCache>,
+    /// Limits the open streams to `MAX_STREAMS`.
     pub(super) streams: Arc<pools::Pool>,
     /// The servers that are not stateless, but issue no session IDs.
     pub(super) sessionless: Cache<String, ()>,

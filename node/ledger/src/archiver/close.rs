@@ -33,6 +33,7 @@ impl Closer {
     /// Takes the next step: seals the table, writes and offers its segment, or commits the segment.
     pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
         let ArchiverSetup { cluster, directory, consumers, .. } = setup;
+        // A cluster that uses data format 1 keeps no history, and so has no segments.
         if !cluster.node().is_leader() || !cluster.with_state(State::keeps_history) {
             return Ok(());
         }
@@ -42,6 +43,7 @@ impl Closer {
             cluster.record(Record::Expire)?;
         }
 
+        // Segments are numbered from 0, so the count of committed ones is the number of the next.
         let number = archive.committed();
         let step = |step| cluster.record(Record::Segment(number, step));
         let Some(closing) = archive.closing else {
@@ -58,7 +60,8 @@ impl Closer {
             return Ok(());
         }
 
-        // Nothing is offered yet, or this leader lacks an intact copy of the offered file, so it writes its own.
+        // Nothing is offered yet, or this leader lacks an intact copy of the offered file, so it writes its own. That
+        // needs the consumers, which are unknown until a configuration is loaded.
         let Some(consumers) = consumers() else { return Ok(()) };
         let (segment, bytes) = run_low_priority(|| segment::write(&closing.rows, number, &consumers))?;
         directory.offer(segment.digest, &bytes).map_err(|error| format!("cannot write segment: {error}"))?;

@@ -45,6 +45,7 @@ impl Fetcher {
             is_lazy: setup.is_lazy,
             scanned: 0,
             missing: BTreeSet::new(),
+            // Start anywhere, so that a node that restarts often does not always verify the same files.
             verified_index: rand::random::<u16>().into(),
             verified_at: Instant::now(),
             damaged_count: 0,
@@ -100,6 +101,7 @@ impl Fetcher {
 
         // Finish a pass before starting the next, so that files that no node has do not block the others.
         if self.missing.is_empty() {
+            // A segment also counts as missing without its summary, the derived file that `commit` writes.
             let is_present =
                 |digest| directory.segment(digest).exists() && has_checksum(&directory.summary(digest));
             self.missing

@@ -63,6 +63,7 @@ impl Archiver {
         let archiver =
             Arc::new(Self { setup, needs_rescan: AtomicBool::new(false), writing: Mutex::default() });
         let shared = Arc::clone(&archiver);
+        // `closing` keeps the last reference to the sealed rows until the next tick.
         let mut closing = None;
         threads::spawn_periodic("volumes", TICK_INTERVAL, move || {
             // Free the rows of a closed segment on this thread, not while a Raft entry is applied.
@@ -166,6 +167,7 @@ impl Archiver {
                 return segments;
             }
             self.needs_rescan.store(true, Ordering::Relaxed);
+            // Without peers, only a file that is already here and waits to be committed can still appear.
             let may_arrive =
                 has_peers || segments.iter().any(|segment| directory.find(segment.digest).is_some());
             if !may_arrive || Instant::now() >= deadline {

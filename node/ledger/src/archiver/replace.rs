@@ -38,6 +38,7 @@ impl Archiver {
         cluster.catch_up()?;
         let archive = self.archive();
         let mut findings = Findings::default();
+        // First count the rows in memory: those of the live table, and those that are being written to a segment.
         let mut open = Cursor::default();
         let mut closing = Cursor::default();
         loop {
@@ -102,7 +103,7 @@ impl Archiver {
         Ok(())
     }
 
-    /// Returns the segments that name the person.
+    /// Returns the segments that name the person. Also adds their rows, and the unreadable segments, to `findings`.
     fn scan(&self, segments: &[Segment], names: &mut Pseudonymizer, findings: &mut Findings) -> Vec<Segment> {
         self.wait_for_segments(segments.to_vec());
         let mut found = Vec::new();

@@ -90,6 +90,7 @@ impl Query {
     fn run_single_pass(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         let setup = &archiver.setup;
         let consumers = (setup.consumers)().unwrap_or_default();
+        // Start over if the table changes during the read. `closing` has the rows that are being written to a segment.
         let (mut sums, Archive { segments, closing, retention, .. }) = loop {
             if let Some(read) = self.sum_live_table(&setup.cluster, &consumers) {
                 break read;
@@ -102,9 +103,11 @@ impl Query {
         }
         if let Some(closing) = closing {
             let mut cursor = Cursor::default();
+            // `add` returns false once the cursor yields no more rows.
             while sums.add(&closing.rows.entries(&mut cursor, CHUNK_ROWS), &consumers) {}
         }
 
+        // The rollups that these segments should have. `add_files` skips those that have not been written yet.
         let rollups = rollup::expected(&segments);
         let mut segments: Vec<Segment> = segments
             .iter()
@@ -124,6 +127,7 @@ impl Query {
         }
         segments.retain(|segment| !missing.contains(segment));
 
+        // The outer error is that of the low-priority thread, and the inner one that of the query.
         let result = run_low_priority(|| {
             let added = self.add_files(&setup.directory, &rollups, segments, &mut sums);
             Ok::<_, String>(added.map(|()| QueryResult {

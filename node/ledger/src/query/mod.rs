@@ -14,7 +14,8 @@ pub use self::filter::{Field, Filter};
 pub use self::sums::Line;
 pub use self::time::Period;
 
-/// A query with more result lines is aborted. This many lines use about 600 MB of memory.
+/// A query with more result lines is aborted. This many lines use about 600 MB of memory. A line has the sums of one
+/// group in one period.
 pub(crate) const MAX_LINES: usize = 2_010_000;
 /// A query that runs longer is aborted.
 pub const MAX_QUERY_DURATION: Duration = Duration::from_mins(5);

@@ -21,6 +21,7 @@ const END: u8 = 0xff;
 /// One line of a query result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
+    /// The group values, each followed by `END`.
     values: Box<[u8]>,
     /// The start (inclusive) and end (exclusive) hour, if the query groups by period.
     pub hours: (u32, u32),
@@ -36,8 +37,10 @@ pub(crate) struct Sums<'q> {
     headers: Vec<LineHeader>,
     /// The group values of all lines, concatenated.
     values: Vec<u8>,
-    /// One vector per counter, indexed by line. Most counters are 0 in all rows and allocate nothing.
+    /// One vector per counter, indexed by line. Most counters are 0 in all rows and allocate nothing. `PROVISIONAL` is
+    /// the index of the last counter.
     counters: [Vec<i64>; PROVISIONAL + 1],
+    /// Finds a line's index by the hash of its group values and period.
     line_index: HashTable<usize>,
     hasher: DefaultHashBuilder,
     /// Caches the period that contains each hour.
@@ -51,6 +54,7 @@ pub(crate) struct Sums<'q> {
 
 /// A line without its counters.
 struct LineHeader {
+    /// The position of the group values in `Sums::values` or, for a staged row, in `Sums::buffer`.
     values: Range<usize>,
     hours: (u32, u32),
     last_hour: u32,
@@ -95,7 +99,8 @@ impl<'q> Sums<'q> {
         !entries.is_empty()
     }
 
-    /// Stages a row that has passed the filters. Returns false if the row is outside the time range.
+    /// Stages a row that has passed the filters. Returns false if the row is outside the time range. `texts` has the
+    /// row's value in each column, and `first` and `end` are its hours.
     pub(crate) fn stage(&mut self, texts: &ColumnValues<'_>, (first, end): (u32, u32)) -> bool {
         let Self { query, staged, hasher, periods, buffer, is_coarse, .. } = self;
         if !query.overlaps((first, end)) {

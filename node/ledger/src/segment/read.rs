@@ -1,4 +1,7 @@
 //! Aggregates Parquet files. Decodes only the row groups that may match a query and the columns that it uses.
+//!
+//! A *summary* and a *rollup* are derived files with the same schema as a segment. `Sums` collects the result lines:
+//! rows are *staged* in batches, and then the line of each is looked up.
 
 use parquet::bloom_filter::Sbbf;
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
@@ -41,6 +44,7 @@ pub(crate) fn scan_callers(
         if sums.count() > MAX_LINES {
             break; // The calling function aborts the query.
         }
+        // Skip a row group whose consumers are all before or all after the caller range.
         let is_outside = bounds(group.column(Column::Consumer as usize)).is_some_and(|(min, max)| {
             from.is_some_and(|(consumer, _)| max < consumer.data())
                 || until.is_some_and(|(consumer, _)| consumer.data() < min)
@@ -171,6 +175,7 @@ pub(super) fn text(value: &ByteArray) -> &str {
 
 /// Reads a text column of a row group. Its values are empty if the file is older than the column.
 pub(super) fn read_text(group: &dyn RowGroupReader, column: Column) -> Result<Vec<ByteArray>> {
+    // Only a column that was added after the counters may be absent. Any other missing column is an error.
     if position(column) >= group.num_columns().max(END_OF_COUNTERS) {
         return Ok(vec![ByteArray::from(""); usize::try_from(group.metadata().num_rows())?]);
     }

@@ -29,10 +29,12 @@ const BLOOM_FALSE_POSITIVE_RATE: f64 = 0.01;
 
 /// Encodes `rows` as a segment. The file includes `number`, so that two segments never have the same digest.
 pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Segment, Vec<u8>)> {
+    // Sorting by consumer lets a query for one consumer skip the other row groups.
     let entries = rows.entries(&mut Cursor::default(), usize::MAX);
     let mut sorted: Vec<_> =
         entries.iter().map(|entry| (entry.values()[Column::Consumer as usize], entry)).collect();
     sorted.sort_by_key(|(consumer, _)| *consumer);
+    // `number` is the segment's position in the ledger.
     let mut file = new_writer(Vec::new(), Some(("tollgate.volume", number.to_string())))?;
     for batch in sorted.chunks(GROUP_ROWS) {
         let flat: Vec<_> = batch.iter().map(|(_, entry)| consumers.flatten(entry)).collect();
@@ -153,6 +155,7 @@ pub(super) fn new_writer<W: Write + Send>(
     SerializedFileWriter::new(output, Arc::new(schema), Arc::new(properties.build()))
 }
 
+/// Writes the columns in the schema's order. `prices` has the version of the price list for each row.
 fn write_row_group(
     file: &mut SerializedFileWriter<impl Write + Send>,
     rows: &[FlatRow<'_>],

@@ -54,6 +54,7 @@ impl ContentExport {
         while let Some(first) = log_file.first_unexported() {
             let Batch { gzipped, entry_count } = read_batch(log_file, first, content.cipher())?;
             let name = self.file_name(log_file, first);
+            // The store asks for the file part by part, by index.
             self.store.write(&name, gzipped.len() as u64, |index| Ok(part_of(&gzipped, index)))?;
             log_file.set_exported(first + entry_count)?;
         }

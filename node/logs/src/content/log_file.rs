@@ -29,6 +29,7 @@ pub(super) struct LogFile {
     pub(super) start_ms: u64,
     /// The ContentLog, as `namespace/name`.
     pub(super) policy: String,
+    /// 0 if the ContentLog had no retention.
     pub(super) retention_ms: u64,
     /// Whether the ContentLog had `onFull: Refuse`.
     pub(super) is_required: bool,
@@ -51,6 +52,7 @@ pub(super) struct Appender {
     pub(super) log_file: LogFile,
     entries: File,
     index: File,
+    /// The size of the entries so far, which is the offset of the next one.
     pub(super) bytes: u64,
 }
 
@@ -115,6 +117,7 @@ impl LogFile {
     }
 
     pub(super) fn delete(&self) -> io::Result<()> {
+        // The entries go last, because `list` finds a log file by them. An interrupted deletion can then be repeated.
         for part in [INDEX, EXPORTED, ENTRIES] {
             disk::unless_deleted(fs::remove_file(self.path(part)))?;
         }

@@ -1,4 +1,7 @@
 //! Appends entries to the log files of their ContentLogs, and deletes log files that are too old or take too much room.
+//!
+//! A ContentLog is the resource that has prompts and responses stored. It is *required* if it has `onFull: Refuse`: its
+//! entries must not be lost, so requests are refused when the log is full.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -81,6 +84,7 @@ impl Writer {
         if now_ms.abs_diff(self.pruned_ms) < PRUNE_INTERVAL_MS {
             Ok(())
         } else {
+            // No particular entry needs room, so 0 bytes are needed.
             self.prune(setup, 0, now_ms)
         }
     }
@@ -94,6 +98,7 @@ impl Writer {
 
         let has_expired =
             |log_file: &LogFile| log_file.end_ms().saturating_add(setup.retention_ms(log_file)) <= now_ms;
+        // Expired files come first. The sort is stable, so the others stay oldest first.
         all.sort_by_cached_key(|(log_file, _)| !has_expired(log_file));
         for (log_file, bytes) in all {
             // An entry that exceeds the whole limit can never fit, so nothing is deleted for it.

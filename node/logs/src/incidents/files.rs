@@ -106,6 +106,7 @@ impl IncidentFiles {
         mut hours: Vec<(u64, u64)>,
         mut found: Vec<Incident>,
     ) -> SearchResults {
+        // A lower rank is better. Without `near_ms`, the newest incidents rank best.
         // The best rank that an incident in this hour can have: that of the time closest to the wanted one.
         let best_rank = |hour: u64| {
             search.rank(search.near_ms.unwrap_or(u64::MAX).clamp(hour * HOUR_MS, (hour + 1) * HOUR_MS))
@@ -147,6 +148,7 @@ impl IncidentFiles {
             if words.iter().all(|word| line.contains(word)) {
                 found.extend(serde_json::from_str(&line).ok().filter(|incident| search.matches(incident)));
             }
+            // Bound the memory, without sorting after every line.
             if found.len() > 10 * MAX_RESULTS {
                 keep_best(search, found);
             }

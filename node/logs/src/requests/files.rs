@@ -52,6 +52,7 @@ impl Files {
             None => self.create(now_ms)?,
         };
 
+        // The length covers the format byte, the checksum and the rows.
         let length = u32::try_from(1 + size_of::<u32>() + rows.len()).map_err(io::Error::other)?;
         let checksum = crc32fast::hash(rows);
         let header = [&length.to_le_bytes()[..], &[FORMAT], &checksum.to_le_bytes()].concat();
@@ -75,7 +76,8 @@ impl Files {
         }
         self.pruned_ms = now_ms;
 
-        // Old files are deleted even if sealing fails, because the cause may be a full disk.
+        // Old files are deleted even if sealing fails, because the cause may be a full disk. While no file is open,
+        // sealing picks up those that a crash or an error has left.
         let sealed = if should_seal || self.open.is_none() { self.seal() } else { Ok(()) };
 
         let mut used: u64 = disk::entries(&self.directory).map(|(_, bytes)| bytes).sum();
@@ -103,6 +105,7 @@ impl Files {
 
     fn create(&self, now_ms: u64) -> io::Result<OpenFile> {
         disk::create_directory(&self.directory)?;
+        // The random number only keeps file names unique. The sealed file inherits it.
         let name = format!("{}{OPEN_EXTENSION}", rand::random::<u64>());
         let file = File::create_new(self.directory.join(name))?;
         Ok(OpenFile { file, started_ms: now_ms, bytes: 0 })

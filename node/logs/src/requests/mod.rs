@@ -5,6 +5,8 @@
 //! ```
 //!
 //! A request never waits for the disk. If the buffers are full, its record is dropped and counted.
+//!
+//! To *seal* a file is to rewrite it sorted, compressed and indexed.
 
 mod files;
 mod pseudonymize;
@@ -137,6 +139,7 @@ impl RequestLog {
             (open.collect(), files::sealed_files(&self.directory))
         };
 
+        // An unreadable file makes the result incomplete. A file that was deleted meanwhile does not.
         let mut note = |result: io::Result<()>| {
             if let Err(error) = disk::unless_deleted(result) {
                 incomplete = Some(format!("cannot read a file of the log: {error}"));
@@ -164,6 +167,7 @@ impl RequestLog {
     /// Replaces a person's names. Returns the number of records that named them.
     pub fn pseudonymize(&self, names: &Pseudonymizer) -> io::Result<u64> {
         self.write(clock::unix_ms())?;
+        // Only sealed files can be rewritten, so seal everything first.
         lock(&self.writer).files.seal()?;
         let mut changed = 0;
         for (name, _) in files::sealed_files(&self.directory) {

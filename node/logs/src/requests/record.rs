@@ -136,6 +136,7 @@ pub(super) struct Keys<'a> {
     pub(super) time_ms: u64,
     pub(super) request_id: &'a str,
     pub(super) upstream_request_id: &'a str,
+    /// The other columns. They are the next fields of `Request`, which must stay in the order of `COLUMNS`.
     #[serde(borrow)]
     names: [&'a str; COLUMNS.len() - 1],
 }
@@ -144,6 +145,7 @@ impl Request<'_> {
     /// Appends the request's row to `rows`, preceded by the row's length.
     pub(super) fn write(&self, rows: &mut Vec<u8>) {
         let start = rows.len();
+        // The status is also stored as text, so that a search can match it like any other column.
         let status = http::StatusCode::from_u16(self.status).unwrap_or_default();
 
         // The length is filled in once it is known.

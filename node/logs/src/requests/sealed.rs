@@ -26,6 +26,7 @@ pub(super) const EXTENSION: &str = "segment";
 const BLOCK_ROWS: usize = 256;
 /// Bounds the allocation for a damaged section. No intact section is this large.
 const MAX_SECTION_BYTES: usize = 256 << 20;
+/// Four bytes for the footer's length, and one for `FORMAT`.
 const TRAILER_BYTES: u64 = 5;
 
 /// The parts of a sealed file's name. Names are ordered by their newest row.
@@ -122,6 +123,7 @@ fn encode_file(rows: &[Row<'_>]) -> io::Result<Vec<u8>> {
     let ids = Section { offset: 0, length: bytes.len() };
     let mut footer = Footer { rows: rows.len(), ids, columns: Vec::new(), blocks: Vec::new() };
 
+    // Level 1 is the fastest of zstd's standard levels.
     let mut compressor = Compressor::new(1)?;
     compressor.include_checksum(true)?;
     let mut add_section = |plain: &[u8]| -> io::Result<Section> {
@@ -203,6 +205,7 @@ impl SealedFile {
                 return Ok(());
             }
             let plain = decompress(&self.file, *section)?;
+            // Decode only the column's distinct values first. Its indexes are needed only if one of them matches.
             let (values, rest): (Vec<&str>, _) = postcard::take_from_bytes(&plain).map_err(damaged)?;
             let allowed: Vec<bool> = values.iter().map(|value| search.allows(name, value)).collect();
             if !allowed.contains(&true) {
@@ -260,6 +263,7 @@ fn read(file: &File, section: Section) -> io::Result<Vec<u8>> {
 
 fn decompress(file: &File, section: Section) -> io::Result<Vec<u8>> {
     let compressed = read(file, section)?;
+    // An unknown size gives a buffer of 0 bytes, so that a damaged section fails below.
     let size = match zstd::zstd_safe::get_frame_content_size(&compressed) {
         Ok(Some(size)) => usize::try_from(size).unwrap_or(0),
         Ok(None) | Err(_) => 0,

@@ -58,6 +58,7 @@ impl Search {
 
     /// Whether the criteria accept this value in a column.
     pub(super) fn allows(&self, column: &str, value: &str) -> bool {
+        // Only incidents have a `kind`.
         if self.is_incident && column == "kind" && value.is_empty() {
             return false;
         }

@@ -1,4 +1,7 @@
 //! One request on a connection, from sending it until its response. A request that is dropped earlier is cancelled.
+//!
+//! Several clients share a connection. Its `mux` (multiplexer) gives each call an ID and delivers the server's messages
+//! to that call's inbox. A *question* is a request from the server to the client.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,6 +22,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(15);
 /// An open request.
 pub(super) struct OpenCall {
     connection: Arc<Connection>,
+    /// The request ID that the server sees. It also replaces the client's progress token.
     pub(super) id: u64,
     inbox: mpsc::Receiver<Message>,
     /// Sends the request and, for Streamable HTTP, reads its response.
@@ -70,6 +74,7 @@ impl Connection {
         timeout: Duration,
     ) -> Result<Message, Failure> {
         if self.is_stateless() {
+            // The gateway declares no capabilities of its own.
             add_stateless_meta(&mut request, "");
         }
         let is_listen = request.method() == LISTEN;
@@ -88,6 +93,7 @@ impl Connection {
 
     /// Pings the server in the background. If it does not respond, the connection is retired: it takes no new calls,
     /// and closes after its last one. Its process is not killed at once, because it may only be busy with a long call.
+    /// Streamable HTTP servers are not pinged.
     fn check_liveness(self: &Arc<Self>) {
         if matches!(self.transport, Transport::Http(_)) || self.is_pinging.swap(true, Ordering::Relaxed) {
             return;
@@ -174,6 +180,7 @@ impl OpenCall {
 
 impl Drop for OpenCall {
     fn drop(&mut self) {
+        // Without an open connection and a runtime, nothing can be sent to the server any more.
         let is_running =
             self.connection.closed.borrow().is_none() && tokio::runtime::Handle::try_current().is_ok();
         if is_running {
@@ -185,6 +192,7 @@ impl Drop for OpenCall {
             return;
         }
 
+        // The call ends without a response, so stop waiting for the client's answers to its questions.
         let questions = lock(&connection.mux).questions_of(self.id);
         for question in questions {
             connection.broker.state.waiters.withdraw(question);
@@ -197,6 +205,7 @@ impl Drop for OpenCall {
                 &json!({"requestId": self.id}),
             ));
         }
+        // The client may have given up because the server hangs.
         connection.check_liveness();
     }
 }

@@ -24,6 +24,7 @@ pub(super) async fn connect(
     target: &Target,
 ) -> Result<(MessageEndpoint, EventReader), Failure> {
     let outgoing = Outgoing::get(&BackendSession::default(), None);
+    // The empty address means that any replica will do. Later messages go to the one that responded.
     let (response, address) = target.send(broker.http(), "", &outgoing, SHORT_TIMEOUT).await?;
     if !response.status().is_success() {
         return Err(Failure::Status(response.status().as_u16()));
@@ -67,6 +68,7 @@ pub(super) async fn receive(connection: Arc<Connection>, mut events: EventReader
             if let Ok(message) = Message::read(&block.data) {
                 connection.dispatch(message, None);
             }
+            // Yield now and then, so that a server that sends without pause does not starve other tasks.
             tokio::task::coop::consume_budget().await;
         }
     };

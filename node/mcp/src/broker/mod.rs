@@ -65,23 +65,26 @@ struct Connection {
     target: Mutex<Arc<Target>>,
     /// Set when the handshake ends.
     negotiated: OnceLock<Handshake>,
+    /// The multiplexer, which matches the server's messages to the open calls and listeners.
     mux: Mutex<Mux>,
     subscriptions: Subscriptions,
     /// Limits the server's requests that wait for a client.
     questions: Arc<Semaphore>,
+    /// Which client's roots (the directories that it exposes) the server currently has.
     roots: watch::Sender<roots::RootsState>,
     /// The `Mcp-Param-*` headers of each tool that has any.
     param_headers: Mutex<HashMap<String, ParamHeaders>>,
     closed: watch::Sender<Option<Closed>>,
     /// The server has stopped responding. New requests get a new connection, and this one closes after its last call.
     is_retired: AtomicBool,
+    /// A ping is checking whether the server still responds.
     is_pinging: AtomicBool,
     /// A task receives the messages that belong to no request.
     is_receiving: AtomicBool,
 }
 
 enum Transport {
-    /// The queue of the process's stdin.
+    /// The queue of the process's stdin, and the configuration that the process was started with.
     Stdio(mpsc::Sender<Vec<u8>>, Arc<Installed>),
     Sse(legacy_sse::MessageEndpoint),
     Http(BackendSession),

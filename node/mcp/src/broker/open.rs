@@ -1,4 +1,7 @@
 //! Opens a connection: selects the transport and negotiates the protocol revision, independent of the client's.
+//!
+//! A *slot* is the pool's place for one connection. It keeps the clients' capabilities and resource subscriptions when
+//! that connection is replaced.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,13 +65,16 @@ pub(super) async fn open(
                     let handshake = Handshake { info, is_stateless: session.is_stateless() };
                     finish_http(create(Transport::Http(session)), handshake).await?
                 }
-                // MCP 2025-03-26, "Transports", "Backwards compatibility".
+                // MCP 2025-03-26, "Transports", "Backwards compatibility". The server may have only the legacy SSE
+                // transport. If that fails too, report the first failure.
                 Err(failure @ Failure::Status(400 | 404 | 405)) => open_sse().await.map_err(|_| failure)?,
                 Err(failure) => return Err(failure),
             }
         }
     };
 
+    // Renew the subscriptions of the slot's previous connection. A stateless server gets them with
+    // `subscriptions/listen` instead.
     if !connection.is_stateless() {
         subscriptions::subscribe(&connection, slot.subscriptions.uris()).await;
     }
@@ -89,6 +95,7 @@ async fn finish_http(connection: Arc<Connection>, handshake: Handshake) -> Resul
     connection.negotiated.get_or_init(|| handshake);
     // A server can send a request on this stream during a call.
     if has_session {
+        // This opens the session's GET stream.
         start_receiving(&connection).await;
     }
     Ok(connection)

@@ -1,4 +1,7 @@
 //! Runs an operation on the node that holds its connection, so that a client's requests can arrive at any node.
+//!
+//! An *operation* is a unit of work for the broker, such as one client request, and yields a stream of events. A
+//! *principal* is a client's identity at one server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +38,7 @@ pub(crate) enum Placement {
 /// The node of this region that holds a principal's session. Rendezvous hashing moves few sessions when nodes change.
 pub(crate) fn node_of_principal(gateway: &Gateway, principal: &str) -> Option<u64> {
     let local = &gateway.member.node;
+    // "Presumed live" members are those that gossip sees, or has not had the time to see.
     let nearby = local.presumed_live(|_, member| member.region == local.member().region).into_iter();
     nearby.max_by_key(|node| hash([principal.as_bytes(), &node.to_le_bytes()]))
 }
@@ -90,10 +94,12 @@ async fn start_on(broker: &Broker, node: u64, operation: &Operation) -> Option<E
     // The connections between nodes belong to the cluster's runtime.
     let opening = broker.pipeline.member.runtime().spawn(async move {
         let mut responses = peer_query.relay(node, request, PEER_TIMEOUT).await?;
+        // Consume the first response, `ACCEPTED`. `Ok(None)` means that the node has declined.
         responses.next().await.transpose().map(|first| first.map(|_| responses))
     });
     let responses = match opening.await.ok()? {
         Ok(responses) => responses?,
+        // Another node may be tried only if the operation has certainly not run, or if running it twice is harmless.
         Err(error) if error.is_definite_failure() || operation.is_idempotent() => return None,
         Err(_) => return Some(failed(interrupted())),
     };
@@ -111,6 +117,7 @@ fn failed(failure: Failure) -> Events {
 
 /// Runs another node's operation, and returns the encoded responses.
 pub(crate) fn serve_peer(broker: &Broker, operation: Operation) -> BoxStream<'static, Bytes> {
+    // `in_flight` counts as a request for as long as it exists. Listeners stay open indefinitely, so they do not count.
     let is_listener = matches!(operation, Operation::Use(_, Action::Listen(_)));
     let in_flight = (!is_listener).then(|| Arc::clone(&broker.state.pool.peer_requests));
     let encode = |event: Event| Bytes::from(serde_json::to_vec(&event).expect("an event is plain JSON"));

@@ -37,6 +37,7 @@ pub(super) struct Process {
     child: Child,
     name: String,
     messages: mpsc::Receiver<Vec<u8>>,
+    /// Counts this process against the server's process limit until it is dropped.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -93,6 +94,7 @@ impl Process {
             }
             sleep(LAST_OUTPUT).await;
         };
+        // `problem` is set only if the server's output was invalid.
         let problem = tokio::select! {
             problem = read_stdout(&mut stdout, &connection) => problem,
             () = ended => None,
@@ -100,6 +102,7 @@ impl Process {
         };
 
         self.messages.close();
+        // The gateway has not closed the connection, so the server has failed.
         if connection.closed.borrow().is_none() {
             let status = timeout(LAST_OUTPUT, self.child.wait()).await.ok().and_then(Result::ok);
             let status = status.map(|status| format!(" ({status})")).unwrap_or_default();
@@ -128,6 +131,7 @@ impl Process {
     /// SIGKILL.
     async fn stop(&mut self, group: Option<Pid>) {
         let _exited_or_timed_out = timeout(EXIT_TIMEOUT, self.child.wait()).await;
+        // If SIGTERM cannot be sent, no process of the group is left to stop.
         let Some(group) = group.filter(|group| kill_process_group(*group, Signal::TERM).is_ok()) else {
             return;
         };
@@ -161,12 +165,13 @@ async fn read_stdout(stdout: &mut BufReader<ChildStdout>, connection: &Arc<Conne
         if line.len() == MAX_RESPONSE_BYTES {
             return Some(format!("it sent a message of more than {MAX_RESPONSE_BYTES} bytes"));
         }
-        // A server may cut its text in the middle of a character.
+        // A server may cut its text in the middle of a character. A leading byte order mark is ignored.
         if let Ok(message) =
             Message::read(String::from_utf8_lossy(&line).trim_start_matches('\u{feff}').as_bytes())
         {
             connection.dispatch(message, None);
         }
+        // Yield now and then, so that a server that writes without pause does not starve other tasks.
         tokio::task::coop::consume_budget().await;
     }
     None

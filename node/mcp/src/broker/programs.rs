@@ -36,7 +36,8 @@ impl Programs {
         Self { paths, by_file: Mutex::default(), read_at: Mutex::default() }
     }
 
-    /// Finds a server. The route may have been reloaded before this table.
+    /// Finds a server. An unknown name makes it read the files again, because the route may have been reloaded before
+    /// this table.
     pub(super) fn require(&self, name: &str) -> Result<Arc<Installed>, Failure> {
         if let Some(installed) = self.find(name) {
             return Ok(installed);
@@ -47,6 +48,7 @@ impl Programs {
         })
     }
 
+    /// Whether the server is still defined, with an unchanged configuration.
     pub(super) fn is_current(&self, installed: &Arc<Installed>) -> bool {
         self.find(&installed.program.name).is_some_and(|current| Arc::ptr_eq(&current, installed))
     }
@@ -72,10 +74,12 @@ impl Programs {
         for file in read_files_as_is(&self.paths) {
             let parsed = file.text.ok().and_then(|text| mcp_servers::parse(&file.path, &text)?.ok());
             let Some(parsed) = parsed else {
+                // The path may be an unreadable directory, so keep all files below it.
                 let kept = previous.iter().filter(|(path, _)| path.starts_with(&file.path));
                 by_file.extend(kept.map(|(path, programs)| (path.clone(), programs.clone())));
                 continue;
             };
+            // An unchanged server keeps its `Arc`, and with it its permits. `is_current` relies on that.
             let install = |program: Program| {
                 let unchanged = previous.values().flatten().find(|installed| installed.program == program);
                 let permits = Arc::new(Semaphore::new(program.max_processes));

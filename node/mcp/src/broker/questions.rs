@@ -1,4 +1,7 @@
 //! Passes a server's requests, such as elicitation, sampling and roots, to a client, and the responses back.
+//!
+//! Such a request is called a *question*. Its *recipient* is the call or listener (a client's standing stream) that
+//! carries it to a client. The connection's `mux` tracks both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,9 +59,11 @@ fn ask(
     recipient: Recipient,
     permit: OwnedSemaphorePermit,
 ) {
+    // `server_id` is the ID that the server gave its request. The response must have it again.
     let Recipient { id: recipient, client, inbox } = recipient;
     let server_id = request.id_or_null().to_owned();
     let refuse = |code, reason| answer(connection, recipient, Message::failure(&server_id, code, reason));
+    // Note whose roots the server is about to get, for `roots::refresh`.
     if request.method() == "roots/list" {
         connection.roots.send_modify(|state| {
             state.client = Some(client.id.clone());
@@ -68,6 +73,7 @@ fn ask(
 
     // A stateless client cannot receive requests. Its call turns this one into an `input_required` result.
     if client.is_stateless {
+        // For example, `elicitation/create` needs the capability `elicitation`.
         let capability = request.method().split('/').next().unwrap_or_default();
         let declared = serde_json::from_str::<Fields>(&client.capabilities).unwrap_or_default();
         if declared.get(capability).is_none() {
@@ -101,6 +107,7 @@ fn ask(
 
 /// Fails a request that was queued for a client, but never sent.
 pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
+    // If `ask` has given the request a gateway ID, its task sends the failure once the wait is withdrawn.
     match QuestionId::of_message(request) {
         Some(id) => connection.broker.state.waiters.withdraw(id),
         None => connection.write_later(Message::failure(
@@ -115,6 +122,7 @@ pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
 pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response: Message) {
     lock(&connection.mux).end_question(response.id_or_null(), recipient);
     let id = response.id_or_null().get();
+    // If this answers `roots/list`, wake the call that waits for the server to have the roots.
     connection.roots.send_if_modified(|state| {
         let is_answered = state.pending.as_deref() == Some(id);
         if is_answered {
@@ -122,6 +130,7 @@ pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response:
         }
         is_answered
     });
+    // Remove the roots that a stdio server must not open.
     response.edit_result(|result| roots::restrict(connection, result));
     connection.write_later(response);
 }

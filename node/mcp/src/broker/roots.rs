@@ -36,6 +36,7 @@ pub(super) struct RootsState {
 /// Makes a server that keeps another client's roots ask for those of `client`, whose call is about to start.
 pub(super) async fn refresh(connection: &Arc<Connection>, client: &Client) {
     let mut state = connection.roots.subscribe();
+    // Nothing to do if the server has never asked for roots, or has those of this client.
     if state.borrow_and_update().client.as_ref().is_none_or(|other| *other == client.id) {
         return;
     }
@@ -45,12 +46,14 @@ pub(super) async fn refresh(connection: &Arc<Connection>, client: &Client) {
     } else if timeout(REQUEST_WAIT, state.changed()).await.is_err() {
         return connection.roots.send_modify(|state| state.ignores_changes = true);
     }
+    // The server has asked for the roots. Wait until the client has answered.
     let _answered_or_slow =
         timeout(SHORT_TIMEOUT, state.wait_for(|state| state.pending.is_none())).await.is_ok();
     sleep(APPLY_WAIT).await;
 }
 
-/// Removes the forbidden roots from a client's result.
+/// Removes the forbidden roots from a client's result. Nothing is removed if the server allows any roots, or if its
+/// arguments name no directory.
 pub(super) fn restrict(connection: &Connection, result: &mut Fields) {
     let Some(installed) = connection.program() else { return };
     let program = &installed.program;

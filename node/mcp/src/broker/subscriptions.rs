@@ -17,7 +17,7 @@ const MAX_SUBSCRIPTIONS: usize = 10_000;
 /// The max length of a subscribed URI.
 const MAX_URI_BYTES: usize = 2_048;
 
-/// The clients of each URI.
+/// The clients of each URI. Watchers are notified only when the set of URIs changes.
 #[derive(Clone, Default)]
 pub(super) struct Subscriptions(watch::Sender<BTreeMap<String, BTreeSet<String>>>);
 
@@ -77,6 +77,7 @@ impl Subscriptions {
 
 /// Whether a stateless client's filter selects a `list_changed` notification.
 pub(crate) fn selects_list_change(filter: &Fields, method: &str) -> bool {
+    // For example, `notifications/tools/list_changed` is selected by `"toolsListChanged": true`.
     let list = method.strip_prefix("notifications/").and_then(|rest| rest.strip_suffix("/list_changed"));
     list.and_then(|list| filter.get(&format!("{list}ListChanged"))).is_some_and(|value| value.get() == "true")
 }
@@ -84,6 +85,7 @@ pub(crate) fn selects_list_change(filter: &Fields, method: &str) -> bool {
 /// Subscribes to resources on a session-based server.
 pub(super) async fn subscribe(connection: &Arc<Connection>, uris: Vec<String>) {
     for uri in uris {
+        // The connection replaces the ID 0 with one of its own.
         let request = Message::request(&0, "resources/subscribe", &json!({"uri": uri}));
         if let Err(failure) = connection.request(request, SHORT_TIMEOUT).await {
             return tracing::debug!(?failure, "cannot subscribe to an MCP resource");

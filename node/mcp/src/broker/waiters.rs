@@ -1,5 +1,8 @@
 //! The calls on this node that wait for a separate HTTP request from their client: a cancellation, or the answer to a
 //! *question*, which is a server's request for input. That HTTP request can arrive at any node.
+//!
+//! A stateless client cannot receive a question. Its call is *suspended* instead: it gets an `input_required` result,
+//! and repeats the request with the answer and that result's `requestState`.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -36,6 +39,7 @@ struct Pending {
 pub(crate) struct Waiters {
     /// The open questions, by token.
     questions: Mutex<HashMap<u64, Pending>>,
+    /// The signal that cancels each running request.
     running: Mutex<HashMap<RequestKey, Arc<Notify>>>,
 }
 
@@ -43,6 +47,7 @@ pub(crate) struct Waiters {
 /// offer the response to every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QuestionId {
+    /// A random number, which is the `HEX` part. The node's ID is the `DECIMAL` part.
     token: u64,
     /// The node that waits. `None` if it runs an earlier release, whose IDs do not name the node.
     pub node: Option<u64>,

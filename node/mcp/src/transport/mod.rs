@@ -50,7 +50,8 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Whether the server may have run the request.
+    /// Whether the request counts as possibly run, and so is charged. Status 504 is a proxy's timeout. An interrupted
+    /// request does not count, although the server may have started on it.
     pub(super) const fn may_have_run(&self) -> bool {
         matches!(self, Self::Timeout(_) | Self::Invalid(_) | Self::Status(504))
     }

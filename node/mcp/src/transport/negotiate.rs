@@ -22,6 +22,7 @@ pub(crate) async fn initialize(
     target: &Target,
     request: &Message,
 ) -> Result<Negotiated, Failure> {
+    // There is no session yet. The empty address below lets any replica of the server respond.
     let mut session = BackendSession::default();
     let attempt = async {
         let (response, address) =
@@ -90,6 +91,7 @@ pub(super) async fn is_lost(
     } else if session.version.is_none() || !is_suspect(status) {
         return false;
     }
+    // A ping is always valid, so if it fails in the same way, the session is the cause.
     let ping = Outgoing::post(&Message::request(&request_id(), "ping", &json!({})), session);
     let response = target.send(client, &session.address, &ping, SHORT_TIMEOUT).await;
     response.is_ok_and(|(response, _)| is_suspect(response.status()))
@@ -112,6 +114,7 @@ pub(crate) fn initialized() -> Message {
 
 pub(crate) fn discover_request() -> Message {
     let mut request = Message::request(&1, "server/discover", &json!({}));
+    // The empty string declares no client capabilities.
     add_stateless_meta(&mut request, "");
     request
 }

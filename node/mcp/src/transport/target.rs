@@ -1,4 +1,6 @@
 //! The address of an MCP server and one principal's credentials for it. Sends requests there.
+//!
+//! A *principal* is a client's identity at one server.
 
 use std::time::Duration;
 
@@ -71,6 +73,7 @@ impl Target {
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
+        // `None` sends the configured value as written. `known` has the servers that needed the bearer form before.
         let send = |token| self.send_with(client, address, token, outgoing, timeout);
         let bearer = self.bare_token_as_bearer();
         let known = &client.servers.needs_bearer;
@@ -124,6 +127,7 @@ impl Target {
         let path = outgoing.path.clone().or_else(|| client.servers.redirects.get(&self.key));
         let mut path = path.unwrap_or_else(|| self.path.clone());
         for _ in 0..MAX_ATTEMPTS {
+            // Append the API key, unless a redirect's location already has it.
             let full_path = match &self.query {
                 Some(query) if !path.contains(query) => {
                     let separator = if path.contains('?') { '&' } else { '?' };
