@@ -36,6 +36,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
 
     let data = run.data()?;
     let is_pod = run.in_kubernetes.pod.is_some();
+    // A pod whose node was removed from the cluster sets its old data aside, and starts as a new node.
     if is_pod {
         pod::archive_removed_node(&data).map_err(|error| error.to_string())?;
     }
@@ -52,6 +53,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
         let action =
             async { secret.start_action(&run.join_settings()).await.map_err(|error| error.to_string()) };
         match runtime.block_on(unless_stopped(action))? {
+            // Without addresses to join, the node creates a new cluster.
             StartAction::Bootstrap => join.clear(),
             StartAction::Join(found) => token = Some(found),
         }
@@ -73,6 +75,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
 
+    // `during` runs a step while the temporary server tells callers what the node is waiting for.
     let (node, wallet) = runtime.block_on(unless_stopped(async {
         starting.during(WaitingFor::DiskSpace, wait_for_disk_space(&data)).await;
         let node = starting
@@ -93,6 +96,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
     }))?;
 
     let bootstrap_token = node.identity().token().map_err(|error| error.to_string())?;
+    // A node that has the cluster's join token writes it to the Secret, where new pods find it.
     if let (Some(secret), Some(token)) = (&secret, bootstrap_token) {
         runtime.spawn(secret.clone().publish(token));
     }

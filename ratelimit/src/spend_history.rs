@@ -49,8 +49,8 @@ impl SpendHistory {
     /// length, or over as much of that time as was sampled. Without old enough samples, it uses the rate since the
     /// window began.
     ///
-    /// Returns `None` for a window that never ends, and during the first hour or first 1/24 of a window, whichever is
-    /// shorter.
+    /// `spent` is the spend at `now`, and `allowed` is what the bucket may spend in the window. Returns `None` for a
+    /// window that never ends, and during the first hour or first 1/24 of a window, whichever is shorter.
     pub fn forecast(
         &self,
         window: Span,

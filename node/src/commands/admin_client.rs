@@ -111,6 +111,7 @@ pub(super) fn send_with_token(
     payload: Option<RequestBody>,
 ) -> Result<AdminResponse, String> {
     let runtime = tollgate_upstream::outbound::runtime()?;
+    // Ledger queries and backups can run for a long time on the node.
     let timeout = if path.starts_with("/v1/ledger") || path.starts_with(backup::PATH) {
         TIMEOUT + tollgate_ledger::query::MAX_QUERY_DURATION
     } else {
@@ -187,6 +188,7 @@ pub(super) fn admin_url(admin: &str, path: &str) -> Result<Uri, String> {
 fn error_message(body: &[u8]) -> Option<String> {
     let ErrorResponse { error } = serde_json::from_slice(body).ok()?;
     let hint = "the node may be older than this command (see `tollgate node list`)";
+    // The node's message for an unknown path has advice for API users, which does not help a user of the CLI.
     Some(error.message.replace("GET / lists all operations", hint))
 }
 

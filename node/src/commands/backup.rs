@@ -23,6 +23,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> ExitCode {
 
 fn create(args: &BackupArgs) -> Result<String, String> {
     let BackupArgs { destination, passphrase, verify, partial, target } = args;
+    // `backup::create` calls these two to download the cluster's state, and the parts of each ledger segment.
     let state = |key: &BackupKey| {
         let body = RequestBody::json(&BackupRequest { key: key.to_hex() });
         send_request(target, Method::POST, PATH, Some(body))?.into_bytes(target)

@@ -87,6 +87,7 @@ fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -
 
 fn format_budgets(list: &BudgetList) -> String {
     let rows = list.budgets.iter().map(|budget| {
+        // `counts` is the name of the budget's unit.
         let counts = &budget.counts;
         let mut limit = format_amount(counts, budget.limit);
         if budget.adjusted != 0 {
@@ -96,6 +97,7 @@ fn format_budgets(list: &BudgetList) -> String {
 
         // Older nodes send only the amount that can still be leased.
         let mut left = budget.remaining.or(budget.left).map(|left| format_amount(counts, left));
+        // For a budget with `per`, the amount is that of the bucket with the lowest balance, which this names.
         if let Some(whom) = &budget.left_for {
             left = Some(format!("{} ({whom})", cell(&left)));
         }

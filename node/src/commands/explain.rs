@@ -48,6 +48,7 @@ fn search_incidents(args: &Explain) -> Result<ExitCode, String> {
     let text =
         call_admin(&query_args.target, Method::GET, &format!("/v1/incidents?{}", times.query(&filters)))?;
     let list: IncidentList = parse(&text)?;
+    // `unmatched` has a message for each filter that matches no known name.
     if let Some(reason) = list.unmatched.first() {
         return Err(reason.clone());
     }
@@ -62,6 +63,7 @@ fn format_incidents(list: &IncidentList, times: &TimeRange) -> Vec<String> {
     let oldest_first = list.result.incidents.iter().rev();
     let mut lines: Vec<String> = oldest_first.flat_map(|incident| format_incident(incident, times)).collect();
     if lines.is_empty() {
+        // A time of 0 means that the range has no such bound.
         let bound = |name: &str, at_ms: u64| {
             if at_ms > 0 { format!(" {name} {}", times.format_time(at_ms)) } else { String::new() }
         };

@@ -33,6 +33,7 @@ fn test(
                 eprintln!("{problem}");
             }
         }
+        // Without a node (`None`), no external service is asked, so the future is ready at once.
         let report = guardrails::run(&snapshot, &request, None).now_or_never().expect("only services wait");
         json!(report.map_err(|error| error.to_string())?).to_string() + "\n"
     };

@@ -70,6 +70,7 @@ fn create(
 fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, String> {
     let (consumer, name) = split_key_name(old)?;
     let (key, hash) = secret::generate(secret::KEY_PREFIX);
+    // `like` makes the node copy the old key's limits (`limitedTo`) to the new one.
     let spec = Map::from_iter([("hash".to_owned(), hash.into()), ("like".to_owned(), name.into())]);
     let end = KeyExpiry { name: name.to_owned(), not_after: until.to_string() };
     let request =
@@ -96,6 +97,7 @@ fn delete(target: &AdminArgs, key: &str) -> Result<ExitCode, String> {
         KeyChange { consumer: consumer.to_owned(), remove: Some(name.to_owned()), ..KeyChange::default() };
     let response = send_request(target, Method::POST, PATH, Some(RequestBody::json(&request)))?;
 
+    // The body is either an error or a result. Both are parsed first, because `into_text` consumes the response.
     let is_partly_revoked =
         response.json::<ErrorResponse>().is_some_and(|body| body.error.revocation.is_some());
     let result: KeyChangeResult = response.json().unwrap_or_default();

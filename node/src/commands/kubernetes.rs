@@ -44,7 +44,8 @@ fn action_path(cluster: &str, action: &str) -> String {
     format!("{LIST_PATH}/{}/{action}", escape_query(cluster))
 }
 
-/// Waits until the resources of the new config cluster are stored.
+/// Waits until the resources of the new config cluster are stored. That is the Kubernetes cluster whose resources the
+/// gateway serves.
 fn wait_for_sync(target: &AdminArgs, cluster: &str) -> ExitCode {
     let path = action_path(cluster, "difference");
     let started = Instant::now();

@@ -43,6 +43,7 @@ fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
         super::report(&format!("tollgate: note: {note}"));
     }
     warn_of_missing_regions(&response.missing_regions);
+    // `unmatched` has a message for each filter that matches no known name.
     if response.unmatched.is_empty() { Ok(printed) } else { Err(response.unmatched.join("; ")) }
 }
 
@@ -97,6 +98,7 @@ fn format_report(report: &LedgerReport) -> String {
 }
 
 pub(crate) fn segments(command: &SegmentCommand) -> ExitCode {
+    // Every command ends by listing the segments. `List` changes nothing before that.
     let (args, changed) = match command {
         SegmentCommand::List(args) => (args, Ok(String::new())),
         SegmentCommand::Close(args) => (args, call_admin(&args.target, Method::POST, "/v1/volumes/close")),

@@ -93,6 +93,7 @@ async fn receive_code(listener: TcpListener, state: String) -> Result<String, St
         let state = state.clone();
         // Browsers also open connections that they never use.
         tokio::spawn(async move {
+            // The result is sent only after the connection has closed, so that the browser gets its page first.
             let result = std::sync::OnceLock::new();
             let service = hyper::service::service_fn(|request: http::Request<_>| {
                 let found = read_code(request.uri(), &state).map(|found| result.get_or_init(|| found));
@@ -131,6 +132,7 @@ fn read_code(uri: &Uri, state: &str) -> Option<Result<String, String>> {
 
 /// Says who has signed in, and which other teams they can act for.
 fn describe(target: &AdminArgs) -> Result<String, String> {
+    // Without an admin token, the request uses the session that was just saved.
     let session = AdminArgs { admin_token: None, admin_token_file: None, ..target.clone() };
     let Me { grant, mut teams, .. } = fetch(&session, "/v1/me")?;
     let team = grant.team.as_ref().map(|team| format!(", team {team}")).unwrap_or_default();

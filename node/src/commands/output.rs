@@ -132,6 +132,7 @@ pub(super) fn cell(field: &impl Serialize) -> String {
     format_value(&json!(field))
 }
 
+/// Percent-encodes a query value. Commas and slashes stay readable.
 pub(super) fn escape_query(text: &str) -> String {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b',').remove(b'/');

@@ -50,6 +50,7 @@ fn import(ImportArgs { source, dry_run, target }: &ImportArgs) -> Result<String,
     let mut catalog = Catalog::from_entries(&entries.cloned().collect::<Vec<_>>(), &today);
     let drops_built_in = lists.iter().any(|list| list.object["spec"]["builtIn"] == "Drop");
     let built_in = if drops_built_in { Catalog::default() } else { Catalog::built_in(&today) };
+    // `catalog` has the prices of earlier imports, and the new ones are merged into it.
     let Changes { added, changed, unchanged } = catalog.update(new.catalog, &built_in);
 
     let outcome = if added.is_empty() && changed.is_empty() {
@@ -91,6 +92,7 @@ fn read(source: &str) -> Result<Bytes, String> {
         return download(source);
     }
     let mut bytes = Vec::new();
+    // One byte more than the limit shows whether the input exceeds it.
     let limit = MAX_SOURCE_BYTES as u64 + 1;
     let result = if source == "-" {
         std::io::stdin().take(limit).read_to_end(&mut bytes)
@@ -116,6 +118,7 @@ fn download(url: &str) -> Result<Bytes, String> {
 fn parse(bytes: &[u8], today: &str) -> Result<Import, String> {
     let text = std::str::from_utf8(bytes)
         .map_err(|error| format!("expected uncompressed JSON in UTF-8: {error}"))?;
+    // U+FEFF is a byte order mark.
     if text.trim_start_matches('\u{feff}').trim_start().starts_with('<') {
         return Err("expected JSON, got an HTML page; use the URL of the raw file".to_owned());
     }

@@ -82,6 +82,7 @@ fn rename_models(exports: &mut [Export], aliases: &[(String, String)]) {
         let description = line.model.to_lowercase();
         if let Some((_, model)) = aliases.iter().find(|(text, _)| description.contains(text)) {
             line.model.clone_from(model);
+            // `model` is now a name, and no longer a description in which the name has to be found.
             line.is_description = false;
         }
     }
@@ -116,6 +117,7 @@ fn describe(AccountReport { account, since, until, .. }: &AccountReport, compari
         let _ = writeln!(text, "\nThe provider may still add usage to the days from {open_from}.");
     }
 
+    // A bypass is usage that the provider has billed, but that did not go through the gateway.
     let mut by_key = BTreeMap::<&str, i64>::new();
     for (key, amount) in lines.iter().flat_map(|ReportLine { bypass_by_key, .. }| bypass_by_key) {
         *by_key.entry(key).or_default() += amount;

@@ -46,6 +46,7 @@ fn format_regions(regions: &[RegionStatus]) -> String {
         let RegionStatus { name, nodes, seen, voters, leads, quota, .. } = region;
         let round_trip = region.round_trip_ms.map(|ms| format!("{ms} ms"));
         let tolerance = partition_tolerance(region);
+        // `may_be_lost` means that the cluster keeps its quorum without this region.
         let if_lost = if region.may_be_lost { "quorum kept" } else { "no majority" };
         let leased = format_amounts(&region.holds, MAX_LISTED_BUDGETS);
         let advances = format_amounts(&region.advances, MAX_LISTED_BUDGETS);
@@ -83,6 +84,7 @@ fn partition_tolerance(region: &RegionStatus) -> Option<String> {
     if region.nodes == 0 {
         return None;
     }
+    // `alone_s` is `None` for a region that has a majority of the voters.
     Some(match region.alone_s {
         None => "unlimited".to_owned(),
         Some(seconds @ 0..120) => format!("up to {seconds} s"),

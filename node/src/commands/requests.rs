@@ -94,6 +94,7 @@ fn format_list(list: &RequestList, times: &TimeRange) -> String {
         let Request { request_id, consumer, status, .. } = request;
         let at = times.format_time(request.time_ms);
         let subject = if request.model.is_empty() { &request.path } else { &request.model };
+        // A request that failed over usually ends normally, so its reason alone would hide the failover.
         let reason = if request.kind == "failed_over" { &request.kind } else { &request.reason };
         let time = format_duration(request.duration_us);
         let tokens = request.usage.map(|usage| usage.input + usage.output);

@@ -27,6 +27,7 @@ pub(crate) fn apply(settings: &Apply) -> ExitCode {
         Err(message) => return fail(&message),
     };
 
+    // `split` returns the indexes of the resources in each atomic change. It takes `None` for a deletion.
     let sizes: Vec<_> = loaded.iter().map(|one| (Some(one), batches::stored_bytes(one.source()))).collect();
     let parts = batches::split(&sizes);
     if parts.len() > 1 && !settings.in_parts {
@@ -166,6 +167,7 @@ fn read(files: &[PathBuf], variable: &dyn Fn(&str) -> Option<String>) -> Result<
         let text = file.text.map_err(|reason| format!("{name}: {reason}"))?;
         let (of_file, problems) = tollgate_crds::parse(&name, &text, variable);
         loaded.extend(of_file);
+        // `server_list` has the problems of an `mcpServers` file.
         for problem in problems.into_iter().chain(file.server_list.into_iter().flatten()) {
             match problem.severity {
                 Severity::Rejected => rejected.push(format!("\n{problem}")),

@@ -51,6 +51,7 @@ fn restart() -> ExitCode {
     let mut arguments = std::env::args_os();
     let name = arguments.next();
     let program = std::env::current_exe().ok().or(name.map(Into::into)).unwrap_or_default();
+    // `exec` returns only if it fails.
     let error = Command::new(program).args(arguments).exec();
     fail(&format!("cannot restart the node: {error}"))
 }

@@ -79,7 +79,8 @@ impl Session {
         self.age_s() >= self.tokens.expires_in_s / 2
     }
 
-    /// Keeps tokens that are still valid if the node or the provider is unreachable.
+    /// Gets new tokens with the refresh token. If that fails, tokens that are still valid are kept, unless the node has
+    /// refused the session.
     fn refresh(&mut self, target: &AdminArgs) -> Result<(), String> {
         let hint = |reason: &str| format!("{reason}. Run `tollgate login --admin {}`", target.admin);
         let response = match &self.tokens.refresh_token {
@@ -126,6 +127,8 @@ fn read() -> Result<Sessions, String> {
     })
 }
 
+/// Reads the sessions, applies `change` and writes them back. A lock on the directory keeps other commands out
+/// meanwhile. Nothing is written if `change` fails.
 fn update<T>(change: impl FnOnce(&mut Sessions) -> Result<T, String>) -> Result<T, String> {
     let directory = directory().ok_or("cannot store the session: neither XDG_CONFIG_HOME nor HOME is set")?;
     let failed = |error: io::Error| format!("cannot write {}: {error}", directory.join(FILE).display());

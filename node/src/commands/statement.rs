@@ -49,6 +49,7 @@ fn statement(args: &StatementArgs) -> Result<String, String> {
         Some(text) => format!("{}-01", text.trim())
             .parse::<Date>()
             .map_err(|_| format!("--month: expected a month such as 2026-11, got `{text}`"))?,
+        // The default is the previous month.
         None => date_of(today()).first_of_month().saturating_sub(1.month()),
     };
     let end = first.saturating_add(1.month());
@@ -115,6 +116,7 @@ fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String
     reconcile::print_notes(&result);
     let bills = result.accounts.into_iter().filter_map(|one| {
         let comparison = one.comparison?;
+        // `open_from` is the first day to which the provider may still add usage. ISO dates compare as strings.
         if times.until.as_ref().is_some_and(|until| comparison.open_from < *until) {
             report(&format!(
                 "tollgate: warning: {}: the provider has not closed the days from {}",
@@ -191,6 +193,7 @@ impl Part {
 impl Bill {
     /// Divides the bill among the teams by their cost in the ledger, or by their tokens if all usage was free.
     fn divide(self) -> Vec<Part> {
+        // Rounded to the nearest cent.
         let cents = self.nano_usd.saturating_add(CENT / 2).div_euclid(CENT);
         let has_cost = self.teams.values().any(|usage| usage.nano_usd > 0);
         let weights: Vec<u64> =

@@ -27,7 +27,8 @@ pub(crate) fn run(TokenArgs { command, target }: &TokenArgs) -> ExitCode {
     }
 }
 
-/// Coding agents run this command without options, so the only session is the default.
+/// Returns the signed-in person's token for model requests. Coding agents run this command without options, so if there
+/// is exactly one session, its address replaces the default `--admin`.
 fn model_token(target: &AdminArgs) -> Result<String, String> {
     let mut target = target.clone();
     if let Some(address) = sessions::only_address()?

@@ -127,6 +127,8 @@ fn budgets(budgets: &[BudgetStatus]) -> String {
     for budget in budgets {
         for bucket in &budget.buckets {
             let limit = bucket.limit.unwrap_or(budget.limit).max(1);
+            // `bucket.left` is what can still be leased, and is negative in debt. Leased amounts are not spent yet
+            // either.
             let free = u64::try_from(bucket.left).unwrap_or(0);
             let left = free.saturating_add(bucket.leased).min(limit);
             let thousandths = u64::try_from(u128::from(left) * 1_000 / u128::from(limit)).unwrap_or(0);
@@ -153,6 +155,7 @@ fn rate(count: u64, elapsed_ms: u128) -> String {
     if elapsed_ms == 0 {
         return "-".to_owned();
     }
+    // 1,000 ms per second, times 10 for the decimal place.
     let tenths = u128::from(count) * 10_000 / elapsed_ms;
     format!("{}.{}", tenths / 10, tenths % 10)
 }

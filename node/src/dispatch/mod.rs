@@ -41,6 +41,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         return health::respond(gateway);
     }
 
+    // If a trusted proxy has not reported the client's address, that refusal replaces the target.
     let target = listener::detect_address(gateway, settings, &mut incoming).and(target);
     let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
     context.client = incoming.remote.address;
@@ -50,7 +51,9 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     let has_long_body = has_long_body(&incoming.request);
     let is_head = incoming.request.method() == Method::HEAD;
     let ingress = Ingress { gateway, config: &config, listener };
+    // An adapter is set for the paths of cloud SDKs. It converts responses and errors to their format.
     let adapter = if let Ok(Target::Model(model)) = &target { model.adapter.clone() } else { None };
+    // All futures but that of a model call are boxed, so that they do not add to the size of this one.
     let result = match target {
         Ok(Target::Model(target)) => model::serve(ingress, incoming, &target, &mut context).await,
         Ok(Target::Http) => Box::pin(http_route::serve(ingress, incoming, &mut context)).await,
@@ -68,6 +71,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         Err(refusal) => Err(Box::pin(attributed(ingress, incoming, refusal, &mut context)).await),
     };
 
+    // `mcp_errors` is the format for refusals at an MCP endpoint, and is set only there.
     let is_mcp = mcp_errors.is_some();
     let is_refused = result.is_err();
     // The connection is closed if the client has too many, or if a long body was refused before it was read.
@@ -120,14 +124,16 @@ async fn attributed(
     refusal: Refusal,
     context: &mut RequestContext,
 ) -> Refusal {
+    // `Denied` is the refusal for an unknown address. `Lookup` is the kind of call that reaches no backend.
     if !matches!(refusal, Refusal::Denied { .. }) {
         ingress.attribute(&Call::new(ingress, incoming, Kind::Lookup), context).await;
     }
     refusal
 }
 
-/// Whether a refusal before the body is read ends the connection. hyper skips only a body that has arrived, and does
-/// not tell the client otherwise, whose pool would then reuse the connection.
+/// Whether the body may be longer than what arrives with the headers. A refusal before such a body is read ends the
+/// connection, because hyper skips only a body that has arrived. hyper does not tell the client, so without
+/// `Connection: close`, the client's pool would reuse the connection.
 fn has_long_body(request: &Request<IncomingBody>) -> bool {
     const FIRST_READ_BYTES: u64 = 4 * 1024;
     request.body().size_hint().exact().is_none_or(|bytes| bytes > FIRST_READ_BYTES)

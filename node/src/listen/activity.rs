@@ -8,7 +8,7 @@ use tollgate_protocols::websocket::Session;
 /// A request with a longer body is probably a long prompt, whose response streams for a long time.
 const LONG_BODY_BYTES: u64 = 128 * 1024;
 /// hyper doubles its read buffer whenever a read fills it, and keeps it for the whole response. It is 16 KiB after the
-/// first read.
+/// first read, so a read of one byte less never fills it.
 const SHORT_READ_BYTES: u64 = 16 * 1024 - 1;
 
 /// Shared by all tasks of one connection. They run on one thread, so relaxed ordering is sufficient.
@@ -18,6 +18,7 @@ pub(crate) struct Activity {
     in_flight: AtomicUsize,
     /// A write is waiting for the client to read.
     blocked: AtomicBool,
+    /// Something was written since the last call of `is_idle`.
     written: AtomicBool,
     has_long_body: AtomicBool,
     /// Takes over the connection after a WebSocket handshake.

@@ -49,6 +49,7 @@ const CLOSE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 pub(crate) struct Client {
     pub(crate) peer: SocketAddr,
     pub(crate) address: Address,
+    /// Counts the connection toward the limits of the node and of its caller.
     pub(crate) link: Arc<Connection>,
 }
 
@@ -89,6 +90,7 @@ struct ClientConnection {
 
 impl ClientConnection {
     async fn run(&self, stream: TcpStream) -> ConnectionResult {
+        // An address that has certificates also accepts cleartext, so the client's first byte decides.
         let tls = match self.context.certificates.server_config(self.address) {
             Some(config) => self.unless_draining(starts_with_tls(&stream)).await?.then_some(config),
             None => None,
@@ -106,6 +108,8 @@ impl ClientConnection {
         stream: WriteTimeout<TcpStream>,
         config: Arc<ServerConfig>,
     ) -> ConnectionResult {
+        // The server name is read first, because a listener that asks for client certificates has its own
+        // configuration.
         let accepted = async {
             let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
             let name = hello.client_hello().server_name().unwrap_or_default().to_ascii_lowercase();
@@ -136,6 +140,7 @@ impl ClientConnection {
         let peer = self.peer;
         let activity = Arc::clone(&self.activity);
         let link = Arc::clone(&self.link);
+        // `address` starts as the peer's. Dispatch replaces it with the client's, if a trusted proxy reports that.
         let remote = Remote {
             address: peer.ip(),
             peer: Some(peer.ip()),
@@ -144,6 +149,7 @@ impl ClientConnection {
         };
 
         let service = service_fn(move |request: Request<IncomingBody>| {
+            // A long HTTP/1 body is read in short pieces, which keeps the read buffer small.
             if request.version() < Version::HTTP_2 {
                 activity.expect_body(request.body().size_hint().lower());
             }
@@ -155,6 +161,7 @@ impl ClientConnection {
             async move {
                 let incoming = Incoming { request, peer, remote, inbound_port, connection, sni: server_name };
                 let mut response = dispatch::handle(&gateway, incoming).await;
+                // A WebSocket handshake returns its session in the response. `serve` runs it after the upgrade.
                 if let Some(session) = response.extensions_mut().remove::<Session>() {
                     guard.activity.session.get_or_init(|| session);
                 }

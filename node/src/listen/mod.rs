@@ -60,7 +60,7 @@ pub(crate) struct ListenerContext {
     /// Becomes true on SIGTERM.
     pub(crate) draining: watch::Receiver<bool>,
     connection_permits: Arc<Semaphore>,
-    /// The same limit, divided among principals.
+    /// The same limit, divided among principals, so that one caller cannot take all connections.
     connections: Arc<Pool>,
 }
 
@@ -119,6 +119,7 @@ pub(crate) async fn serve(
             tokio::time::sleep(ACCEPT_BACKOFF).await;
             continue;
         };
+        // This detaches the socket from the current runtime, so that it can move to a worker's.
         let Ok(stream) = stream.into_std() else { continue };
         let link = context.connection(permit);
         let task = connection::serve(stream, Client { peer, address, link }, context.clone());
@@ -161,6 +162,7 @@ pub(crate) enum PortPolicy {
 /// Updates the certificates and the open Gateway ports when the configuration changes. `own` is the `--listen` address.
 pub(crate) async fn reconcile_gateways(own: SocketAddr, ports: PortPolicy, context: ListenerContext) {
     let address = own.ip();
+    // By open port, the sender that closes it.
     let mut open: BTreeMap<u16, watch::Sender<bool>> = BTreeMap::new();
     let mut draining = context.draining.clone();
     let mut seen_revision = 0;

@@ -55,12 +55,14 @@ impl Certificates {
             for key in &listener.certificates {
                 let name = listener.hostname.as_ref().map(ToString::to_string);
                 by_port.entry(port).or_default().add(name.clone(), Arc::clone(key));
+                // A listener without an address of its own is also served on the node's address.
                 if listener.address == tollgate_crds::ListenerAddress::Shared {
                     own.add(name, Arc::clone(key));
                 }
             }
         }
         let by_port = by_port.into_iter().map(|(port, keys)| (port, server_config(keys, None))).collect();
+        // The first certificate becomes the fallback, so without a fallback there are no certificates.
         let own = own.fallback.is_some().then(|| server_config(own, None));
         self.shared.store(Arc::new(TlsConfigs {
             by_port,

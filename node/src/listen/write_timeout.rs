@@ -16,6 +16,7 @@ use super::activity::Activity;
 pub(crate) struct WriteTimeout<S> {
     stream: S,
     timeout: Duration,
+    /// The connection's activity record, which is told about writes and about blocked writes.
     activity: Arc<Activity>,
     /// Set only while a write is blocked, so that the fast path needs no timer.
     stall: Option<Pin<Box<Sleep>>>,

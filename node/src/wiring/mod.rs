@@ -44,6 +44,7 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
     let _sigxfsz_handler = runtime.block_on(async { signal(SignalKind::from_raw(SIGXFSZ)) });
 
     let listeners = runtime.block_on(async { BoundListeners::bind(settings) })?;
+    // A temporary server responds on both ports while the node waits for its cluster.
     let starting = listeners.starting(settings).map_err(|error| error.to_string())?;
     let (member, join_secret) = match startup::start(settings, &starting) {
         Ok((member, join_secret)) => (Arc::new(member), join_secret),
@@ -89,6 +90,7 @@ async fn restart_if_disk_full(message: String, stop: impl Future<Output = ()>) -
     Ok(if stopped.is_ok() { ExitReason::Stopped } else { ExitReason::Restart })
 }
 
+/// The error number for "No space left on device".
 const ENOSPC: i32 = 28;
 /// SIGXFSZ. It is handled so that a file size limit fails the write instead of killing the node.
 const SIGXFSZ: i32 = 25;

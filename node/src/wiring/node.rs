@@ -38,6 +38,7 @@ pub(super) struct Node {
     workers: Workers,
     telemetry: Arc<Telemetry>,
     drain: watch::Sender<bool>,
+    /// Held only so that the configuration keeps being reloaded.
     _reloader: Reloader,
     /// Tasks that run until the process exits and are not drained.
     _background: Tasks,
@@ -64,6 +65,8 @@ impl Node {
         let config = Config::open(&settings.data()?)?;
         let store = Store::new(Arc::clone(&member), config::default_resources(), settings.compile_settings());
         let store = Arc::new(store);
+        // Through this, the admin API asks the Kubernetes watcher how its cluster's resources differ from the served
+        // ones.
         let differences = DifferenceRequests::default();
         member.runtime().spawn(Arc::clone(&store).encrypt_old_entries());
         let upstreams = upstreams(settings, count, &member);
@@ -131,6 +134,7 @@ impl Node {
         let reloader = setup.start()?;
         require_usable_config(settings, &config)?;
         let spawner = tasks.spawner();
+        // Raises the process's limit on open files, and returns the new limit.
         let files = files::raise_limit();
         let context = ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, files);
         serve_clients(settings, listener, context, &serving)?;
@@ -147,7 +151,8 @@ impl Node {
         self.gateway.mcp.start_drain();
         let finished = async {
             self.tasks.wait_for_all().await;
-            // A request can outlive its connection, for example to read the usage of an abandoned response.
+            // A request can outlive its connection, for example to read the usage of an abandoned response. Each
+            // request in flight holds one of the `slots`.
             while self.gateway.slots.used() > 0 || self.gateway.mcp.pool.serves_peers() {
                 tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
             }
@@ -182,6 +187,7 @@ fn spawn_background_tasks(
 
 fn upstreams(settings: &Run, workers: usize, member: &Member) -> Upstreams {
     let locality = Locality { region: settings.region.clone(), zone: settings.zone.clone() };
+    // The closure below returns the current number of nodes.
     let peers = member.node.gossip().peers();
     Upstreams::new(workers, member.runtime().clone(), locality, Arc::new(move || peers.borrow().len() as u64))
 }

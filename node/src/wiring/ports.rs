@@ -60,6 +60,7 @@ pub(super) fn serve_clients(
     serving: &watch::Sender<bool>,
 ) -> Result<(), String> {
     let address = listener.local_addr().map_err(|error| error.to_string())?;
+    // Before any client is served, learn from other nodes which keys were revoked while this one was down.
     admin::revocation::peers::fetch_at_startup(&context.gateway.pipeline);
     // Unlike a Gateway's port, the node's own address is closed only by a drain.
     let (_never, closed) = watch::channel(false);

@@ -18,6 +18,7 @@ pub(super) fn start_sources(
     metrics: &Metrics,
     background: &Spawner,
 ) -> Result<ConfigSources, Box<dyn Error>> {
+    // `start` returns false if the Kubernetes controller is disabled.
     if kubernetes::start(settings.kubernetes_options(), kubernetes, metrics)? {
         // No default routes are generated: nothing is served until it is configured.
         return Ok(ConfigSources {
@@ -39,6 +40,7 @@ fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources,
 
     let demo = bind("demo model", SocketAddr::from(([127, 0, 0, 1], 0)))?;
     let address = demo.local_addr().map_err(|error| error.to_string())?;
+    // The last argument is the shutdown signal, which never comes.
     let served = tollgate_mock_provider::serve(
         demo,
         tollgate_mock_provider::Behaviour::demo(),

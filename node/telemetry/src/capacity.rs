@@ -25,9 +25,11 @@ pub enum Outcome {
 pub struct Waiting {
     capacity: Arc<str>,
     class: Arc<str>,
+    /// The name of the limit that the request waits for.
     limit: &'static str,
     since: Instant,
     gauge: Gauge,
+    /// Starts as `Cancelled`, which stays if the request is dropped while it waits. The caller sets any other outcome.
     pub outcome: Outcome,
 }
 
@@ -68,6 +70,7 @@ pub fn record(
         Outcome::Refused => "refused",
         Outcome::Cancelled => "cancelled",
     };
+    // A request that did not wait has an empty `limit` label and a wait of 0.
     let (limit, waited) = wait.unwrap_or_default();
     histogram!(CAPACITY_WAIT, "capacity" => Arc::clone(capacity), "class" => Arc::clone(class))
         .record(waited);

@@ -90,6 +90,7 @@ impl ExtraLabels {
                     .find(|(name, _)| name == wanted)
                     .map(|(_, value)| value),
             };
+            // Splitting and joining removes any `END` from the value.
             values.extend(value.unwrap_or_default().split(END));
             values.push(END);
         }
@@ -105,6 +106,7 @@ impl ExtraLabels {
         values: &'a str,
         context: &RequestContext,
     ) -> Cow<'a, str> {
+        // Each value adds one `END`, so this length means that there is nothing else.
         if values.len() == self.sources.len() {
             return values.into(); // All are empty.
         }
@@ -112,6 +114,7 @@ impl ExtraLabels {
         let Admitted { hashes: sets, by_consumer } =
             &mut *self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
         let name = context.consumer.as_ref().map_or("", Consumer::name);
+        // Whether the label set is already known or can be added. If it can, this adds it.
         let mut has_room = |values: &str, is_chosen_by_client: bool| {
             let hash = self.hasher.hash_one((other, values));
             if sets.contains(&hash) {

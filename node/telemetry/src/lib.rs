@@ -70,6 +70,8 @@ impl Telemetry {
     pub fn record(&self, context: &RequestContext) {
         self.metrics.record(context);
         self.access_log.record(context);
+        // `requests::Incident` only classifies the request. The `Incident` that is stored is built from the request's
+        // record, so a record is needed even if the request log is off.
         let incident = requests::Incident::of(context);
         if self.requests.is_on || incident.is_some() {
             requests::with_record(context, incident.as_ref(), |request| {

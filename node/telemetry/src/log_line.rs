@@ -23,6 +23,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
 
     line.unescaped("request_id", &[context.request_id()]);
     line.address("peer", context.peer);
+    // `peer` is the other end of the connection. The client differs from it behind a reverse proxy.
     if context.client != context.peer.ip() {
         line.field("client", &context.client);
     }
@@ -35,6 +36,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     line.field("reply_bytes", &context.reply_bytes);
     write_routing(&mut line, context);
     line.optional("budget", context.budget.as_deref());
+    // A session is stored as `consumer/id`. `NO_SESSION` is the placeholder for requests that name none.
     if let Some(session) = &context.session
         && let Some((_consumer, id)) = session.rsplit_once('/')
         && id != NO_SESSION
@@ -103,6 +105,7 @@ fn write_wait(line: &mut Line<'_>, wait: &CapacityWait) {
     line.field("capacity_priority", &wait.priority);
     line.field("capacity_wait_ms", &milliseconds(wait.duration()));
     line.field("capacity_limit", wait.limit);
+    // The class and owner of the requests that this one waited behind.
     if let Some((class, owner)) = &wait.behind {
         line.field("capacity_behind_class", &**class);
         if !owner.is_empty() {
@@ -122,6 +125,7 @@ fn write_usage(line: &mut Line<'_>, usage: Usage, certainty: Certainty) {
     line.field("usage", &certainty);
 }
 
+/// Milliseconds, rounded to three decimal places.
 fn milliseconds(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 1e6).round() / 1e3
 }

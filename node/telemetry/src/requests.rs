@@ -60,6 +60,7 @@ fn write_name(buffer: &mut String, name: Option<&ResourceName>) {
 fn session_id(context: &RequestContext) -> Option<&str> {
     let session = context.session.as_ref().or(context.named_session.as_ref())?;
     let (_consumer, id) = session.rsplit_once('/')?;
+    // `NO_SESSION` is the placeholder for requests that name no session.
     (id != NO_SESSION).then_some(id)
 }
 
@@ -73,8 +74,10 @@ fn record<'a>(
     let attempts = &context.failed_attempts;
     let known = context.consumer.as_ref().and_then(Consumer::authenticated);
 
+    // The budget that ended the request, or else the first one that made an attempt fail.
     let budget =
         context.budget.as_deref().or_else(|| attempts.iter().find_map(|attempt| attempt.budget.as_deref()));
+    // Keep the first `MAX_ATTEMPTS - 1` attempts and the last one.
     let kept = attempts
         .iter()
         .enumerate()
@@ -85,6 +88,7 @@ fn record<'a>(
         result: one.result.to_owned(),
     });
 
+    // An MCP server can report an error inside a response that is complete at the HTTP level.
     let tool_error = match &context.mcp {
         Some(message) if context.end == EndReason::Complete => message.error.as_deref(),
         _ => None,
@@ -221,6 +225,7 @@ fn skipped_backend_message(context: &RequestContext) -> Option<String> {
     let candidates = &context.rule.as_ref()?.candidates;
     let first = candidates.first()?;
     let served = candidates.get(context.candidate)?;
+    // A higher number is a lower priority.
     (served.priority > first.priority)
         .then(|| format!("{} did not serve: it recently failed or was overloaded", first.backend.name))
 }

@@ -128,6 +128,7 @@ impl TraceExporter {
             headers.remove("tracestate"); // It has no meaning without the `traceparent` that it came with.
         }
         let span = rand::random::<u64>().max(1);
+        // `00` is the format's version, and the flag `01` means sampled.
         headers.insert(TRACEPARENT, HeaderValue::try_from(format!("00-{trace:032x}-{span:016x}-01")).ok()?);
         Some(SpanIds { trace, span, parent: parent.map(|parent| parent.span) })
     }
@@ -158,6 +159,7 @@ impl TraceExporter {
         let mut spans =
             std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner)).into_iter();
         while let unsent @ 1.. = spans.len() {
+            // A span with content is much larger, so its weight is that of many plain spans.
             let mut batch = Vec::new();
             let mut weight = 0;
             while weight < BATCH_SIZE

@@ -20,6 +20,7 @@ pub(super) struct AuthCache {
     tokens: Vec<((Account, Egress), Arc<Tokens>)>,
     /// AWS keys, by source and egress.
     keyrings: HashMap<(Aws, Egress), Arc<Keyring>>,
+    /// API keys, by backend.
     keys: HashMap<ResourceName, Arc<ApiKeyPool>>,
 }
 

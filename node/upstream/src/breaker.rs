@@ -43,6 +43,7 @@ impl CallerId {
 
     /// Identifies a caller by its name.
     pub fn of(name: &str) -> Self {
+        // The hash must not be `NOBODY`.
         Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(name).max(NOBODY + 1))
     }
 }
@@ -128,6 +129,7 @@ impl Breaker {
     /// it.
     pub fn probe(&self, now_ms: u64) -> bool {
         let due_ms = self.open_until_ms.load(Ordering::Relaxed);
+        // Moving the deadline forward is the claim: other requests see an open breaker until the probe has ended.
         let next_ms = now_ms + PROBE_WINDOW_MS;
         let claimed = due_ms > 0
             && due_ms <= now_ms

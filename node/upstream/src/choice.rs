@@ -88,6 +88,7 @@ fn pick(
     // to the weight. A session moves only if its own candidate becomes ineligible.
     let scores = candidates.clone().enumerate().filter(|(_, candidate)| in_tier(candidate));
     let scores = scores.filter_map(|(index, candidate)| {
+        // Maps the draw to a number strictly between 0 and 1, so that its logarithm is finite.
         let uniform = (f64::from(candidate.session_draw?) + 0.5) / (f64::from(u32::MAX) + 1.0);
         Some((index, uniform.ln() / f64::from(candidate.weight)))
     });

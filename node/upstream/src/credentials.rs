@@ -130,6 +130,7 @@ pub fn client_aws_keys(backend: &Backend, client: &HeaderMap) -> Result<Option<A
             let session_token = sent("session-token").map(Sensitive::new);
             return Ok(Some(AwsKeys { access_key_id, secret_access_key, session_token }));
         }
+        // The client sent no keys, and the policy then allows the backend's own.
         (None, None) if policy.fall_back => return Ok(None),
         (None, _) => "access-key-id",
         (Some(_), None) => "secret-access-key",
@@ -163,6 +164,7 @@ pub fn set_key_header(backend: &Backend, key: &str, headers: &mut HeaderMap) -> 
     // A backend without its own credential receives the client's bearer token.
     let kind = backend.credential.as_ref().map_or(CredentialKind::ApiKey, |credential| credential.kind);
     let (name, text) = match kind {
+        // Vertex AI takes an API key in its own header. With a Google account, the key is an OAuth token.
         CredentialKind::ApiKey if backend.google.is_none() && backend.schema == Schema::GcpVertexAi => {
             (HeaderName::from_static("x-goog-api-key"), key.to_owned())
         }

@@ -46,11 +46,13 @@ pub async fn exchange_token(exchange: &TokenExchange, token: &str) -> Result<(St
     let response = fetch_text(request, TIMEOUT, &Egress::Environment).await?;
     let ExchangeResponse { access_token, expires_in } = serde_json::from_str(&response)
         .map_err(|_| format!("{endpoint} returned a response without access_token"))?;
+    // A token without `expires_in` gets a lifetime of 0, so it is not cached.
     let lifetime = Duration::from_secs(expires_in.unwrap_or_default());
     Ok((access_token, cache_ttl.map_or(lifetime, |ttl| ttl.min(lifetime))))
 }
 
-/// Returns the actor token, signing one if necessary. `now_s` is in Unix seconds.
+/// Returns the actor token, which identifies the gateway as the party that acts for the user. Signs one if necessary.
+/// `now_s` is in Unix seconds.
 fn actor_token(actor: &Actor, audience: &str, now_s: u64) -> Result<String, String> {
     let (issuer, subject, key, algorithm, lifetime) = match actor {
         Actor::Token(token) => return Ok(token.expose().to_owned()),

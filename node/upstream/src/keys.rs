@@ -48,7 +48,9 @@ struct Key {
     rejected: AtomicU64,
     /// The pool's `sequence` when this key was last selected.
     last_used: AtomicU64,
+    /// The end of the pause that applies to all models.
     paused_until_ms: AtomicU64,
+    /// The pauses that apply to single models.
     rate_limits: PerModel,
 }
 
@@ -106,6 +108,7 @@ impl ApiKeyPool {
             let is_required = affinity == KeyAffinity::Required(key.number);
             let rank = match affinity {
                 KeyAffinity::None => 0,
+                // A hash of the session and the key gives each session its own stable order of the keys.
                 KeyAffinity::Session(session) => session_draw(session, key.number.to_le_bytes()),
                 KeyAffinity::Preferred(number) | KeyAffinity::Required(number) => key.number.abs_diff(number),
             };

@@ -49,6 +49,7 @@ pub(super) async fn token(client: &OidcClient, egress: &Egress) -> Result<String
     for auth_method in earlier {
         match fetch_text(token_request(client, &endpoint, *auth_method)?, TIMEOUT, egress).await {
             Ok(response) => return parse_token(&endpoint, &response),
+            // The provider may not accept this way of sending the secret, so try the next.
             Err(failure) if failure.is_client_error => {}
             Err(failure) => return Err(failure.into()),
         }
@@ -71,6 +72,7 @@ async fn discover(issuer: &str, egress: &Egress) -> Result<(String, &'static [Au
     }
     let methods = provider.token_endpoint_auth_methods_supported;
     let supports = |name: &str| methods.iter().flatten().any(|method| method == name);
+    // In order: only the form, only the header, and both.
     let auth_methods = match (supports("client_secret_basic"), supports("client_secret_post")) {
         (false, true) => &ALL_METHODS[1..],
         (true, false) => &ALL_METHODS[..1],

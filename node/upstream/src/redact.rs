@@ -69,7 +69,7 @@ struct State {
 }
 
 impl Redactor {
-    /// Takes the values that are marked as sensitive.
+    /// Collects a request's secrets: the header values that are marked as sensitive, and those in its URL (`query`).
     pub fn new(headers: &HeaderMap, query: Option<UrlSecrets>) -> Self {
         let sensitive = headers.values().filter(|value| value.is_sensitive()).cloned();
         let values = sensitive.chain(query.into_iter().flat_map(|UrlSecrets(values)| values));
@@ -169,6 +169,7 @@ impl State {
         joint[TAIL_BYTES..][..length].copy_from_slice(&chunk[..length]);
         let joint = &joint[..TAIL_BYTES + length];
 
+        // A chunk that is shorter than the tail keeps some of the old tail.
         let end = if chunk.len() >= TAIL_BYTES { chunk } else { joint };
         self.tail.copy_from_slice(&end[end.len() - TAIL_BYTES..]);
         // In `joint`, check only the markers that can begin in the previous chunk: up to four bytes (`"isE`) come

@@ -53,6 +53,7 @@ pub struct Renewal<T> {
 enum RenewalState<T> {
     /// The first attempt has not finished.
     Pending,
+    /// The latest credential, which may have expired. The validity is `None` if it never does.
     Value(T, Option<Validity>),
     /// The last attempt failed for this reason, and there is no valid credential.
     Failure(String),
@@ -153,6 +154,7 @@ async fn refresh_loop<T, F>(
                     tracing::warn!(account = name, %reason, "credential refresh failed");
                     last_reason.clone_from(&reason);
                 }
+                // Keep the old credential while it is valid.
                 sender.send_modify(|state| {
                     if !matches!(state, RenewalState::Value(_, validity) if is_valid(*validity)) {
                         *state = RenewalState::Failure(reason);
@@ -172,6 +174,7 @@ fn is_valid(validity: Option<Validity>) -> bool {
 
 impl Validity {
     fn new(requested_at: Instant, lifetime: Duration) -> Self {
+        // For a short-lived credential, the margin is at most a tenth of its lifetime.
         let usable = lifetime.saturating_sub(EXPIRY_MARGIN.min(lifetime / 10));
         let usable_ms = u64::try_from(usable.as_millis()).unwrap_or(u64::MAX);
         Self {

@@ -98,6 +98,8 @@ impl<'u> EndpointSelection<'u> {
         Self { endpoints, next: 0, upstream, guard: InFlightGuard::default() }
     }
 
+    /// Ranks a pool's endpoints by this node's view of their load. Endpoints whose circuit breaker is open are left
+    /// out, unless no endpoint is healthy.
     fn by_load(
         upstream: &'u Upstream,
         pool: &PoolHandle,
@@ -106,9 +108,11 @@ impl<'u> EndpointSelection<'u> {
     ) -> Result<Self, SelectionError> {
         let endpoints = &upstream.endpoints;
         let health = |index: usize| endpoints[index].breaker.check_model(model, now_ms);
+        // The closure returns an endpoint's distance from this node, or `None` to exclude it.
         let mut order = pool.rank(body, |index| {
             matches!(health(index), Health::Closed | Health::Suspect).then_some(endpoints[index].distance)
         });
+        // A half-open breaker lets one request through as a probe. `probe_model` claims that probe.
         let is_due = |index: &usize| {
             health(*index) == Health::HalfOpen && endpoints[*index].breaker.probe_model(model, now_ms)
         };
@@ -125,6 +129,7 @@ impl<'u> EndpointSelection<'u> {
         Ok(Self::new(upstream, order.iter().map(|index| Cow::Borrowed(&endpoints[*index])).collect()))
     }
 
+    /// Asks the endpoint picker, and applies its changes to the request's headers and body.
     async fn by_picker(
         upstream: &'u Upstream,
         picker: &Picker,
@@ -138,6 +143,7 @@ impl<'u> EndpointSelection<'u> {
         let is_usable = |endpoint: &&Endpoint| endpoint.breaker.check_model(model, now_ms) != Health::Open;
         let usable: Vec<&Endpoint> = upstream.endpoints.iter().filter(is_usable).collect();
         let has_failing = !usable.is_empty() && usable.len() < upstream.endpoints.len();
+        // Without a subset, the picker chooses among all endpoints. That is also so if all are failing.
         let subset =
             has_failing.then(|| usable.iter().map(|endpoint| endpoint.authority.to_string()).collect());
         let pick_request = PickRequest { method, path, headers: &*headers, body: &*body, subset };

@@ -16,7 +16,7 @@ pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>, String> {
     ServerName::try_from(name.to_owned()).map_err(|error| format!("invalid server name `{name}`: {error}"))
 }
 
-/// The configuration for one backend's policy.
+/// The configuration for one backend's policy. With `only_h2`, HTTP/1.1 is not offered in the handshake.
 pub(crate) fn client_config(settings: &UpstreamTls, only_h2: bool) -> Result<ClientConfig, String> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -95,6 +95,7 @@ impl TrustServer for Trust {
             webpki.verify_server_cert(chain.leaf, chain.intermediates, name, ocsp, chain.now).map(|_| ())
         };
         let Some((first, others)) = names.split_first() else { return verify(sent_as_sni) };
+        // One matching name is enough. If none matches, the last error is returned.
         others.iter().fold(verify(first), |verified, name| verified.or_else(|_| verify(name)))
     }
 }

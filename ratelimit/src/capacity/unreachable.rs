@@ -41,7 +41,8 @@ struct LostFlow {
 }
 
 impl Unreachable {
-    /// Records that `node` has stopped reporting. `counters` are from its last report.
+    /// Records that `node` has stopped reporting. `counters` are from its last report. `service` counts the tokens that
+    /// each flow has received on the reachable nodes.
     pub(super) fn insert(&mut self, node: u64, counters: &Counters, service: &Service, now: NodeTime) {
         let flows = counters
             .served()
@@ -74,6 +75,7 @@ impl Unreachable {
             let class = settings.class(&served.flow);
             let tokens = service.tokens(&served.flow);
             if class.priority > request.priority {
+                // The flow's growth here since the loss, as a fraction of what it had received on the lost node.
                 let moved = (tokens - reachable_tokens) / served.tokens;
                 higher_share += served.share * (1.0 - moved).clamp(0.0, 1.0);
             } else if class.priority == request.priority && tokens < served.tokens * PRESENT {
@@ -85,6 +87,7 @@ impl Unreachable {
         let own_weight = f64::from(settings.class(&request.flow).weight);
         let rest = f64::max(1.0 - higher_share, 0.0);
         let fair_share = rest * (equal_weight / (equal_weight + own_weight));
+        // Flows of equal priority keep what they had, but no more than their weight entitles them to.
         f64::min(higher_share + f64::min(equal_share, fair_share), MAX_RESERVED)
     }
 }

@@ -102,6 +102,7 @@ impl Writer {
     pub fn checkpoint(&mut self, state: &JournalState, out: &mut Vec<u8>) -> Result<(), TooLong> {
         let entries = state.entries();
         let chunks = entries.chunks(ENTRIES_PER_CHUNK);
+        // Each record says how many more follow, so that a reader can tell whether the checkpoint is complete.
         let mut chunks_left = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
         for chunk in chunks {
             chunks_left -= 1;

@@ -38,15 +38,18 @@ impl QuotaState {
             let Ok(slot) = self.adjusted_bucket(change) else { continue };
             self.add_debt(slot, 0); // Brings the debt up to date before the free amount changes.
             self.buckets[slot].adjusted += change.amount;
-            // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`).
+            // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`). If nothing is missing
+            // from the bucket, the adjustment has reset it to full.
             if self.excess.contains_key(&slot) && self.buckets[slot].missing(self.rule_of(slot)) == 0 {
                 self.excess.remove(&slot); // A reset forgives all spend.
             }
+            // A debit can make the free amount negative, which the invariant check allows for a `lowered` budget.
             if change.amount < 0
                 && let Some(budget_entry) = self.budgets.get_mut(&change.bucket.budget)
             {
                 budget_entry.lowered = true;
             }
+            // Recall leases or wake denied nodes, and tell regional groups how much they can now get.
             self.limit_changed(slot, notifications);
             self.send_availability(slot);
         }
@@ -85,6 +88,7 @@ impl QuotaState {
 
     /// Checks that the buckets to be opened fit, and that no bucket's adjustments exceed `MAX_AMOUNT` in total.
     fn validate_bucket_changes(&self, changes: &[BucketAdjustment]) -> Result<(), Rejected> {
+        // By bucket and window, the sum of its earlier adjustments and of these changes.
         let mut sums: BTreeMap<_, i128> = BTreeMap::new();
         let mut vacant_slots = MAX_BUCKETS.saturating_sub(self.buckets.len());
         for change in changes {

@@ -20,15 +20,18 @@ impl QuotaState {
         lease.overrun += amount;
 
         let Some(entry) = self.budgets.get_mut(&self.buckets[bucket_slot].budget) else { return };
+        // This tells the invariant check that the budget's buckets may have a negative free amount.
         entry.overran = true;
         let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
         let owed = if is_shadow { 0 } else { amount };
         self.add_debt(bucket_slot, owed);
         self.buckets[bucket_slot].spent += amount;
+        // The spend also counts against the reserve of the holder's region.
         self.spend_reserved(slot, amount);
     }
 
-    /// Marks as covered the part of a lease's overrun that the bucket can pay for.
+    /// Marks as covered the part of a lease's overrun that the bucket can pay for. Covered spend no longer counts
+    /// towards what the node may spend without a lease. `slot` is the lease's index.
     pub(super) fn cover_overrun(&mut self, slot: u32) {
         let lease = &self.leases[slot];
         let uncovered = lease.overrun - lease.covered;
@@ -45,6 +48,7 @@ impl QuotaState {
         let Some(owed) = self.overruns.get(&slot) else { return 0 };
         let bucket = &self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return 0 };
+        // Only a rolling bucket has a refill state (`minted`).
         if entry.deleted || bucket.minted.is_some() {
             return 0; // A rolling bucket repays by refilling, and stays open until then.
         }
@@ -83,7 +87,9 @@ impl QuotaState {
         let max = i64::try_from(MAX_AMOUNT).expect("2^61 fits in an i64");
         let bucket = &mut self.buckets[slot];
         let debt = i64::try_from(debt).unwrap_or(max);
+        // The debt is charged as a negative adjustment, which lowers what this window allows.
         bucket.adjusted = bucket.adjusted.saturating_sub(debt).max(-max);
+        // Regional groups may now hold more than the bucket has left.
         self.recall_owed(slot);
     }
 }

@@ -119,6 +119,7 @@ pub enum LateRefunds {
 impl BudgetEntry {
     /// Lowers the total of the closed window that began at `start`. Forfeited amounts are never refunded.
     fn refund_closed(&mut self, start: Timestamp, amount: Amount) {
+        // Old windows have been merged into `earlier`.
         let closed = self.closed.get_mut(&start).unwrap_or(&mut self.earlier);
         closed.spent -= amount.min(closed.spent.saturating_sub(closed.forfeited));
     }
@@ -144,6 +145,7 @@ impl QuotaState {
         let (JobCommand::Reserve { id, task: text, .. }
         | JobCommand::Update { id, task: text }
         | JobCommand::Settle { id, receipt: (text, _), .. }) = command;
+        // Only the leader's quota state keeps jobs. That of a regional group does not.
         if self.group_state().is_some() {
             return Err(Rejected::invalid("command", "a command for a regional ledger"));
         }
@@ -229,6 +231,7 @@ impl QuotaState {
     ) -> Result<(), Rejected> {
         let mut leased = Vec::new();
         for (part, (&slot, (name, amount))) in (0..).zip(slots.iter().zip(parts)) {
+            // To mint is to refill a rolling bucket up to now.
             self.mint(slot);
             let is_shadow = self.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
             let bucket = &self.buckets[slot];
@@ -238,6 +241,7 @@ impl QuotaState {
             let at_best = self.free(slot) + i128::from(bucket.outstanding)
                 - withheld.silent
                 - withheld.reserved_unspent;
+            // A shadow budget never refuses. `is_leased` tells the caller that a recall may free the amount.
             if *amount > bucket.grantable(if is_shadow { i128::MAX } else { at_best }) {
                 return Err(Rejected::Unfunded { part, is_leased: false });
             } else if !is_shadow && *amount > self.grantable(slot, NO_SESSION) {
@@ -265,7 +269,8 @@ impl QuotaState {
         let now = self.now;
         let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
         let unused = match (&entry.budget.window, slot) {
-            // What has been refilled since is not returned a second time.
+            // What has been refilled ("minted") since `at` is not returned a second time, and the refund does not fill
+            // the bucket beyond its capacity.
             (Window::Rolling(rolling), Some(slot)) => {
                 let refilled = rolling.mint(
                     entry.rule(&part.bucket.key).limit,
@@ -278,7 +283,8 @@ impl QuotaState {
             }
             (Window::Rolling(_), None) => return, // The bucket closed because it was full again.
             (Window::Fixed(_) | Window::Lifetime, Some(slot)) => {
-                // A group's late claim can reopen a closed bucket. The reservation is then in the closed totals.
+                // A regional group that reports spend late (a late claim) can reopen a closed bucket. The reservation
+                // is then in the closed totals.
                 let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
                 let beyond_bucket = unused.saturating_sub(self.buckets[slot].spent - forfeited);
                 if self.late_refunds == LateRefunds::Recorded {

@@ -66,6 +66,7 @@ impl Lease {
 /// Iterates over the leases of one bucket, newest first.
 pub(crate) struct BucketLeases<'a> {
     pub(crate) leases: &'a Slab<Lease>,
+    /// The slot of the next lease to return, or `NONE` at the end.
     pub(crate) at: u32,
 }
 

@@ -88,6 +88,7 @@ pub struct QuotaState {
     overruns: BTreeMap<u32, Amount>,
     /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
     excess: BTreeMap<u32, Excess>,
+    /// This and the next field select behavior that depends on the cluster's data format.
     resizing: Resizing,
     late_refunds: jobs::LateRefunds,
     /// See `set_max_budgets`.
@@ -178,6 +179,7 @@ impl QuotaState {
     pub fn apply(&mut self, command: &Command, stamp: Timestamp) -> Applied {
         let backwards = fault::planted(PlantedFault::TimeRunsBack);
         self.now = if backwards { stamp } else { self.now.max(stamp) };
+        // Whether a regional group counts as disconnected depends on the time, which has just advanced.
         self.detect_disconnected();
         let mut notifications = Vec::new();
         let outcome = match command {
@@ -209,6 +211,7 @@ impl QuotaState {
 
     /// Removes and returns all rows, to write them to a segment. Later usage for the same hours creates new rows.
     pub fn take_rows(&mut self) -> Rows {
+        // The empty table that replaces the rows must be switched to archiving again.
         let rows = std::mem::take(&mut self.rows);
         self.rows.archive();
         rows
@@ -233,6 +236,7 @@ impl QuotaState {
     /// Adds usage to a row. A future hour means that the node's clock is ahead, so the current hour is used instead.
     fn record_row(&mut self, key: &RowKey, row: &Row) {
         let now = self.now.hour();
+        // A regional group keeps no rows of its own. It passes them on to the leader.
         if self.group_state().is_some() {
             self.queue_row(key, row);
         } else if key.hour > now {

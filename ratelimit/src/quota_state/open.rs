@@ -71,12 +71,15 @@ impl QuotaState {
         self.bucket_in(name, window.filter(is_near).ok_or(Rejected::NoWindow)?)
     }
 
+    /// The current window of the named bucket's budget. Fails with `NoWindow` if the budget's calendar has run out, or
+    /// if this is a regional group that has not received the budget yet.
     pub(super) fn current_window(&self, name: &BucketName) -> Result<Span, Rejected> {
         if self.awaits_budget(name.budget) {
             return Err(Rejected::NoWindow); // Temporary: the node reports its unleased spend again.
         }
         let entry = self.budgets.get(&name.budget).filter(|entry| !entry.deleted);
         let entry = entry.ok_or(Rejected::UnknownBudget)?;
+        // The simulator can plant a bug here that extends each window by 50 ms. In production, `late` is 0.
         let late = if fault::planted(PlantedFault::WindowOffByOne) { 50 } else { 0 };
         let at = Timestamp(self.now.0.saturating_sub(late));
         entry.budget.window.span_at(at).ok_or(Rejected::NoWindow)
@@ -110,6 +113,7 @@ impl QuotaState {
         let idle_at = entry.budget.idle_ms().map_or(Timestamp::NEVER, |idle_ms| self.now.plus(idle_ms));
         self.index.insert(slot, &self.buckets);
         self.schedule_check(slot, window.end.min(idle_at));
+        // In a regional group, a new bucket starts with the group's advance.
         self.take_advance(slot);
         Some(slot)
     }
@@ -188,9 +192,11 @@ impl QuotaState {
 
         let bucket = &mut self.buckets[lease.bucket];
         bucket.leases -= 1;
+        // `denied` counts the bucket's leases whose last request was denied.
         if lease.denied_need > 0 {
             bucket.denied -= 1;
         }
+        // A bucket's leases form a singly linked list.
         if bucket.first_lease == slot {
             bucket.first_lease = lease.next;
         } else {
@@ -216,6 +222,7 @@ impl QuotaState {
         if self.buckets.get(slot).is_none_or(|bucket| bucket.first_lease != NONE) {
             return;
         }
+        // The part of a rolling bucket that nodes and groups refill by themselves, and that is not refilled here.
         let elsewhere = self.refilled_elsewhere(slot);
         let bucket = &mut self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
@@ -235,7 +242,8 @@ impl QuotaState {
             return;
         }
 
-        // A rolling bucket that is full again is equivalent to a new one.
+        // A rolling bucket that is full again is equivalent to a new one. `mint` refills it up to now, and `minted` is
+        // its refill state, which other buckets lack.
         let rule = entry.rule(&bucket.key);
         bucket.mint(rule, elsewhere, now);
         let missing = i128::from(base_capacity(rule)) - bucket.free(rule);

@@ -53,12 +53,15 @@ impl QuotaState {
             return;
         }
 
+        // `kept` is what remains of the excess from an earlier change, and `missing` is how far the bucket is from
+        // full.
         let before = self.excess.remove(&slot).unwrap_or_default();
         let kept = before.amount_at(now);
         let missing = bucket.missing(old);
         let (amount, until) = if capacity > old_capacity {
             // The added capacity pays for the excess first.
             let paid = kept.min(capacity - old_capacity);
+            // `Bucket::resize` takes the previous capacity. Overstating it by `paid` adds that much less.
             bucket.resize(rule, old_capacity + paid);
             (kept - paid, before.until)
         } else {

@@ -31,6 +31,7 @@ impl<T> Slab<T> {
             self.entries[slot as usize].value = Some(value);
             return Some(slot);
         }
+        // `u32::MAX` is never a slot, because it marks the end of a lease list.
         let slot = u32::try_from(self.entries.len()).ok().filter(|slot| *slot != u32::MAX)?;
         self.entries.push(SlabEntry { generation: 0, value: Some(value) });
         Some(slot)

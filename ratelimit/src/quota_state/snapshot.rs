@@ -81,6 +81,7 @@ impl QuotaStateRestorer {
 
     /// Restores a chunk of one of the quota state's sections.
     pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+        // These sections are single values. Their bytes are collected here and decoded in `finish`.
         if (REGIONS..=EXEMPTIONS).contains(&chunk.section) || chunk.section == EXCESS {
             let encoded = self.values.entry(chunk.section).or_default();
             encoded.extend(chunk.items::<Vec<u8>>()?.concat());
@@ -91,6 +92,7 @@ impl QuotaStateRestorer {
 
     /// Checks and returns the quota state. Call this after the end of the snapshot was read.
     pub fn finish(self) -> Result<QuotaState, Violation> {
+        // Every field is named, so that a new one cannot be forgotten. Those with `_` are not stored in snapshots.
         let Self { mut quota_state, values } = self;
         quota_state.regions = read_value(&values, REGIONS)?;
         quota_state.rules = read_value(&values, RULES)?;
@@ -107,7 +109,7 @@ impl QuotaStateRestorer {
             entry.set_overrides(&overrides);
         }
 
-        // Rebuild what snapshots do not store.
+        // Rebuild what snapshots do not store. `ceded` is the part of a rolling limit that disconnected groups refill.
         quota_state.derive_ceded();
         let named = quota_state.budgets.iter().filter(|(_, entry)| !entry.deleted);
         quota_state.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();

@@ -17,6 +17,7 @@ const FORFEIT_AFTER_MS: u64 = 7 * DAY_MS;
 
 impl QuotaState {
     pub(super) fn tick(&mut self, notifications: &mut Vec<LeaseNotification>) -> Outcome {
+        // A session that has stopped responding is fenced: requests no longer wait for its leases.
         self.fence_silent();
         self.expire_lost_groups();
         self.jobs.expire(self.now);
@@ -80,6 +81,7 @@ impl QuotaState {
     ) {
         let now = self.now;
         let Some(bucket) = self.buckets.get(slot) else { return };
+        // The bucket has no leases.
         if bucket.first_lease == NONE {
             if !self.close_if_idle(slot, with_jobs) {
                 self.close_if_over(slot);
@@ -105,6 +107,7 @@ impl QuotaState {
                 self.forfeit(lease);
             }
         }
+        // Forfeiting the last lease may have closed the bucket. If it is still open, check it again.
         if self.buckets.get(slot).is_some_and(|bucket| bucket.window.end <= now) {
             let next_check =
                 if late { now.plus(DAY_MS) } else { self.buckets[slot].window.end.plus(FORFEIT_AFTER_MS) };

@@ -46,12 +46,13 @@ impl Default for LengthCache {
 }
 
 impl LengthCache {
-    /// Records that a request of `bytes` bytes to `model` produced `tokens` output tokens.
+    /// Records that a request of `bytes` bytes to `model` produced `tokens` output tokens. `model` is a number that
+    /// identifies the model.
     pub fn record(&self, model: u64, bytes: u64, tokens: u64) {
         let slot = self.find(model, bytes);
         let before = slot.load().unwrap_or_default();
 
-        // Keep the maximum, and let it decay slowly.
+        // Keep the maximum, but let it decay by an eighth with each response, so that one outlier is forgotten.
         let decayed = before.longest - before.longest / 8;
         let longest = tokens.min(u64::from(u32::MAX)).max(decayed);
         let samples = (before.samples + 1).min(MAX_SAMPLES);
@@ -69,6 +70,7 @@ impl LengthCache {
 
     fn find(&self, model: u64, bytes: u64) -> Slot<'_> {
         let hash = (model ^ size_class(bytes)).wrapping_mul(HASH_MULTIPLIER);
+        // The index comes from bits 8 to 39 of the hash, so it is independent of the tag in bits 40 to 63.
         let index_bits = (hash >> 8) & u64::from(u32::MAX);
         let index = usize::try_from(index_bits).unwrap_or_default() % SLOTS;
         Slot { packed: &self.slots[index], tag: hash >> TAG_SHIFT }

@@ -63,11 +63,13 @@ impl Demand {
             return;
         }
 
+        // `observed` is the rate since the last sample, in the unit of `self.rate`.
         let more = u128::from(taken.saturating_sub(self.taken));
         let observed = more * RATE_SCALE * 1_000 / u128::from(passed_ms);
         let weight = decay_weight(passed_ms);
         let deviation = observed.abs_diff(self.rate) / RATE_SCALE;
-        // A rate measured over `passed_ms` has 1000 / `passed_ms` times the variance of a one-second rate.
+        // A rate measured over `passed_ms` has 1000 / `passed_ms` times the variance of a one-second rate. The cap of
+        // 2^60 keeps the square from overflowing.
         let variance = deviation.min(1 << 60).pow(2) / 1_000 * u128::from(passed_ms.min(1_000));
 
         self.rate = blend(self.rate, observed, weight);
@@ -94,6 +96,7 @@ impl Demand {
         let typical = u128::from(sizing.typical.max(1));
         let order = (2 * u128::from(ITEM_COST_MS) * 1_000 * typical * RATE_SCALE).checked_div(self.rate);
         let order_ms = order.and_then(|order| u64::try_from(order.isqrt()).ok());
+        // Without any spend, the rate is 0 and there is no `order_ms`, so the longest horizon applies.
         order_ms.unwrap_or(MAX_HORIZON_MS).max(trips).clamp(MIN_HORIZON_MS, MAX_HORIZON_MS)
     }
 

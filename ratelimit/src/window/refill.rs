@@ -39,6 +39,7 @@ impl Refill {
             Window::Fixed(fixed) if fixed.every == Period::Second => Self::EverySecond,
             Window::Fixed(fixed) if fixed.every == Period::Minute => Self::EveryMinute,
             Window::Fixed(_) | Window::Lifetime => Self::Rarely,
+            // A provider's limit on the number of requests is not paced. It is treated like any rolling budget.
             Window::Rolling(_) if budget.is_capacity() && budget.unit != Unit::Requests => Self::Paced,
             Window::Rolling(rolling) => {
                 Self::Rolling { burst: rolling.burst, fill_ms: fill_ms(rolling, budget.limit) }

@@ -81,6 +81,7 @@ impl Rolling {
 
     /// The earliest time, `at` or later, by which `missing` will have been refilled since `state`.
     pub fn available_at(&self, limit: Amount, state: &Minted, at: Timestamp, missing: Amount) -> Timestamp {
+        // Count in fractions of a unit, as `mint_for` does. Each millisecond refills `limit` of them.
         let fractions = u128::from(missing) * u128::from(self.period_ms);
         let lacking = fractions.saturating_sub(u128::from(state.remainder));
         if lacking == 0 {

@@ -73,6 +73,8 @@ impl Outcome {
 }
 
 impl Results {
+    /// Adds a result, unless it is already known. Any other result replaces `passed` for the same rule and phase.
+    /// `phase` is `request` or `response`, and `result` is the name of an [`Outcome`].
     pub fn add(&mut self, rule: &Arc<str>, phase: &'static str, result: &'static str) {
         let passed = Outcome::Passed.name();
         let is_same_check = |known: &RuleResult| known.rule == *rule && known.phase == phase;
@@ -100,6 +102,8 @@ impl Results {
     pub(crate) fn has_exposed_finding(&self) -> bool {
         self.0.iter().any(|RuleResult { phase, result, .. }| {
             let is_any = |outcomes: &[Outcome]| outcomes.iter().any(|outcome| outcome.name() == *result);
+            // Flagged and unmasked values are passed on unchanged. A masked or blocked value has been at the provider
+            // only if it was found in the response.
             is_any(&[Outcome::Flagged, Outcome::Unmasked])
                 || (*phase == "response" && is_any(&[Outcome::Masked, Outcome::Blocked]))
         })
@@ -123,7 +127,7 @@ impl PendingCheck {
         self.lock().refusal = Some(refusal);
     }
 
-    /// Changes the content of the request's span.
+    /// Changes the prompt and response that are attached to the request's trace span.
     pub fn with_content(&self, change: impl FnOnce(&mut SpanContent)) {
         change(self.lock().content.get_or_insert_default());
     }

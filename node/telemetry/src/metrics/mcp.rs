@@ -65,7 +65,7 @@ pub(super) fn describe(recorder: &PrometheusRecorder) {
     recorder.describe_histogram(KeyName::from_const_str(SERVER_INITIALIZATION), None, help.into());
 }
 
-/// Records a finished MCP request.
+/// Records a finished MCP request. `values` is the request's values of the operator's extra labels, in one string.
 pub(super) fn record(
     recorder: &PrometheusRecorder,
     info: &McpMessageInfo,
@@ -84,6 +84,7 @@ pub(super) fn record(
         Some(rule) if context.attempts > 0 => rule.name.clone(),
         _ => None,
     };
+    // `admit` limits the number of label sets, and replaces the values beyond that limit with `_other`.
     let extra: Vec<Label> =
         extra_labels.labels(&extra_labels.admit(&(method, error, &backend), values, context)).collect();
     let key = |name: &'static str, labels: &[Label]| Key::from_parts(name, [labels, &extra].concat());
@@ -105,6 +106,7 @@ pub(super) fn record(
     if info.progress > 0 {
         count(PROGRESS, &[], info.progress);
     }
+    // A capability without a server was declared by the client.
     for (server, capability) in &info.capabilities {
         let mut labels = vec![
             Label::from_static_parts("capability.side", if server.is_some() { "server" } else { "client" }),

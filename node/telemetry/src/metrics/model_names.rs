@@ -18,6 +18,7 @@ pub(crate) enum Evidence {
     Response,
     /// The request was served. Some servers answer to any name.
     Success,
+    /// The request failed.
     None,
 }
 

@@ -17,7 +17,7 @@ use super::{COST, METADATA, REQUEST_DURATION, TIME_PER_OUTPUT_TOKEN, TIME_TO_FIR
 use crate::context::{EndReason, RequestContext};
 use crate::extra_labels::ExtraLabels;
 
-/// The label value for models beyond these limits.
+/// The label value for models beyond the limits in `model_names`.
 const OTHER_MODEL: &str = "_other";
 /// OpenTelemetry's fallback value for `error.type`.
 const OTHER_ERROR: &str = "_OTHER";
@@ -111,6 +111,7 @@ struct Instruments {
 }
 
 impl ModelMetrics {
+    /// Records a finished model call. `extra` is the request's values of the operator's extra labels, in one string.
     pub(super) fn record(
         &self,
         recorder: &PrometheusRecorder,
@@ -157,6 +158,7 @@ impl ModelMetrics {
     ) -> Arc<Instruments> {
         let mut guard = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
         let current = self.instruments.load_full();
+        // How sure it is that the model exists. Names with weak evidence have a lower limit.
         let evidence = if rule.models.contains(&context.original_model) {
             Evidence::Route
         } else if labels.failed {
@@ -218,6 +220,7 @@ impl Instruments {
             let (name, token_type) = HISTOGRAMS[index];
             let token_type = token_type.map(|kind| Label::from_static_parts("gen_ai.token.type", kind));
             let error_type = self.failed.then(|| Label::from_static_parts("error.type", OTHER_ERROR));
+            // Token histograms have a token type. Only the others have an error type.
             let labels: Vec<Label> = self.labels.iter().cloned().chain(token_type.or(error_type)).collect();
             recorder.register_histogram(&Key::from_parts(name, labels), &METADATA)
         })
@@ -239,6 +242,7 @@ impl Instruments {
             }
         }
 
+        // In the order of the token histograms in `HISTOGRAMS`.
         let tokens =
             [usage.input, usage.output, usage.cached_input, usage.cache_creation_input, usage.reasoning];
         for (offset, count) in tokens.into_iter().enumerate() {

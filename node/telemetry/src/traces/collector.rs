@@ -180,6 +180,7 @@ impl Collector {
         let result = self
             .runtime
             .block_on(async { tokio::time::timeout(self.timeout, self.exporter.export(spans)).await });
+        // If the last attempt got no response, its reason says more than the exporter's error.
         let cause = self.http.last_error.lock().unwrap_or_else(PoisonError::into_inner).take();
         let result = result.map_err(|_| ExportError::TimedOut { timeout: self.timeout })?;
         result.map_err(|error| {

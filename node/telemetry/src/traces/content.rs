@@ -26,7 +26,7 @@ const ALIASES: [(&str, &str); 3] = [
     ("gen_ai.usage.output_tokens", "llm.token_count.completion"),
 ];
 
-/// Masked bodies, which the exporter's thread parses.
+/// The bodies of a request and its response, with sensitive values masked. The exporter's thread parses them.
 #[derive(Default)]
 pub struct SpanContent {
     pub conventions: Vec<SpanConvention>,
@@ -76,6 +76,7 @@ impl SpanContent {
             KeyValue::new("output.mime_type", "application/json"),
         ]);
         if kind == "LLM" {
+            // The response comes first, so that a long prompt cannot use up the attribute limit.
             add_messages(attributes, "llm.output_messages", output);
             add_messages(attributes, "llm.input_messages", input);
         }
@@ -106,6 +107,7 @@ fn newest(mut messages: Vec<Message>) -> Vec<Message> {
     let mut bytes = 0;
     for message in messages.iter_mut().rev() {
         message.parts.reverse();
+        // The parts are reversed around this call, so that it visits the newest first.
         message.parts.retain_mut(|part| {
             let text = part.text_mut();
             if text.len() > MAX_PART_BYTES {

@@ -111,6 +111,7 @@ impl Span {
             .into_iter()
             .map(|(name, number)| KeyValue::new(name, i64::try_from(number).unwrap_or(i64::MAX)));
         let mut attributes: Vec<_> = strings.chain(numbers).collect();
+        // An attribute from a request header never replaces a built-in one.
         for (name, value) in header_attributes.of(Signal::Span) {
             if attributes.iter().all(|known| known.key.as_str() != name) {
                 attributes.push(KeyValue::new(name.to_owned(), value.to_owned()));
@@ -124,9 +125,11 @@ impl Span {
         events.events.extend(failed_attempts.into_iter().map(|(time, backend, reason)| {
             let attributes =
                 vec![KeyValue::new("tollgate.backend", backend), KeyValue::new("error.type", reason)];
+            // The last argument is the number of dropped attributes.
             Event::new("tollgate.not_served", time, attributes, 0)
         }));
         SpanData {
+            // `false` means that the span is not remote.
             span_context: SpanContext::new(
                 ids.trace.into(),
                 ids.span.into(),

@@ -92,6 +92,7 @@ fn sign(
     let date = sigv4::date(at);
     headers.insert(DATE, HeaderValue::try_from(&date).map_err(|error| error.to_string())?);
     let mut signed = vec![("host", host.as_str()), ("x-amz-date", date.as_str())];
+    // An earlier signature may have left the token of other keys.
     headers.remove(TOKEN);
     if let Some(token) = keys.session_token.as_ref().map(Sensitive::expose) {
         headers.insert(TOKEN, sensitive(token).map_err(invalid_header)?);

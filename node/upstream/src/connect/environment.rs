@@ -31,6 +31,7 @@ pub(super) static ENVIRONMENT: LazyLock<Environment> =
 
 impl Environment {
     fn new(variable: &dyn Fn(&str) -> Option<String>) -> Self {
+        // The uppercase name takes precedence over the lowercase one.
         let lookup = |name: &str| {
             let lookup = variable(name).or_else(|| variable(&name.to_lowercase()));
             lookup.map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())

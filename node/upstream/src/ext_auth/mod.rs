@@ -73,6 +73,7 @@ pub async fn check(
         let result = match &settings.protocol {
             ExtAuthProtocol::Grpc { context } => grpc::check(&endpoint, settings, context, request).await,
             ExtAuthProtocol::Http { path, appends_path, response_headers } => {
+                // The only secret to mask is a key in the configured path, so no headers are passed.
                 let redactor = Redactor::new(&HeaderMap::new(), UrlSecrets::find(path, ""));
                 let path = [path.as_str(), if *appends_path { request.path } else { "" }].concat();
                 check_http(&endpoint, settings, response_headers, CheckedRequest { path: &path, ..request })
@@ -104,6 +105,7 @@ async fn check_http(
     headers.extend(host.map(|host| (Some(header::HOST), host)));
     let (mut head, body) =
         send(endpoint, request.method, request.path, headers, request.body.clone()).await?.into_parts();
+    // The client's own values of `response_headers` are removed, so that it cannot forge them.
     if head.status == StatusCode::OK {
         return Ok(Decision::Allow {
             remove: response_headers.to_vec(),
@@ -134,6 +136,7 @@ async fn send(
     *request.uri_mut() = endpoint.uri(path)?;
     *request.method_mut() = method.clone();
     *request.headers_mut() = headers;
+    // The permit is held until the response has been read.
     let (client, _permit) = endpoint.client(request.headers());
     let (head, body) =
         client.request(request).await.map_err(|error| crate::fetch::with_cause(&error))?.into_parts();

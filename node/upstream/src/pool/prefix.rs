@@ -38,6 +38,7 @@ impl PrefixIndex {
     pub(super) fn hashes(&self, body: &Segments) -> PrefixHashes {
         let mut prefixes = PrefixHashes::new();
         let mut hasher = self.hasher.build_hasher();
+        // The bytes that the current block still lacks. A block may span several parts of the body.
         let mut remaining = BLOCK_BYTES;
         let mut in_prompt = false;
         for part in body.parts() {
@@ -70,6 +71,7 @@ impl PrefixIndex {
         for (index, hash) in hashes.iter().enumerate() {
             let young = self.young.get(hash);
             let old = self.old.get(hash);
+            // Longer prefixes contain this one, so stop at the first that is unknown.
             if young.is_none() && old.is_none() {
                 break;
             }

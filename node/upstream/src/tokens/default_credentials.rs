@@ -41,6 +41,7 @@ const CALLER_IDENTITY_URL: &str =
 #[derive(Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 enum CredentialsFile {
+    /// Its fields are parsed separately, by `google_account`.
     ServiceAccount {},
     AuthorizedUser(User),
     ExternalAccount(External),
@@ -117,6 +118,7 @@ pub(super) async fn token(egress: &Egress) -> Result<TokenResponse, String> {
             .await
             .map_err(|error| format!("{}: {error}", path.display()));
     }
+    // The metadata server is local to the machine, so it is reached directly and not through the proxy in `egress`.
     let host = std::env::var(METADATA_HOST_VAR).ok().filter(|host| !host.is_empty());
     let uri = format!("http://{}{TOKEN_PATH}", host.as_deref().unwrap_or(DEFAULT_METADATA_HOST));
     let request = get_request(&uri, &[("metadata-flavor", "Google")])?;
@@ -207,6 +209,7 @@ impl CredentialSource {
                 return Err("unsupported credential_source: expected file, url or environment_id".to_owned());
             }
         };
+        // The text is the token itself, unless the format names the JSON field that holds it.
         let field = self.format.as_ref().and_then(|format| format.subject_token_field_name.as_ref());
         let Some(name) = field else { return Ok(text.trim().to_owned()) };
         let parsed: Value = serde_json::from_str(&text).unwrap_or_default();

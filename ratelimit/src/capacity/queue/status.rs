@@ -13,7 +13,7 @@ use super::{Obstacle, Queue};
 /// A queue's state, as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Status {
-    /// The declared or learned limit of each meter.
+    /// The declared or learned limit of each meter, which is a quantity that the provider limits, such as requests.
     pub per_minute: [Option<u64>; Meter::ALL.len()],
     /// The requests with at least the given priority that wait on any node.
     pub ahead: usize,
@@ -45,7 +45,8 @@ impl Queue {
             None => None,
         };
 
-        // The requests ahead need both rate and slots, so the scarcer of the two decides.
+        // The requests ahead need both rate and slots, so the scarcer of the two decides. `usable` is the fraction of
+        // the limit that may be used now, on the most restricted meter. `real` and `whole` convert to and from `f64`.
         let usable = Meter::ALL.into_iter().map(|meter| self.provider.usable(meter)).fold(1.0, f64::min);
         let duration_ms = self.expected_duration_ms();
         let for_rate_ms = backlog_ms / usable;
@@ -84,7 +85,8 @@ impl Queue {
             return measured_ms;
         }
 
-        // Until a request has ended, the longest run and wait are all that is known about durations.
+        // Until a request has ended, the longest run and wait are all that is known about durations. The oldest running
+        // request is taken to be half done.
         let waited_ms = self.lines.oldest().map_or(0, |oldest| self.now.since(oldest.since));
         real(waited_ms).max(2.0 * self.oldest_in_cluster_ms())
     }

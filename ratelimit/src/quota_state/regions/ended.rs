@@ -59,6 +59,7 @@ impl QuotaState {
         if sessions.len() > MAX_SESSIONS {
             return Err(Rejected::full("sessions", MAX_SESSIONS));
         }
+        // A group has ended if it is no longer listed, or is listed as lost.
         if self.groups().get(&group).is_some_and(|record| record.phase != Phase::Lost) {
             return Err(Rejected::invalid("group", "a group that has ended"));
         }
@@ -73,7 +74,8 @@ impl QuotaState {
         Ok(())
     }
 
-    /// Records the next part of a source's rows. A part that was already applied is ignored.
+    /// Records the next part of a source's rows. A part that was already applied is ignored. `source` is a session's
+    /// journal, or `None` for the group's log. Its rows arrive in parts that are numbered from 0.
     pub(super) fn recover_rows(
         &mut self,
         group: SessionId,

@@ -51,18 +51,21 @@ impl QuotaState {
         }
         let is_multi_region = regions.len() > 1;
         let mut commands = Vec::new();
+        // `own` are the nodes of one region. `min_nodes` only matters in a single-region cluster.
         let allows_group = |own: &[&NodeFacts<'_>], min_nodes: usize| {
             own.iter().all(|node| !node.wants_no_group) && (is_multi_region || own.len() >= min_nodes)
         };
 
         // End the groups that have lost their quorum or are no longer wanted.
         for (&group, known) in self.groups().iter().filter(|(_, group)| group.phase != Phase::Lost) {
+            // Removing the region leaves only those without a group for the second loop.
             let own = regions.remove(&*known.region).unwrap_or_default();
             let eligible = own.iter().filter(|node| node.state != NodeState::Ineligible).count();
             let is_wanted = eligible >= VOTERS && allows_group(&own, SINGLE_REGION_MIN_NODES / 2);
             let remaining = nodes.iter().filter(|node| known.voters.contains(&node.id)).count();
             // A group has no quorum while it is forming, or once half of its voters have left the cluster.
             let has_no_quorum = known.phase == Phase::Forming || 2 * remaining <= known.voters.len();
+            // A group that still reports to the leader is active, and is not given up.
             if has_no_quorum && !self.is_active(group) {
                 commands.push(RegionCommand::GiveUp { group });
             } else if !is_wanted && known.phase != Phase::Closing {

@@ -62,6 +62,7 @@ const SKEW_MS: u64 = 60_000;
 /// A quota state's regional state. In a cluster without groups or reserves, it is empty and omitted from snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Regions {
+    /// By budget, the reserve of each region.
     reserved: BTreeMap<BudgetId, RegionReserves>,
     /// By bucket, the spend of each region that has a reserve.
     spent: BTreeMap<u32, BTreeMap<String, Amount>>,

@@ -33,7 +33,7 @@ impl Default for Retention {
 }
 
 impl Retention {
-    /// The period that a row belongs in as of `today`.
+    /// The period that a row belongs in as of `today`, in days since 1970. `term` is the period that it covers now.
     fn target_period(self, term: TimePeriod, today: u32) -> TimePeriod {
         let ended_days_ago = |term: TimePeriod, days: u32| {
             let due = (term.end_hour() / DAY_HOURS).checked_add(days);
@@ -44,6 +44,7 @@ impl Retention {
         let this_month = month_number(today.saturating_mul(DAY_HOURS));
         let months_since_year = this_month.checked_sub(month_number(year.end_hour()));
         let are_months_expired = months_since_year.is_some_and(|months| months >= self.keep_months);
+        // A year is merged only when both its daily and its monthly rows have expired.
         if ended_days_ago(year, self.keep_days) && are_months_expired {
             return year;
         }

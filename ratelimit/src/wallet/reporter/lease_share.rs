@@ -45,11 +45,13 @@ impl TrackedLease {
         // An earlier share may have a refill left to report.
         let refilled = share.refilled;
         let reportable = self.reported.settled + share.refilled;
+        // Spend that is already reported, or already refilled, needs no refill. Everything else starts afresh.
         **share = LeaseShare { wanted, refilled, reportable, ..LeaseShare::default() };
     }
 
     /// Stops refilling. The next item makes this an ordinary lease.
     pub(super) fn end_share(&mut self) {
+        // Spend from this lease no longer has to wake the reporter to start a refill.
         self.handle.balance.set_refilled(false);
         if let Some(share) = &mut self.share {
             share.wanted = 0;
@@ -74,6 +76,7 @@ impl TrackedLease {
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
 
         let excess = capacity.saturating_sub(share.size.unwrap_or(capacity));
+        // Reporting spend without refilling it shrinks the share, and leaves that refill to the leader.
         let unrefilled = excess.min(lease.spent() - share.reportable);
         share.reportable += unrefilled;
         share.deficit = share.deficit.saturating_sub(unrefilled);
@@ -87,7 +90,9 @@ impl TrackedLease {
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
 
         let rolling = Rolling { period_ms: fill_ms, burst: capacity };
-        // Only spend that was known at the last call counts, because a full bucket gains nothing.
+        // Only spend that was known at the last call (`deficit`) counts, because a full bucket gains nothing. `mint`
+        // returns what was refilled since that call. It only measures elapsed time, so node time can stand in for a
+        // `Timestamp`.
         let rate = capacity.min(share.size.unwrap_or(0));
         let fresh = rolling.mint(rate, &mut share.minted, Timestamp(now.0), share.deficit);
 

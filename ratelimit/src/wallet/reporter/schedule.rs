@@ -30,6 +30,7 @@ const MAX_SESSION_LEASE_MS: u64 = 30_000;
 const UNUSED_HORIZONS: u64 = 2;
 
 impl LocalBucketState {
+    /// The length of `count` horizons. `round_trip_ms` is the round-trip time to the leader.
     fn horizons_ms(&self, count: u64, round_trip_ms: u64) -> u64 {
         count.saturating_mul(self.demand.horizon_ms(self.sizing(round_trip_ms)))
     }
@@ -56,10 +57,12 @@ impl LocalBucketState {
 
     /// When to request the next window's lease, if at all.
     pub(super) fn prefetch_at(&self) -> Option<NodeTime> {
+        // In any other state, the next lease is already due, requested or held.
         let NextLease::NotBefore(not_before) = self.next else { return None };
         if self.is_sharing() {
             return None; // Shares of later windows are requested by `windows_to_request`.
         }
+        // `window` is in cluster time. `until` is when the lease ends on this node's clock.
         let window = self.current().window?;
         let until = self.current().handle.balance.until();
         let early_ms = window.end.since(window.start) / PREFETCH_DIVISOR;
@@ -91,6 +94,7 @@ impl LocalBucketState {
         // A lease request for a waiter, or a report of spend without a lease, is repeated.
         let needs_retry = !self.waiting.is_empty() && !self.is_sharing();
         let retry = needs_retry.then_some(self.retry_at.max(now.plus(1)));
+        // `owed_at` is when that report is due.
         let unleased_report = if self.has_unleased_spend() { self.owed_at } else { None };
 
         // Part of the lease may be returned, after a recall or because no request has needed it.

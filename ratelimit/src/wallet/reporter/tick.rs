@@ -8,7 +8,8 @@ use super::wait::WaitResult;
 use crate::time::NodeTime;
 
 impl Reporter {
-    /// Runs the timers that are due, and returns the waits that have ended.
+    /// Runs the timers that are due, and returns the waits that have ended. A *wait* is a request that waits for a
+    /// lease. It ends when it is served or its deadline expires. An `index` identifies a local bucket.
     pub(in crate::wallet) fn tick(&mut self, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
         // A share with new spend must start to refill, so its timer runs now.
@@ -32,12 +33,14 @@ impl Reporter {
         let round_trip_ms = self.round_trip_ms;
         let shared = Arc::clone(&self.shared);
         let Some(entry) = self.entry(index) else { return };
+        // If the window has ended, the next window's lease takes over.
         let has_switched_lease = entry.roll(now);
         entry.sample_demand(now);
         let is_used = entry.is_used(now, round_trip_ms);
         let is_idle = entry.is_idle(now, round_trip_ms);
         let must_report_unleased = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
 
+        // An urgent local bucket is reported to the leader at once. A surplus is what can be returned after a recall.
         let mut is_urgent = entry.maintain_shares(now) || has_switched_lease || entry.has_surplus(now);
         let mut has_amount_to_return = entry.check_for_unneeded(now, round_trip_ms);
         if must_report_unleased {
@@ -46,6 +49,7 @@ impl Reporter {
         }
         if entry.prefetch_at().is_some_and(|at| at <= now) {
             // An unused lease needs no successor.
+            // `Due` requests the next window's lease with the next report.
             entry.next = if is_used { NextLease::Due } else { entry.postpone_prefetch(now) };
             is_urgent |= is_used;
         }

@@ -64,6 +64,7 @@ impl TrackedLease {
         }
     }
 
+    /// The ID that the leader gave the lease. `None` until it has responded.
     pub(super) fn id(&self) -> Option<LeaseId> {
         self.handle.id.get().copied()
     }
@@ -77,7 +78,8 @@ impl TrackedLease {
         Totals { settled, overrun: balance.overrun(), returned }
     }
 
-    /// Applies the leader's totals and returns the newly granted amount.
+    /// Applies the leader's totals and returns the newly granted amount. Newly covered overrun is added back to the
+    /// allowance, up to what was spent from it.
     pub(super) fn install(&mut self, granted: Amount, covered: Amount) -> Amount {
         let balance = &self.handle.balance;
         let more_covered = covered.saturating_sub(self.covered);
@@ -92,7 +94,7 @@ impl TrackedLease {
         balance.lease.grant(granted.min(MAX_AMOUNT) + unreported)
     }
 
-    /// The total taken from the lease and the allowance.
+    /// The total taken from the lease and the allowance: what is spent, plus what running requests have reserved.
     pub(super) fn taken(&self) -> Amount {
         let taken_from =
             |parts: Parts| parts.granted.saturating_sub(parts.withdrawn).saturating_sub(parts.avail);

@@ -16,7 +16,9 @@ use tollgate_pipeline::driver::{RealtimeTurn, TurnSize};
 
 /// An admitted response.
 pub(super) struct Turn {
+    /// The pipeline's side of the response, which holds its reservation.
     pub(super) call: RealtimeTurn,
+    /// The most tokens that the response is expected to read and write.
     pub(super) demand: TurnSize,
     /// The provider's ID, once it has created the response.
     pub(super) response_id: Option<String>,
@@ -27,6 +29,7 @@ pub(super) struct Turn {
     /// The conversation's new tokens that this response reads.
     pub(super) new_tokens: u64,
     text_bytes: u64,
+    /// The length of the audio output so far, in Base64 characters.
     audio_chars: u64,
     timing: OutputTiming,
 }
@@ -106,9 +109,11 @@ pub(super) fn response_stats(
     conversation: &mut Conversation,
 ) -> ResponseStats {
     let complete = reported.is_some();
+    // The audio to bill by duration: the input since the last settlement, plus this response's output.
     let audio_ms = conversation.settle_audio(estimate.modalities.audio.output);
     let CallUsage { usage, modalities, .. } = reported.unwrap_or(estimate);
     ResponseStats {
+        // The provider has reported that it used no tokens.
         free: complete && usage.total == 0,
         usage: Some(usage),
         modalities,

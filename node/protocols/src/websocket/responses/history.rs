@@ -29,6 +29,7 @@ pub(super) struct History {
     lane: Lane,
     response_id: String,
     conversation: Conversation,
+    /// Counts the conversation's bytes against the node's memory limit.
     permit: Permit,
 }
 
@@ -71,6 +72,7 @@ impl Histories {
 impl Conversation {
     /// Puts the items of `previous` before the input of `request`, and returns the result.
     pub(super) fn expand(request: &mut Object, previous: Option<&History>) -> Result<Self, Refusal> {
+        // `input` is absent, a string that stands for one user message, or an array of items.
         let input: Vec<Box<RawValue>> = match (request.raw("input"), request.get::<String>("input")) {
             (None, _) => Vec::new(),
             (_, Some(text)) => to_raw_value(&json!({"role": "user", "content": text})).into_iter().collect(),
@@ -79,6 +81,7 @@ impl Conversation {
                 .ok_or_else(|| invalid("input", "`input` must be a string or an array"))?,
         };
         let Some(History { conversation: Self { stored_id, items }, .. }) = previous else {
+            // This connection has no such history. A local ID is then unknown, and any other is left to the provider.
             return match request.get::<String>(PREVIOUS) {
                 Some(id) if id.starts_with(LOCAL_PREFIX) => Err(Refusal::unknown_object(&id, Some(PREVIOUS))),
                 stored_id => Ok(Self { stored_id, items: input }),
@@ -86,6 +89,7 @@ impl Conversation {
         };
         let items: Vec<_> = items.iter().cloned().chain(input).collect();
         request.set("input", &items);
+        // The request now has all items since the last stored response, so it continues that one, or none.
         match stored_id {
             Some(id) => request.set(PREVIOUS, id),
             None => request.remove(PREVIOUS),

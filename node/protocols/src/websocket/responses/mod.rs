@@ -1,6 +1,7 @@
 //! The Responses API over WebSocket. Each `response.create` becomes a streamed HTTP call, so any backend can serve it.
 //!
-//! A `stream_id` names a lane. The turns of one lane run in order, and different lanes run concurrently.
+//! A *turn* is one `response.create` with its response, and a `stream_id` names a *lane*. The turns of one lane run in
+//! order, and different lanes run concurrently.
 
 mod history;
 mod turn;
@@ -46,6 +47,7 @@ struct Connection<'a> {
     waiting: VecDeque<Create>,
     /// The lanes that have a running turn.
     running: Vec<Lane>,
+    /// The conversations that later turns can continue, and that no provider stores.
     histories: Histories,
     /// The error that closes the connection when no turn runs any more.
     ending: Option<Failure>,
@@ -73,6 +75,7 @@ pub(super) async fn serve(client: &Client, socket: Socket) {
             break connection.ending.take();
         }
         tokio::select! {
+            // This only drives the turns. They report through `outputs`.
             Some(()) = turns.next() => {}
             Some(output) = outputs.recv() => connection.apply(output).await,
             input = connection.socket.next() => match input {
@@ -122,6 +125,7 @@ impl Connection<'_> {
             }
             Err(refusal) => Failure::of_turn(refusal, self.client.context(OPERATION)),
         };
+        // A turn that is refused counts as failed, so the history that it would have continued is forgotten.
         if let Some(id) = Object::parse_event(text).ok().and_then(|(_, event)| event.get::<String>(PREVIOUS))
         {
             self.histories.evict(&lane, &id);
@@ -156,7 +160,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Ends a connection that is idle, or whose credential is no longer valid.
+    /// Runs once a second. Ends a connection that is idle, or whose credential is no longer valid, unless a turn is
+    /// running.
     async fn check(&mut self) {
         self.socket.keep_alive().await;
         if !self.running.is_empty() {
@@ -169,6 +174,7 @@ impl Connection<'_> {
                 Err(refusal) if event::is_unauthenticated(&refusal) => {
                     self.ending = Some(Failure::of_turn(refusal, context));
                 }
+                // This was not a client's request, so it is not logged.
                 Ok(()) | Err(_) => context.discard(),
             }
         }

@@ -1,4 +1,5 @@
-//! Runs one `response.create` through the pipeline, and turns its server-sent events into messages.
+//! Runs one `response.create` through the pipeline, and turns its server-sent events into messages. A *turn* is one
+//! such request with its response, and a *lane* is the sequence of turns that have the same `stream_id`.
 
 use std::sync::Arc;
 
@@ -22,10 +23,12 @@ use crate::websocket::event::{Failure, Object};
 /// What a turn reports to its connection.
 pub(super) enum Output {
     Event(String),
-    /// Precedes the event that lets the client continue from it.
+    /// The conversation so far, for later turns to continue. It is sent before the response's final event, so that the
+    /// connection has it by the time the client can refer to it.
     History(History),
-    /// The turn has failed to continue the response with this ID.
+    /// The turn has failed to continue the response with this ID, so the connection forgets that history.
     Evict(Lane, String),
+    /// The turn is over. The failure, if any, has yet to be sent to the client.
     Ended(Lane, Option<Failure>),
 }
 
@@ -36,6 +39,7 @@ pub(super) struct Turn<'a> {
     outputs: mpsc::Sender<Output>,
     /// The turn's input and the memory that accounts for it, until the response ends.
     conversation: Option<(Conversation, Permit)>,
+    /// Whether the request lets the provider store the response. A stored response needs no history here.
     may_be_stored: bool,
     has_succeeded: bool,
     /// The output items that the response has finished so far.
@@ -87,6 +91,7 @@ impl<'a> Turn<'a> {
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
         let request = &mut create.request;
+        // A warmup calls no model. It only records its input, so that a later turn can continue from it.
         let is_warmup = request.get("generate") == Some(false);
         request.remove("generate");
         self.may_be_stored = !is_warmup && request.get("store") != Some(false);
@@ -94,8 +99,10 @@ impl<'a> Turn<'a> {
         create.memory.grow(2 * previous.as_ref().map_or(0, |history| history.bytes()))?;
         let conversation = Conversation::expand(request, previous.as_deref())?;
         let body = request.to_json().into();
+        // After `expand`, this can only name a response that the provider has stored.
         let stored_id = request.get::<String>(PREVIOUS);
         let mut memory = create.memory;
+        // Only the conversation is kept while the response streams, so free the rest and its memory permit.
         drop((create.request, previous));
         memory.shrink_to(conversation.bytes());
         self.conversation = Some((conversation, memory));
@@ -118,6 +125,7 @@ impl<'a> Turn<'a> {
         let mut events = Splitter::new();
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(chunk) = frame.into_data() else { continue };
+            // The position in `chunk`, which `next` advances.
             let mut at = 0;
             while let Ok(Some(event)) = events.next(&chunk, &mut at) {
                 self.on_event(&event.data).await;

@@ -31,6 +31,7 @@ pub(super) struct PickerResponse {
     destination: Option<String>,
     pub(super) set: Vec<(HeaderName, HeaderValue)>,
     pub(super) remove: Vec<HeaderName>,
+    /// Whether the picker has responded to the request's headers.
     has_headers: bool,
     body: BytesMut,
     /// Whether the picker returned a body, which replaces the request's.
@@ -66,8 +67,10 @@ impl PickerResponse {
         self.is_changed.then(|| self.body.freeze())
     }
 
+    /// Adds one message from the picker. An immediate response, with which it rejects the request, is an error.
     pub(super) fn apply(&mut self, message: ProcessingResponse) -> Result<(), PickError> {
         let ProcessingResponse { response, dynamic_metadata } = message;
+        // The destination in the metadata is a fallback. One in a header replaces it.
         if let Some(listed) = dynamic_metadata.as_ref().and_then(|all| all.nested_str(NAMESPACE, DESTINATION))
         {
             self.destination.get_or_insert_with(|| listed.to_owned());
@@ -98,6 +101,7 @@ impl PickerResponse {
 
     fn apply_headers(&mut self, HeaderMutation { set_headers, remove_headers }: HeaderMutation) {
         for header in set_headers.into_iter().filter_map(|item| item.header) {
+            // The protocol has two fields for a header's value, and a picker sets one of them.
             let value =
                 if header.raw_value.is_empty() { header.value.into_bytes() } else { header.raw_value };
             if header.key.eq_ignore_ascii_case(DESTINATION) {
@@ -114,6 +118,7 @@ impl PickerResponse {
         self.remove.extend(names.filter(|name| !PROTECTED_HEADERS.contains(name)));
     }
 
+    /// Adds a piece of the rewritten body. Without a mutation, the picker has finished with the body.
     fn apply_body(&mut self, mutation: Option<BodyMutation>) -> Result<(), PickError> {
         let (chunk, is_last) = match mutation.and_then(|mutation| mutation.mutation) {
             Some(Mutation::Streamed(StreamedBody { body, end_of_stream })) => (body, end_of_stream),

@@ -1,6 +1,10 @@
 //! Decides how a regional group responds when it cannot grant what a node needs. The group uses the last `Availability`
 //! that the global quota state sent, and refreshes it in the background. A request therefore waits for another region
 //! only if that is likely to help.
+//!
+//! The *global* quota state is the leader's. Its `Availability` says how much more it could lend to this group: `soon`
+//! on request or through a recall, and `at_best` if all other holders returned everything. `silent` is the amount that
+//! unresponsive holders have. A `slot` is the index of a bucket.
 
 use crate::quota_state::QuotaState;
 use crate::quota_state::grant::{Decision, GrantRequest, SILENT_RETRY_MS, Shortfall};
@@ -13,19 +17,22 @@ use crate::window::{Minted, Window};
 const AVAILABILITY_TTL_MS: u64 = 15_000;
 
 impl QuotaState {
-    /// Records that a node requested a grant from the bucket.
+    /// Records that a node requested a grant from the bucket. This also resets the backoff (`pause_ms`) between the
+    /// group's requests for more.
     pub(in crate::quota_state) fn mark_used(&mut self, slot: u32) {
         let now = self.now;
         let own = self.borrowed_mut(slot);
         own.used_at = now;
         own.pause_ms = 0;
-        // Local demand ends a recall, unless the amount is owed.
+        // Local demand ends a recall, unless the global bucket is overdrawn (`Owed`).
         if own.recalled.is_some_and(|recalled| recalled.urgency != Urgency::Owed) {
             own.recalled = None;
         }
     }
 
-    /// Decides what to do about a request that the group cannot grant from what it holds.
+    /// Decides what to do about a request that the group cannot grant from what it holds. `local` describes the
+    /// shortfall within the region. `local.missing` is what would still be missing if the region's responsive nodes
+    /// returned their leases.
     pub(in crate::quota_state) fn refuse_borrowed(
         &mut self,
         slot: u32,
@@ -35,12 +42,15 @@ impl QuotaState {
         let now = self.now;
         let global = self.current_availability(slot);
         let own = self.borrowed_mut(slot);
+        // `refused` is the smallest need that was denied since the group's last report to the global quota state.
         own.refused = Some(own.refused.map_or(request.need, |smallest| smallest.min(request.need)));
 
+        // Unlike `local.missing`, this is what the group lacks right now, before any node has returned anything.
         let lacking = request.need.saturating_sub(self.unlent(slot));
         let is_partitioned = self.group_state_mut().is_partitioned(now);
         let verdict = match global {
-            // The request would not even fit into a full bucket.
+            // The request would not even fit into a full bucket. `need` is only what the node asks for on top of the
+            // unreserved balance that it has (`idle`), so the request's size is their sum.
             Some(Availability { capacity, .. }) if request.need.saturating_add(local.idle) > capacity => {
                 Verdict::TooLarge { limit: capacity }
             }
@@ -57,6 +67,8 @@ impl QuotaState {
             Some(_) | None => Verdict::Wait,
         };
 
+        // The other verdicts are final. `Wait` (the amount can be fetched) and `Held` (it comes back as running
+        // requests end) are temporary, so for both the group asks for more at once and recalls its nodes' leases.
         if !matches!(verdict, Verdict::Wait | Verdict::Held) {
             return Decision::Deny(verdict);
         }
@@ -67,11 +79,13 @@ impl QuotaState {
     /// The denial of a request that neither the group nor the global quota state can pay for.
     fn exhausted(&self, slot: u32, local: Shortfall, global: Availability) -> Verdict {
         let bucket = &self.buckets[slot];
+        // What would be missing even if the global quota state lent all that it could.
         let missing = local.missing - global.at_best;
         let now = self.now;
         let rule = self.rule_of(slot);
         let until = match &rule.window {
             Window::Rolling(rolling) => {
+                // When `missing` will have been refilled, counting from now. `Minted` is the refill's starting point.
                 rolling.available_at(rule.limit, &Minted { upto: now, remainder: 0 }, now, missing)
             }
             Window::Fixed(_) | Window::Lifetime => bucket.window.end,
@@ -81,7 +95,8 @@ impl QuotaState {
         Verdict::Exhausted { until: if may_return { until.min(now.plus(SILENT_RETRY_MS)) } else { until } }
     }
 
-    /// Whether `missing` will be refilled locally, without the global quota state.
+    /// Whether `missing` will be refilled locally, without the global quota state. The group must have that much spend
+    /// left to refill, and either always refill this bucket itself or have a part of its rate.
     fn can_refill(&self, slot: u32, missing: Amount) -> bool {
         missing <= self.unrefilled(slot) && (self.refills_itself(slot) || self.advance_of(slot).rate > 0)
     }
@@ -99,8 +114,11 @@ impl QuotaState {
             return None;
         }
 
+        // Both are running totals, so the difference is what the group has returned since the availability was
+        // computed.
         let returned = own.returned_ever.saturating_sub(global.returned);
         let rule = self.rule_of(slot);
+        // What a rolling bucket has refilled ("minted") between `at` and now, up to its burst.
         let more = match &rule.window {
             Window::Rolling(rolling) => {
                 rolling.mint(rule.limit, &mut Minted { upto: at, remainder: 0 }, self.now, rolling.burst)

@@ -19,8 +19,10 @@ const PERIOD_MS: u64 = 10 * 60_000;
 /// The global quota state's measurements of one group, and what it has told the group in data format 4.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::quota_state) struct GroupDemand {
+    /// The settings for regional quota that were last sent to the group.
     pub(super) announced_rules: Option<Rules>,
-    /// The end of the grant permit that was last announced, and the number of that notice.
+    /// The end of the grant permit that was last announced, and the number of that notice. The permit is a deadline:
+    /// the group's advances apply only to windows that begin before it.
     pub(super) announced_grant_permit: Option<(Timestamp, u64)>,
     period_start: Timestamp,
     /// By budget, the highest spend of any bucket in one period.
@@ -35,6 +37,7 @@ impl QuotaState {
     pub(super) fn record_demand(&mut self, lease: u32, spent: Amount, need: Amount) -> Option<BudgetId> {
         let id = self.leases[lease].session;
         let budget = self.buckets[self.leases[lease].bucket].budget;
+        // `rules` is set from data format 4 on. Before that, demand is not measured.
         if self.rules.is_none() || spent.max(need) == 0 {
             return None;
         }
@@ -54,7 +57,8 @@ impl QuotaState {
         has_changed.then_some(budget)
     }
 
-    /// Starts a new period if the current one has ended.
+    /// Starts a new period if the current one has ended, and then has the group's advances recomputed. A group is
+    /// identified by its session, `id`.
     pub(super) fn age_demand(&mut self, id: SessionId) {
         let now = self.now;
         let Some(demand) = self.demand.get_mut(&id) else { return };
@@ -82,6 +86,7 @@ impl QuotaState {
     pub(super) fn demanded(&self, id: SessionId, budget: BudgetId) -> Amount {
         let Some(rules) = self.rules else { return Amount::MAX };
         let peak = self.demand.get(&id).and_then(|demand| demand.peaks.get(&budget)).copied().unwrap_or(0);
+        // The peak is per period, and `partition_ms` is how long a partition an advance should last through.
         let expected = peak.saturating_mul(rules.partition_ms.div_ceil(PERIOD_MS));
         let floor = min_advance(&self.budgets[&budget].budget.unit);
         if expected <= floor { floor } else { expected.checked_next_power_of_two().unwrap_or(Amount::MAX) }

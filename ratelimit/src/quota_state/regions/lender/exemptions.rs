@@ -20,9 +20,10 @@ pub(in crate::quota_state) type Exemptions = BTreeMap<(SessionId, BudgetId), Exe
 /// The buckets of one budget that one group takes no advance of.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::quota_state) struct Exemption {
-    /// According to the terms last sent to the group.
+    /// The exempt keys according to the terms last sent to the group. A budget's *terms* are the notice that tells the
+    /// group about the budget and its advance.
     announced: BTreeSet<Key>,
-    /// According to all terms that the group may still act on.
+    /// The keys that are exempt according to all terms that the group may still act on.
     confirmed: BTreeSet<Key>,
 }
 
@@ -54,6 +55,7 @@ impl QuotaState {
         let has_ended = !old.announced.is_subset(&announced);
 
         let state = self.groups()[&group].advances.get(&budget);
+        // `withheld` is what the leader sets aside for the group's advance. The default is nothing.
         let has_advance = state.is_some_and(|state| state.withheld != Advance::default());
         // A group that has an advance may act on the old terms or the new ones, so only keys that are exempt in both
         // are certain. Without an advance, it has nothing to take.
@@ -69,6 +71,8 @@ impl QuotaState {
         let group = &self.groups()[&id];
         let mut due = Vec::new();
         for (&(holder, budget), exemption) in &self.exemptions {
+            // `state.notice` is the number of the notice with the terms, and the group has confirmed all notices up to
+            // `group.confirmed`.
             let is_unconfirmed = holder == id && exemption.confirmed.len() < exemption.announced.len();
             if is_unconfirmed
                 && group.advances.get(&budget).is_some_and(|state| state.notice <= group.confirmed)
@@ -93,7 +97,8 @@ impl QuotaState {
         }
     }
 
-    /// Refills at the current rates, which depend on the exemptions.
+    /// Refills ("mints") a budget's rolling buckets up to now. The rates depend on the exemptions, so call this before
+    /// they change.
     fn mint_buckets_of(&mut self, budget: BudgetId) {
         self.buckets_of(budget).into_iter().for_each(|slot| self.mint(slot));
     }
