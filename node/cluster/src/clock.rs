@@ -1,4 +1,8 @@
 //! Clocks for leases and log entries. The lease clock keeps running during suspend and cannot be set.
+//!
+//! Three times appear here. The *boot clock* (`NodeTime`) counts from boot and times the leases. The *wall clock* is
+//! the system's Unix time, and can be wrong or jump. *Cluster time* is the corrected Unix time that the node uses. An
+//! *offset* is a Unix time minus the boot clock, so it stays constant while no clock is set.
 
 use std::sync::Mutex;
 
@@ -65,13 +69,15 @@ pub(crate) fn reading() -> Reading {
     }
 }
 
-/// Whether the clock should be compared with the peers' clocks.
+/// Whether the clock should be compared with the peers' clocks: it was never confirmed, it has jumped by more than the
+/// tolerance, or the peers' time currently replaces it.
 pub(crate) fn is_in_doubt() -> bool {
     let Reading { wall, cluster, is_verified } = reading();
     !is_verified || wall.0.abs_diff(cluster.0) > TOLERANCE_MS || lock(&CLOCK).peer_offset_ms.is_some()
 }
 
-/// Uses the result of a comparison that was made at `at`.
+/// Uses the result of a comparison with the peers' clocks, made at the boot-clock time `at`. The result's `cluster` is
+/// the time to use, and equals `wall` if the wall clock needs no correction.
 pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTime) {
     let offset_ms = cluster.0.cast_signed() - at.0.cast_signed();
     let mut clock = lock(&CLOCK);

@@ -109,6 +109,7 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     set(APPLIED, applied);
     set(SNAPSHOT, raft.snapshot.as_ref().map_or(0, |at| at.index));
     set(LAG, last.saturating_sub(applied));
+    // Only the leader has replication metrics. `matched` is the last entry that a follower is known to have.
     for (follower, matched) in raft.replication.iter().flatten() {
         let matched_index = matched.as_ref().map_or(0, |at| at.index);
         gauge!(FOLLOWER_LAG, "node" => follower.to_string()).set(last.saturating_sub(matched_index) as f64);

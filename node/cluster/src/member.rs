@@ -65,11 +65,14 @@ impl Member {
         self.partition_reason_before(Duration::ZERO)
     }
 
-    /// Like `partition_reason`, but ignores the leader's silence during the last `elapsed`.
+    /// Like `partition_reason`, but ignores the leader's silence during the last `elapsed`. A request that has waited
+    /// for `elapsed` can thus ask whether the leader was already silent for too long when the wait began.
     pub fn partition_reason_before(&self, elapsed: Duration) -> Option<String> {
         self.node.quorum_problem().or_else(|| {
             // Gossip does not see a partition that is one-way or blocks only TCP.
             let silence = self.wallet.leader_silence().saturating_sub(elapsed);
+            // Allow for distance and for slow disks: several round trips to the farthest voter, or the time that the
+            // wallet's recent exchanges with the leader took, whichever is longer.
             let latency = (LEADER_TIMEOUT_ROUND_TRIPS * self.node.round_trip()).max(self.wallet.latency());
             if silence <= LEADER_TIMEOUT + latency {
                 return None;

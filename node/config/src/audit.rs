@@ -1,4 +1,8 @@
 //! Builds audit log entries for resource changes. Each entry lists the changed fields as the admin API shows them.
+//!
+//! A `Change` without an `entry` is a deletion. A stored resource has its latest version, `written`, and while that is
+//! invalid also its last valid one, `good`. A `Record` is a fact that the admin API stores as a Secret, such as an
+//! offboarding.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +23,8 @@ const UNAUDITED_KINDS: [&str; 3] = ["EndpointSlice", "Endpoints", "Pod"];
 /// kubectl's copy of the whole manifest, which would repeat every change.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Returns one entry for each resource whose content changed.
+/// Returns one entry for each resource whose content changed. `resources` is the store before the changes, and `by` is
+/// the operator.
 pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> Vec<AuditEntry> {
     let at = clock::stamp();
     let entry = |action: &str, resource, detail| {
@@ -30,6 +35,7 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     changes.sort_by_key(|change| change.key.kind != "Budget"); // Budgets first, so that they are listed.
     let mut changes = changes.into_iter();
     let described = changes.by_ref().filter_map(|change| {
+        // An offboarding is logged as an action on the user, not as a change to its Secret.
         if Record::of(&change.key) == Some(Record::Offboarded)
             && let Some(record) = &change.entry
             && let Some((action, user)) = super::people::describe(&record.written)
@@ -59,7 +65,8 @@ fn is_audited(Change { key, entry, .. }: &Change) -> bool {
     !is_automatic && !UNAUDITED_KINDS.contains(&&*key.kind)
 }
 
-/// The identity of a deleted Consumer, which a new Consumer needs in order to own its objects.
+/// The identity of a deleted Consumer: the number to which its objects at providers, such as files, are bound. A new
+/// Consumer needs it in order to own them.
 fn describe_identity(resources: &ResourceMap, Change { key, .. }: &Change) -> Option<String> {
     if key.kind != CONSUMER {
         return None;
@@ -82,6 +89,7 @@ fn difference(before: Option<&ResourceSource>, after: &ResourceSource) -> Option
     }
 
     let mut fields = Vec::new();
+    // `Audience::Others` is the redaction for logs and for those who cannot change the resource.
     let old = before.map_or(Value::Null, |before| content(before.redacted(Audience::Others)));
     compare("", &old, &content(after.redacted(Audience::Others)), &mut fields);
 

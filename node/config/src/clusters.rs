@@ -16,7 +16,8 @@ use tollgate_crds::GatewayPorts;
 
 /// The data format from which the store may contain the registry and the objects of further clusters.
 pub(crate) const SINCE_FORMAT: u32 = 5;
-/// An earlier release would drop the ports of Gateways when it writes the registry.
+/// The data format from which the registry may have `gateway_ports`. An earlier release would drop them when it writes
+/// the registry.
 pub const GATEWAY_PORTS_FORMAT: u32 = 8;
 /// Separates the API group from the cluster's number in the key of a local object.
 const CLUSTER_SEPARATOR: char = '@';
@@ -34,7 +35,8 @@ pub struct Registry {
     pub config: ClusterNumber,
     /// The `--platform-namespaces` of the config cluster's watcher.
     pub platform_namespaces: BTreeSet<String>,
-    /// Set if the config cluster's watcher has `--service-per-gateway`. Since data format 8.
+    /// The node ports assigned to Gateways. Set if the config cluster's watcher has `--service-per-gateway`. Since data
+    /// format 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway_ports: Option<GatewayPorts>,
     next_number: ClusterNumber,
@@ -166,7 +168,7 @@ impl Registry {
         self.clusters.iter().map(|(number, cluster)| (*number, cluster))
     }
 
-    /// Returns `wanted`, with the cluster's number appended if another cluster has that name.
+    /// Returns `wanted`. If another cluster has that name, appends the cluster's number, counted from 1.
     fn unique_name(&self, number: ClusterNumber, wanted: &str) -> String {
         let is_taken = self.find(wanted).is_some_and(|(other, _)| other != number);
         if is_taken {

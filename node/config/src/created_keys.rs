@@ -75,6 +75,7 @@ impl ConsumerManifest {
         let mut object = loaded.source().to_raw_json()?;
         let keys = object.get_mut("spec")?.as_object_mut()?.remove("apiKeys");
         let mut keys = keys.and_then(|keys| keys.as_array().cloned()).unwrap_or_default();
+        // `keys` are as written, with their variables. `expanded` is the same key after loading, when it has a name.
         for (key, expanded) in
             keys.iter_mut().zip(loaded.to_json()["spec"]["apiKeys"].as_array().into_iter().flatten())
         {
@@ -178,6 +179,7 @@ fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Bo
     for name in stored.created.difference(&manifest.created.clone()) {
         let Some(key) = stored.key(name) else { continue };
         match manifest.key(name) {
+            // The manifest now declares this very key, so there is nothing to add.
             Some(declared) if declared["hash"] == key["hash"] => {}
             Some(_) => {
                 let expected = "another name: `tollgate key create` has made a key with this name";

@@ -3,6 +3,10 @@
 //!
 //! When a node stores a route to such a provider, it also stores a copy of the provider's resources (a "provider
 //! copy"), for nodes that lack the API key. A node that has its own API key for the provider ignores the copy.
+//!
+//! A parameter named `written` holds the resources in the store, and `defaults` this node's default resources. Within
+//! one stored resource, the field `written` is its latest version, and `good` its last valid one while the latest is
+//! invalid.
 
 use std::collections::BTreeSet;
 
@@ -53,6 +57,7 @@ fn stored_references(written: &ResourceMap) -> BTreeSet<String> {
     for (key, stored) in
         of_kind(written, "AIGatewayRoute").filter(|(_, stored)| counts(stored) && can_use_defaults(stored))
     {
+        // The names are cached in the stored route, because they are needed again after every change.
         let providers =
             stored.providers.get_or_init(|| match stored.written.as_ref().or(stored.good.as_ref()) {
                 Some(route) => provider_names(key, route.json()).collect(),
@@ -82,6 +87,7 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
     }
 
     let of_kind = |kind: &'static str| of_kind(written, kind);
+    // The default Gateway is needed if none is defined and some route can use it.
     let needs_gateway = of_kind("Gateway").next().is_none()
         && ROUTE_KINDS.into_iter().flat_map(of_kind).any(|(_, stored)| can_use_defaults(stored));
     let uses_default_class = |stored: &StoredResource| {
@@ -96,9 +102,11 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
     let is_needed = |key: &ResourceKey| match &*key.kind {
         "GatewayClass" => needs_class,
         "Gateway" => needs_gateway,
+        // Any other default belongs to a provider, and has the provider's name.
         _ => referenced.contains(&key.name),
     };
 
+    // A default replaces a provider copy, but never a resource that somebody has defined.
     let is_free = |key: &ResourceKey| written.get(key).is_none_or(|stored| is_provider_copy(stored));
     let missing = defaults.iter().filter(|(key, _)| is_needed(key) && is_free(key));
     let missing: Vec<_> = missing.map(|(key, stored)| (key.clone(), stored.clone())).collect();
@@ -113,6 +121,7 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
 /// Returns this node's provider resources that routes need, and whose copy in the store is missing or different.
 pub(super) fn outdated_copies(written: &ResourceMap, defaults: &ResourceMap) -> ResourceMap {
     let complete = with_defaults(written, defaults).unwrap_or_default();
+    // Only defaults have the source `Environment`. The default Gateway and its GatewayClass are never copied.
     let is_new = |(key, stored): &(&ResourceKey, &std::sync::Arc<StoredResource>)| {
         let existing = written.get(*key);
         stored.entry.source == Source::Environment
@@ -135,6 +144,8 @@ pub(super) fn unused_copies(written: &ResourceMap) -> Vec<ResourceKey> {
         name: name.to_owned(),
         ..ResourceKey::first_of("", "Secret")
     };
+    // `infrastructure` skips Consumers, Budgets and Secrets, which may be very many, so each Secret is looked up by
+    // name.
     let mut copies = BTreeSet::new();
     for (key, _) in infrastructure(written).filter(|(_, stored)| is_provider_copy(stored)) {
         copies.insert(key);
@@ -159,6 +170,7 @@ fn can_use_defaults(stored: &StoredResource) -> bool {
 /// Returns the name in a `backendRef`, if it can refer to a default provider.
 fn provider_name<'a>(route: &ResourceKey, backend: &'a Value) -> Option<&'a str> {
     let namespace = backend["namespace"].as_str().unwrap_or(&route.namespace);
+    // A reference without a group and a kind names an AIServiceBackend.
     let is_plain = backend.get("group").is_none() && backend.get("kind").is_none();
     if is_plain && namespace == NAMESPACE { backend["name"].as_str() } else { None }
 }

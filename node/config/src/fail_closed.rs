@@ -14,6 +14,8 @@
 //! A `SignIn` counts as a Consumer in all of this.
 //!
 //! A file that loses its last Consumer must also stay unchanged for longer before it is loaded: see `debounce`.
+//!
+//! A *tenant* is a Kubernetes namespace that does not belong to the platform, which is the gateway's operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +53,7 @@ pub(super) fn placeholder_changes(
         (entry.written.file == API_SERVER && settings.is_tenant_namespace(&key.namespace))
             .then(|| key.namespace.clone())
     };
+    // The changes to Consumers and SignIns, by key. An entry of `None` is a deletion.
     let written: BTreeMap<_, _> = changes
         .iter()
         .filter(|change| AUTH_KINDS.contains(&&*change.key.kind))
@@ -77,6 +80,7 @@ pub(super) fn placeholder_changes(
     let placeholder = |tenant: &Option<String>| {
         let placeholder = match tenant {
             Some(namespace) => {
+                // The file name `API_SERVER` marks it as coming from Kubernetes, so that it belongs to the tenant.
                 keyless_consumer(API_SERVER, &format!("{PLACEHOLDER_NAME}, namespace: '{namespace}'"))
             }
             None => keyless_consumer("tollgate", PLACEHOLDER_NAME),

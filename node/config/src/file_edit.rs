@@ -3,6 +3,9 @@
 //! [`plan`].
 //!
 //! [`plan`]: crate::plan::plan
+//!
+//! A *plan* is the list of changes that makes the store match the files. Consumers, Budgets and Secrets are the
+//! *numerous* kinds: each API key may have its own.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -29,7 +32,8 @@ impl Synced {
             .then(|| Self(stored.clone()))
     }
 
-    /// Plans the step from `earlier`, the contents that were synced, to `files`.
+    /// Plans the step from `earlier`, the contents that were synced, to `files`. `resources` is the store as it is now,
+    /// and `self.0` as it was then. Returns `None` if a full plan is needed.
     pub(crate) fn plan(
         &self,
         earlier: &[FileText],
@@ -122,6 +126,7 @@ fn by_name(files: &[FileText]) -> Option<BTreeMap<&str, &FileText>> {
 fn documents(file: Option<&FileText>) -> Option<Vec<Document<'_>>> {
     let Some(file) = file else { return Some(Vec::new()) };
     let text = file.text.as_ref().ok()?;
+    // `server_list` is set for an `mcpServers` file. An empty file may be half written.
     if file.server_list.is_some() || text.trim().is_empty() {
         return None;
     }

@@ -63,14 +63,17 @@ pub use store::Store;
 /// One revision of the configuration, with the runtime state of its backends.
 #[derive(Default)]
 pub struct ActiveConfig {
+    /// The compiled configuration.
     pub snapshot: Snapshot,
+    /// The runtime state of each backend.
     pub upstreams: Arc<HashMap<ResourceName, Arc<Upstream>>>,
     /// Incremented each time this node publishes a configuration.
     pub revision: u64,
-    /// The budgets that the quota state may not have followed yet.
+    /// The recent changes to budgets, which may not have been written to the quota state yet.
     pub(crate) recent_budgets: budgets::RecentChanges,
     /// The resources that it was compiled from.
     pub view: Arc<store::StoreView>,
+    /// Who has been offboarded, and when the identity provider last confirmed each user.
     pub people: people::People,
     /// When the newest manifest other than a Consumer, Budget or Secret was written, in Unix seconds. Without one, when
     /// this revision was built.
@@ -81,7 +84,8 @@ pub struct ActiveConfig {
 
 impl ActiveConfig {
     /// Checks that the user of an authenticated client was not offboarded. For an API key, also checks that the
-    /// identity provider has confirmed the user recently enough.
+    /// identity provider has confirmed the user recently enough. `is_personal` tells whether a Consumer holds its
+    /// user's personal keys. Such a key is refused even if its user has never been confirmed.
     pub fn check_user(
         &self,
         KeyRecord { consumer, key, .. }: &KeyRecord,
@@ -89,6 +93,7 @@ impl ActiveConfig {
     ) -> Result<(), people::Inactive> {
         let Some(user) = &consumer.user else { return Ok(()) };
         self.people.check_user(user)?;
+        // The key's name is empty if the client did not use an API key.
         if key.is_empty() {
             return Ok(());
         }

@@ -61,6 +61,7 @@ impl ScopedResources {
     pub(super) fn select(&self, preference: &[ClusterNumber]) -> ResourceMap {
         let clusters: Vec<&ResourceMap> =
             preference.iter().filter_map(|number| self.local.get(number)).collect();
+        // With at most one cluster, there is nothing to choose.
         if self.local.len() <= 1 {
             return self.of_cluster(self.local.keys().next().copied().unwrap_or(0));
         }
@@ -80,7 +81,8 @@ impl ScopedResources {
         }
 
         add_missing(&mut all, clusters.iter().flat_map(|cluster| of_kind(cluster, "InferencePool")));
-        // Each pool gets the Pods of the first cluster in which one of them is ready.
+        // Each pool gets the Pods of the first cluster in which one of them is ready. The pools are read from a copy,
+        // because `all` is modified while their Pods are still borrowed.
         let with_pools = all.clone();
         let pods: Vec<Item<'_>> = of_kind(&with_pools, "InferencePool")
             .filter_map(|pool| {
@@ -93,6 +95,7 @@ impl ScopedResources {
     }
 }
 
+/// Adds the items whose keys are not in `all` yet, so the first one with a key wins.
 fn add_missing<'a>(all: &mut ResourceMap, items: impl Iterator<Item = Item<'a>>) {
     for (key, stored) in items {
         all.entry(key.clone()).or_insert_with(|| Arc::clone(stored));

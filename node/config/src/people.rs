@@ -49,7 +49,8 @@ pub enum Inactive {
 }
 
 impl People {
-    /// Follows the store from `before` to `after`.
+    /// Returns a copy that reflects the changes of the store from `before` to `after`. The store keeps each event as a
+    /// `Record`, which is a Secret whose name is derived from the user.
     pub(crate) fn update(&self, before: &ResourceMap, after: &ResourceMap) -> Self {
         let mut next = self.clone();
         for Difference { key, before, after } in differences(before, after) {
@@ -60,6 +61,7 @@ impl People {
             };
             let read = |stored: &StoredResource| {
                 let event: Event = serde_json::from_value(records::content(stored)?).ok()?;
+                // Ignore a record that is stored under the name of another user.
                 (kind.key(&event.user) == *key).then_some(event)
             };
             if let Some(old) = before.and_then(|stored| read(stored)) {
@@ -83,7 +85,8 @@ impl People {
         self.check_issued(user, u64::MAX)
     }
 
-    /// Checks a session, or a token that was created in one.
+    /// Checks a sign-in session, or a token that was created in one. It counts as issued when the identity provider
+    /// confirmed the person.
     pub fn check_session(&self, person: &Person) -> Result<(), Inactive> {
         self.check_issued(&person.user, person.confirmed_ms)
     }

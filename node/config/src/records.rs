@@ -12,6 +12,7 @@ use super::entry::{Entry, ResourceMap, Source, StoredResource};
 use super::fail_closed::CONSUMER;
 use super::plan::Change;
 
+/// The annotation that holds a record's content, as JSON.
 const ANNOTATION: &str = "tollgate.dev/record";
 
 /// A kind of fact. There is at most one of each kind per subject.
@@ -72,7 +73,7 @@ impl Record {
     }
 }
 
-/// The content of a record.
+/// The content of a record. `None` if it is malformed or was not written by the admin API.
 pub(crate) fn content(stored: &StoredResource) -> Option<Value> {
     if stored.entry.source != Source::Api {
         return None;
@@ -84,7 +85,8 @@ pub(crate) fn content_of(loaded: &Loaded) -> Option<Value> {
     serde_json::from_str(loaded.json()["metadata"]["annotations"][ANNOTATION].as_str()?).ok()
 }
 
-/// Records the keys from `tollgate key create` that `changes` remove.
+/// Returns the changes that write a `DeletedKey` record for each key from `tollgate key create` that `changes` remove.
+/// `resources` is the store before the changes.
 pub fn deleted_keys(resources: &ResourceMap, changes: &[Change], at_s: u64) -> Vec<Change> {
     let read = |loaded: Option<&Loaded>| loaded.and_then(ConsumerManifest::read);
     let mut records = Vec::new();

@@ -23,6 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The file watcher; stops when dropped.
 pub(super) struct Watcher {
+    /// The only strong reference to the channel's sender. Dropping it closes the channel, which ends the thread.
     _sender: Arc<SyncSender<()>>,
 }
 
@@ -42,7 +43,10 @@ impl Watcher {
 
 /// Runs until the `Watcher` is dropped.
 fn run(mut source: FileSource, mut directories: DirectoryWatcher, changes: &Receiver<()>) {
+    // The debouncer reports `Pending` while the contents keep changing, and `Stable` once an edit has settled.
     let mut debouncer = Debouncer::default();
+    // The files' fingerprints (inode, size and change time) at the last poll. `None` if a file was too new to trust
+    // them.
     let mut seen = None;
     let mut got_event = false;
     loop {

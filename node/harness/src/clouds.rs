@@ -52,6 +52,7 @@ impl CloudMocks {
             "CLOUDSDK_AUTH_TOKEN_HOST",
         ];
         names
+            // The last variable is a whole endpoint: the one that refreshes a Google user's token.
             .map(|name| (name, self.server.url() + if name.ends_with("TOKEN_HOST") { "/user" } else { "" }))
             .into()
     }
@@ -97,6 +98,7 @@ impl CloudMocks {
 }
 
 impl Shared {
+    /// Creates a credential such as `entra-3`, and remembers when it expires.
     fn issue(&self, prefix: &str) -> String {
         let name = format!("{prefix}-{}", self.issued.fetch_add(1, Ordering::SeqCst) + 1);
         self.expiries.lock().unwrap().insert(name.clone(), Instant::now() + self.lifetime);
@@ -107,6 +109,8 @@ impl Shared {
         self.expiries.lock().unwrap().get(name).is_some_and(|until| Instant::now() < *until)
     }
 
+    /// Serves all services. Each handler checks the request against the fixed values that the tests configure, such as
+    /// `a-tenant`, and returns `None` if anything differs.
     fn respond(&self, request: &StubRequest) -> (u16, String) {
         if let Some((status, body)) = *self.forced_response.lock().unwrap() {
             return (status, body.to_owned());

@@ -14,6 +14,7 @@ pub struct Cluster {
     /// The binary for nodes that are started from now on.
     pub binary: PathBuf,
     data: Vec<TempDir>,
+    /// The cluster address of a node to join through. Empty until the first node has started.
     join_address: String,
     manifest: String,
     /// The target number of voters.
@@ -70,6 +71,7 @@ impl Cluster {
         let (regions, kubeconfigs) = nodes.into_iter().unzip();
         let mut cluster = Self { kubeconfigs, regions, ..Self::empty(3, "") };
         cluster.add().await;
+        // The first Kubernetes cluster to register supplies the configuration, so wait for it before adding nodes.
         let is_registered =
             async || !cluster.running().next().unwrap().admin_json("/v1/kubernetes").await[0].is_null();
         until("a config cluster", async || is_registered().await.then_some(())).await;
@@ -203,6 +205,7 @@ impl Cluster {
     /// Waits until all running nodes agree on a running leader, and returns its index.
     pub async fn leader(&self) -> usize {
         until("a leader", async || {
+            // For each node: the leader that it reports, and its own ID.
             let mut leaders = Vec::new();
             for node in self.running() {
                 let cluster = node.admin_json("/v1/status").await["cluster"].take();

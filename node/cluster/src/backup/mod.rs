@@ -81,7 +81,8 @@ pub fn encrypt(replica: &Replica, secret: &ClusterSecret, key: &BackupKey) -> Re
     Backup { state, index, cluster, secret: secret.clone() }.encrypt(key)
 }
 
-/// The key of the IDs of stored objects. A cluster derives it from its secret, unless it has inherited one.
+/// The key that protects the IDs which clients get for objects stored at providers, such as files. A cluster derives it
+/// from its secret. A restored cluster inherits it from the backup instead, so that those IDs stay valid.
 pub(crate) fn object_key(state: &State, cluster: ClusterId, secret: &ClusterSecret) -> [u8; 32] {
     if let Some(Ciphertext(encrypted)) = state.object_key()
         && let Ok(decrypted) = secret.decrypt(cluster, Purpose::Resources, encrypted)
@@ -101,6 +102,7 @@ impl Backup {
         let snapshot = secret
             .decrypt(cluster, Purpose::Backup, encrypted)
             .map_err(|_| "cannot decrypt the state: the passphrase is wrong, or the backup was modified")?;
+        // The random number only seeds an in-memory hash index. `position` holds the log index that `snapshot` wrote.
         let Restored { state, position } =
             State::read(&snapshot[..], rand::random()).map_err(|error| error.to_string())?;
         let index = <[u8; 8]>::try_from(position).map_err(|_| "the state has an invalid log index")?;
@@ -117,6 +119,7 @@ impl Backup {
         &self.state.history().archive.segments
     }
 
+    /// Removes the cluster's credentials, re-encrypts the resources with `key`, and encrypts the whole snapshot.
     fn encrypt(mut self, key: &BackupKey) -> Result<Vec<u8>, String> {
         self.state.remove_credentials();
         self.reencrypt(self.cluster, ClusterSecret::from_key(key.0))?;
@@ -124,6 +127,7 @@ impl Backup {
         let Self { state, cluster, secret, .. } = self;
         drop(state);
         let mut bytes = secret.encrypt(cluster, Purpose::Backup, &snapshot);
+        // Prepend the cluster ID in plaintext: `decrypt` needs it to derive the encryption key.
         bytes.splice(..0, cluster.bytes());
         Ok(bytes)
     }

@@ -80,6 +80,7 @@ pub(crate) fn prepare_first_start(directory: &Directory, member: &Member) -> Res
         ));
     }
 
+    // The random number only seeds an in-memory hash index. `position` is the backup's log index, as 8 bytes.
     let Restored { mut state, position } =
         State::read(BufReader::new(file), rand::random()).map_err(|error| failed(&error))?;
     let index = <[u8; 8]>::try_from(position).map_err(|_| failed(&"invalid log index"))?;

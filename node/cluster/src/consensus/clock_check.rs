@@ -53,6 +53,7 @@ pub(super) async fn before_start(peers: &Peers, members: &Membership<u64, Member
             break;
         }
     }
+    // A node that is not in the membership yet adopts nothing. `run` compares again once it is a member.
     if members.get_node(&peers.local_id()).is_some() {
         decide(&all, targets.len());
     }
@@ -101,11 +102,13 @@ fn ask(peers: &Peers, targets: &[Target]) -> impl Stream<Item = PeerReading> {
     calls.filter_map(future::ready)
 }
 
+/// Reads one peer's clocks. Returns `None` if the call fails or the peer's version cannot answer it.
 async fn ask_one(peers: &Peers, target: &Target) -> Option<PeerReading> {
     let started = Instant::now();
     let response = peers.call(target, Method::QueryPeer, Bytes::from_static(QUERY), TIMEOUT).await.ok()?;
     let (wall, cluster, is_verified): (Timestamp, Timestamp, bool) = postcard::from_bytes(&response).ok()?;
 
+    // The peer read its clocks about half a round trip ago.
     let latency_ms = u64::try_from(started.elapsed().as_millis() / 2).unwrap_or(u64::MAX).min(MAX_LATENCY_MS);
     let at = NodeTime(clock::now().0.saturating_sub(latency_ms));
     Some(PeerReading { at, reading: Reading { wall, cluster, is_verified } })

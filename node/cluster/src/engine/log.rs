@@ -1,4 +1,7 @@
 //! The handle used to read and write the log.
+//!
+//! Each change updates the in-memory `State` at once and queues a job for the writer thread. `State` has the range of
+//! indexes, the *slots* (small metadata values, such as the vote) and the *tail* (a cache of the newest entries).
 
 use std::io;
 use std::sync::Arc;
@@ -138,6 +141,7 @@ impl Log {
         self.queue.wakeup.notified().await;
     }
 
+    /// Queues a slot's new value. `done`, if given, is called once the value is durable.
     async fn put(&self, slot: Slot, value: Vec<u8>, done: Option<SyncCallback>) -> io::Result<()> {
         let job = |state: &mut State| {
             state.slots.insert(slot, value.clone());
@@ -146,7 +150,9 @@ impl Log {
         self.enqueue(0, job).await
     }
 
-    /// Queues a job once there is capacity. Its changes are visible to readers from then on.
+    /// Queues a job once there is capacity. Its changes are visible to readers from then on. `bytes` is the size of the
+    /// entries that it carries, or 0 without any. `job` updates the in-memory state, and returns the operation for the
+    /// writer and the callback for when that is durable.
     async fn enqueue(
         &self,
         bytes: usize,
@@ -159,11 +165,14 @@ impl Log {
         }
         // The semaphore is closed only if the log is closed or has failed, which is reported below.
         if let Ok(permit) = self.queue.capacity.acquire_many(units).await {
+            // The writer returns the capacity once it has handled the job.
             permit.forget();
         }
 
         let mut state = self.queue.lock_if_open()?;
         let (operation, done) = job(&mut state);
+        // A job that nobody waits for does not wake the writer. It is written with the next batch, or when the log is
+        // idle.
         let awaited = done.is_some();
         state.jobs.push(Job { operation, done, units });
         drop(state);

@@ -82,7 +82,8 @@ impl MemoryDisk {
         lock(&self.state).failing = true;
     }
 
-    /// Plants a fault: a sync returns before its changes are durable. They become durable with the next sync.
+    /// Plants a fault: a sync returns before its changes are durable. They become durable with the next sync. Has no
+    /// effect unless the build has the feature `planted-faults`.
     pub fn acknowledge_before_durable(&self) {
         lock(&self.state).late = crate::planted::COMPILED_IN.then_some(0);
     }
@@ -95,6 +96,8 @@ impl DiskState {
         }
     }
 
+    /// Makes all changes durable. With the planted fault, it does so only for those that the previous sync
+    /// acknowledged.
     fn sync(&mut self) {
         let count = self.late.unwrap_or(usize::MAX);
         self.make_durable(count);
@@ -148,6 +151,8 @@ impl MemoryEngine {
         Ok(())
     }
 
+    /// Locks the disk. Fails if it has crashed since this engine was opened, or if this engine has had an error. Reads
+    /// call it only for that check, and drop the guard.
     fn lock_if_usable(&self) -> io::Result<MutexGuard<'_, DiskState>> {
         let state = lock(&self.disk.state);
         if state.crashes != self.crashes_at_open {

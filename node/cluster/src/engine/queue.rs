@@ -20,16 +20,20 @@ const UNIT_BYTES: usize = 1 << 10;
 /// State shared by the log handles and the writer.
 pub(super) struct Queue {
     state: Mutex<State>,
+    /// Wakes the writer.
     pub(super) wakeup: Notify,
+    /// One permit for each free unit of `CAPACITY_UNITS`.
     pub(super) capacity: Semaphore,
 }
 
 /// The pending jobs, and the state that the log will have once they are done.
 pub(super) struct State {
     pub(super) jobs: Vec<Job>,
+    /// The tail cache: the newest entries of the log.
     pub(super) tail: Tail,
     /// The first and last index in the log.
     pub(super) range: Option<(u64, u64)>,
+    /// The latest metadata values, such as the vote.
     pub(super) slots: BTreeMap<Slot, Vec<u8>>,
     pub(super) closed: bool,
     failure: Option<(io::ErrorKind, String)>,

@@ -71,6 +71,8 @@ impl Codec {
 
     /// Returns the decoded message, or `None` if the bytes were not a valid message. Cancel-safe.
     pub(super) async fn take(&mut self) -> anyhow::Result<Option<ChitchatEnvelope>> {
+        // chitchat's socket skips invalid messages, so only a timeout reveals one. The sockets are then replaced, as in
+        // `encode`.
         let Ok(received) = timeout(TIMEOUT, self.recv_from_plain()).await else {
             *self = Self::open().await?;
             return Ok(None);

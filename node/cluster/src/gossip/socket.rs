@@ -2,6 +2,9 @@
 //!
 //! There is no queue other than the kernel's receive buffer. Datagrams that do not fit are lost, which gossip
 //! tolerates.
+//!
+//! chitchat is the gossip library. Only its own socket can serialize its messages, so `Codec` converts between messages
+//! and bytes. Decoding takes two steps: `feed` submits the bytes, and `take` returns the message.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -23,6 +23,7 @@ const MAX_STATUS_BYTES: usize = 64;
 /// The rest is for static information.
 const MAX_INFO_BYTES: usize = MAX_STATE_BYTES - MAX_HEALTH_BYTES - MAX_STATUS_BYTES;
 
+// The chitchat keys. Those that end in a slash are prefixes, followed by a backend's name or a group's number.
 const NAME: &str = "name";
 const RPC: &str = "rpc";
 const ADMIN: &str = "admin";
@@ -32,6 +33,7 @@ const VERSION: &str = "version";
 const LEARNER: &str = "learner";
 /// The value of the `learner` key on a permanent learner. It is empty on other nodes.
 const PERMANENT: &str = "stays";
+/// The key of the node's `ServingState`.
 const SERVING_STATE: &str = "duty";
 const APPLIED: &str = "applied";
 const HEALTH: &str = "health/";

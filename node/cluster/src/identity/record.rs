@@ -13,6 +13,7 @@ pub(super) struct FileFormat {
     pub(super) format: u32,
 }
 
+/// Four bytes each for the magic bytes, the format version and the checksum.
 const HEADER_BYTES: usize = 12;
 
 impl FileFormat {

@@ -81,6 +81,7 @@ impl History {
             .collect()
     }
 
+    /// Updates since when a node has been in each condition, and derives its health and intent from those durations.
     fn status_of(
         &mut self,
         node: NodeId,
@@ -94,6 +95,7 @@ impl History {
         let Follower { matched, last_response } = follower;
         let is_responsive = leads || last_response.is_some_and(|ago| ago <= response);
         let peer = observation.view.get(&node);
+        // `matched` is the follower's last log index, and `last` is the leader's.
         let is_close = observation.replication.last.saturating_sub(matched) < lag;
         let caught_up = leads || (is_responsive && peer.is_some() && is_close);
         let unreachable = !is_responsive && peer.is_none();
@@ -101,6 +103,7 @@ impl History {
         let draining = serving_state == ServingState::Draining;
 
         let since = self.nodes.entry(node).or_default();
+        // A condition keeps its start time while it holds, and loses it as soon as it does not.
         since.caught_up = caught_up.then(|| since.caught_up.unwrap_or(now));
         since.unreachable = unreachable.then(|| since.unreachable.unwrap_or(now));
         since.draining = draining.then(|| since.draining.unwrap_or(now));

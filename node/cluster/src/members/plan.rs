@@ -1,4 +1,7 @@
 //! Plans the next membership change. It computes a target voter set, and moves towards it if that is currently safe.
+//!
+//! A *spare* is a learner that is ready to vote and intends to stay. During *joint consensus*, Raft has two voter sets,
+//! the old and the new, and needs a majority of each. Node IDs only grow, so the oldest node has the lowest ID.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,6 +132,7 @@ impl PlanInput<'_> {
 
     /// The desired number of voters, rounded down to an odd number.
     fn target_count(&self) -> usize {
+        // For example, 3 and 4 give 3, and 0 gives 1.
         self.voter_count.saturating_sub(1) / 2 * 2 + 1
     }
 

@@ -54,6 +54,7 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: Sn
             }
         }
 
+        // The growth since the newest snapshot: the bodies that were appended, plus a fixed overhead per applied entry.
         let entries = applied_index.unwrap_or(0).saturating_sub(snapshot_index.unwrap_or(0));
         let grown_bytes = log.appended_bytes() - appended_before + entries * ENTRY_OVERHEAD_BYTES;
         if entries > 0 && is_due(grown_bytes, size, snapshot_at.elapsed()) {

@@ -54,6 +54,7 @@ impl<C: RaftTypeConfig> LogStore<C> {
         }
     }
 
+    /// The IDs of the last purged entry and of the last entry. If the log is empty, both are the last purged one.
     async fn state(&self) -> io::Result<LogState<C>> {
         let last_purged_log_id = self.read_slot::<LogIdOf<C>>(Slot::Purged)?;
         let last = match self.log.range()? {
@@ -67,6 +68,7 @@ impl<C: RaftTypeConfig> LogStore<C> {
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
+    /// Reads and decodes a slot: one of the metadata values that are stored beside the entries.
     fn read_slot<T: DeserializeOwned>(&self, slot: Slot) -> io::Result<Option<T>> {
         let bytes = self.log.read(slot)?;
         let parsed = bytes.map(|bytes| postcard::from_bytes(&bytes)).transpose();

@@ -36,6 +36,7 @@ pub enum ChangeError {
 pub fn leader_status<M: RaftStateMachine<Types>>(raft: &Raft<Types, M>) -> Option<(Membership, Replication)> {
     // Clone immediately: Raft's core blocks while the metrics are borrowed (openraft#1238).
     let metrics = raft.metrics().borrow_watched().clone();
+    // Both metrics exist only on the leader. They have each follower's last replicated entry and last response.
     let matched = metrics.replication.as_ref()?;
     let acked_at = metrics.heartbeat.as_ref()?;
 

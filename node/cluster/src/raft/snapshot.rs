@@ -25,6 +25,7 @@ pub struct SnapshotBuilder {
     pub(super) copy: Arc<AppliedState>,
     pub(super) snapshots: SnapshotStore,
     pub(super) newest: LatestSnapshot,
+    /// Where the file is written: on a blocking thread in production, or inline in the simulator, which does not retry.
     pub(super) offload: Offload,
 }
 
@@ -58,6 +59,7 @@ pub(crate) fn store(state: State, meta: SnapshotMetadata, snapshots: &SnapshotSt
     write(&AppliedState { state, meta }, snapshots).map(drop)
 }
 
+/// Writes and commits a snapshot, and opens it for reading. Raft's metadata is stored inside it, as its `position`.
 fn write(applied: &AppliedState, snapshots: &SnapshotStore) -> io::Result<(SnapshotMetadata, SnapshotFile)> {
     let position = postcard::to_stdvec(&applied.meta).map_err(io::Error::other)?;
     let writer = applied.state.write(position, snapshots.begin()?).map_err(io::Error::other)?;
@@ -73,6 +75,7 @@ pub(super) struct Install {
     /// The id of the cluster that the snapshot must belong to. All zeros accepts any cluster.
     pub(super) cluster: [u8; 16],
     pub(super) snapshots: SnapshotStore,
+    /// The hash seed of the restored state's in-memory index.
     pub(super) seed: u64,
 }
 

@@ -30,6 +30,7 @@ const LEASE: Duration = Duration::from_millis(LEASE_MS);
 const VOTE_PERSIST_TIME: Duration = Duration::from_millis(150);
 
 /// Triggers heartbeats and elections until Raft stops. `round_trip` returns the round-trip time to the farthest voter.
+/// `abstention` keeps a voter that has lost log entries from starting elections until it has them again.
 pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
     raft: Raft<C, M>,
     local_id: u64,
@@ -91,6 +92,7 @@ impl Role {
             return Self::Learner;
         }
         let vote = state.vote_ref();
+        // In openraft, a committed vote names an elected leader, and any other vote only a candidate.
         let silent_leader = vote.is_committed().then(|| vote.leader_id().voted_for);
 
         // The slots are in the order of node ids. The leader that went silent does not count for the rank.

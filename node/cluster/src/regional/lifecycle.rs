@@ -1,5 +1,8 @@
 //! Gives each region the regional group that it should have, and sets the rules for groups. Runs on the global leader,
 //! based on the registered nodes and the gossip view.
+//!
+//! `setup.global` is this node's replica of the cluster-wide state, and `setup.global_forward` sends writes to its
+//! leader. The *rules* are the settings that all groups share, such as the partition timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,6 +85,7 @@ fn plan(state: &State, view: &View) -> Vec<RegionCommand> {
         return Vec::new();
     }
 
+    // A node that gossip does not see is `Away`: it cannot vote now, but may return.
     let nodes = state.nodes().all().map(|(id, node)| {
         let peer = view.get(&id);
         NodeFacts {

@@ -2,6 +2,8 @@
 //! group. First, one former voter *lists the sessions*: it publishes the last batch that the group received from each
 //! wallet. It also submits the rows in the group's log. Then every node submits the later rows from its own journals.
 //! See [`tollgate_ratelimit::quota_state::regions::EndedGroup`]. Every step can be repeated, so a restart starts again.
+//!
+//! A group is identified by a `SessionId`. `setup.global` is this node's replica of the cluster-wide state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,6 +43,7 @@ pub(super) async fn run(setup: Arc<Setup>, group: SessionId, stopped: Option<Arc
     };
     match Box::pin(recovered).await {
         Ok(()) => tracing::info!(group = group.0, "the regional group has ended"),
+        // The directory is already gone, so there is nothing to recover.
         Err(_) if !directory.exists() => {}
         Err(error) => tracing::error!(
             group = group.0,
@@ -53,6 +56,7 @@ pub(super) async fn run(setup: Arc<Setup>, group: SessionId, stopped: Option<Arc
 /// If this node was a voter, lists the group's sessions and submits the rows in its log.
 async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalGroup>>) -> io::Result<()> {
     let by = NodeId(setup.peers.local_id());
+    // This node has work only if it was a voter, and no other voter has listed the sessions.
     let is_ours =
         |ended: &EndedGroup| ended.voters.contains(&by) && ended.listed_by.is_none_or(|node| node == by);
     let Some(ended) = record(setup, group).filter(is_ours) else { return Ok(()) };
@@ -61,6 +65,8 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
         Some(stopped) => stopped.consensus.final_state().await,
         None => read_log(setup, group).await,
     };
+    // `copy` is the group's quota state according to this node's log. `ended.reports` is the number of the group's
+    // reports that the global state has applied, so the unreported rows are those that came after them.
     let copy = state.as_ref().ok().map(State::quota);
     let known = copy.and_then(|quota_state| {
         let rows = quota_state.group_state()?.unreported_rows(ended.reports)?;
@@ -85,6 +91,7 @@ async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
     let name = lock(&setup.identity).name();
     let peers = setup.peers.for_group(group.0);
     let directory = setup.directory(group);
+    // The group is opened only to read its log, so its RPC handlers are never served.
     let mut unused = Handlers::default();
     let consensus = Consensus::open(&directory, (name, &setup.member), peers, &mut unused)
         .await
@@ -97,6 +104,7 @@ async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
 async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
     let Some(EndedGroup { sessions, .. }) = wait_for_list(setup, group).await else { return Ok(()) };
     let directory = setup.directory(group);
+    // The machine's boot ID tells the replay whether a reboot may have lost unflushed records.
     let boot = BootId(lock(&setup.identity).boot_id());
     let journals = spawn_blocking(move || unreported_rows(&directory, boot, &sessions))
         .await
@@ -107,7 +115,8 @@ async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
     Ok(())
 }
 
-/// Waits until the group's sessions are listed, or no voter is left to list them.
+/// Waits until the group's sessions are listed, or no voter is left to list them. Returns `None` if the global state
+/// has no record of the group.
 async fn wait_for_list(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
     loop {
         let ended = record(setup, group)?;

@@ -2,6 +2,9 @@
 //! global quota state to the group: they are read from the local replica of the global state and proposed to the group.
 //! *Reports* go from the group to the global log. Both are committed state with sequence numbers, so two concurrent
 //! leaders are harmless.
+//!
+//! `replica` and `forward` read and write the group's own state. `setup.global` and `setup.global_forward` do the same
+//! for the cluster-wide state. `stamp()` is this node's cluster time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,11 +51,13 @@ async fn relay_notices(local_group: &LocalGroup) {
             continue;
         }
 
+        // The group's time never goes backwards, so it may be ahead of this node's.
         let now = stamp().max(replica.with_state(|state| state.quota().now()));
         // A group without any state has received no notices, and its first report is due.
         let (received, is_due) = local_group
             .with_group_state(|group_state| (group_state.notices_applied, group_state.is_due(now)))
             .unwrap_or((0, true));
+        // There are no notices if the global state does not know the group, or if one of the replicas is out of date.
         let pending = local_group.with_global_record(|group| group.notices(received));
         let pending = pending.flatten().unwrap_or(Notices::none(received));
         if is_due || !pending.notices.is_empty() {
@@ -64,6 +69,7 @@ async fn relay_notices(local_group: &LocalGroup) {
 /// Proposes the group's reports to the global log.
 async fn relay_reports(local_group: &LocalGroup) {
     let LocalGroup { id, setup, consensus, .. } = local_group;
+    // The sequence number of the last report that this node has written to the global log.
     let mut sent = 0;
     loop {
         wait_until_leader(local_group, POLL_INTERVAL).await;
@@ -117,6 +123,7 @@ async fn maintain(local_group: &LocalGroup) {
 
         // Notices carry the global leader's time, so a group is only wrong if it is ahead of that too.
         let now = stamp().max(setup.global.with_state(|state| state.quota().now()));
+        // A group that no longer pays for this node's requests is not wanted, and needs no replacement.
         if local_group.is_wanted() && replica.with_state(|state| state.quota().is_ahead_of(now)) {
             tracing::error!(
                 group = id.0,

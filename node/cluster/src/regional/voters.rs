@@ -27,6 +27,7 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
     let started = Instant::now();
     let mut history = None;
     loop {
+        // The node that the global leader chose starts the group as its only voter.
         if local_group.is_bootstrap_node() && raft.is_initialized().await == Ok(false) {
             let members = BTreeMap::from([(setup.peers.local_id(), setup.member.clone())]);
             let _retried = raft.initialize(members).await;
@@ -40,7 +41,8 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
             continue;
         };
 
-        // Find the nodes that may vote.
+        // Find the nodes that may vote. They must be live and announce that they run this group. Nodes that have moved
+        // to another region, or were removed from the cluster (forgotten), must leave.
         let mut view = setup.gossip.peers().borrow().clone();
         view.retain(|_, peer| peer.status.groups.contains_key(&local_group.id.0));
         let mut leaving: BTreeSet<u64> = setup.global.with_state(|state| {
@@ -103,7 +105,8 @@ fn next_learner(membership: &Membership, eligible: &BTreeSet<u64>, view: &View) 
     is_needed.then_some(best)
 }
 
-/// Returns the learners that are ineligible or not needed as voters.
+/// Returns the learners that are ineligible or not needed as voters. Once the group has enough eligible voters, a
+/// learner is needed only if it would bring in another zone.
 fn surplus_learners(membership: &Membership, eligible: &BTreeSet<u64>) -> Vec<u64> {
     let voters: BTreeSet<u64> = membership.voters.iter().flatten().copied().collect();
     let zones: BTreeSet<_> = voters.iter().filter_map(|voter| membership.nodes.get(voter)).collect();

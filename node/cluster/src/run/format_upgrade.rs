@@ -66,7 +66,8 @@ impl FormatUpgrade {
         }
     }
 
-    /// Upgrades the format if all nodes accept it and the cluster's settings are still at revision `expects`.
+    /// Upgrades the format if all nodes accept it and the cluster's settings are still at revision `expects`. Also
+    /// returns `Ok` if it does nothing because some node does not accept the format yet.
     async fn attempt(&self, expects: u64) -> Result<(), String> {
         let format = self.format;
         let responses = self.peer_query.clone().query_all(Bytes::from_static(FORMAT_QUERY), TIMEOUT).await;
@@ -77,6 +78,7 @@ impl FormatUpgrade {
         });
         let accepting: BTreeSet<u64> = peers.chain([self.node]).collect();
 
+        // Apply all committed entries first, so that the check covers a node that has just registered.
         self.forward.catch_up(TIMEOUT).await.map_err(|error| error.to_string())?;
         if !self.replica.with_state(|state| state.nodes().all().all(|(node, _)| accepting.contains(&node))) {
             return Ok(());

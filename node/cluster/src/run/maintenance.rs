@@ -1,5 +1,8 @@
 //! Background tasks of a node: membership reconciliation on the leader, and peer address tracking and certificate
 //! renewal on every node.
+//!
+//! A node is *registered* in the replicated state when it joins, and *forgotten* when it is removed permanently. The
+//! controller makes Raft's own membership follow that registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -36,6 +39,7 @@ const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_hours(1);
 pub(super) struct Controller {
     pub(super) raft: Raft<Types, StateMachine>,
     pub(super) replica: Replica,
+    /// The live nodes according to gossip.
     pub(super) view: watch::Receiver<View>,
 }
 
@@ -56,6 +60,8 @@ impl Controller {
                 continue; // The membership has changed.
             }
 
+            // `wanted` is the desired number of voters, and `preferred` has the nodes that an operator prefers as
+            // voters.
             let (forgotten, wanted, preferred) = self.replica.with_state(|state| {
                 let forgotten: BTreeSet<u64> = state.nodes().forgotten().map(|(node, _)| node).collect();
                 let cluster = state.cluster();
@@ -115,7 +121,8 @@ impl Controller {
         if moved.is_empty() {
             return false;
         }
-        // This is safe because the peer at the new address must still present the node's certificate.
+        // This is safe because the peer at the new address must still present the node's certificate. `true` would keep
+        // removed voters as learners, but this change removes none.
         let change = self.raft.change_membership(ChangeMembers::SetNodes(moved), true);
         log_change("update addresses", &timeout(COMMIT_TIMEOUT, change).await)
     }
@@ -155,8 +162,10 @@ pub(super) async fn track_addresses(
             view.borrow_and_update().iter().map(|(id, peer)| (*id, peer.info.member.address.clone())),
         );
         known.remove(&local_id);
+        // Nodes that gossip does not see are dialed less often after repeated failures.
         peers.set_missing(known.keys().copied().filter(|node| !view.borrow().contains_key(node)).collect());
         peers.set_addresses(known);
+        // These nodes can serve a snapshot without a transfer between regions.
         peers.set_nearby(nodes_in_region(&view.borrow(), local_id));
         let is_closed = tokio::select! {
             view_changed = view.changed() => view_changed.is_err(),

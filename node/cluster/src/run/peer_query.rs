@@ -1,5 +1,8 @@
 //! Queries other nodes for data that is not in the replicated state. Time and response size are limited, and the result
 //! lists the nodes that did not respond.
+//!
+//! A *query* is opaque bytes with one response. A *relayed request* is a client's request that another node must serve,
+//! and has a stream of responses. A *lane* is one of the separate connections to a node.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -63,6 +66,7 @@ impl PeerQuery {
             if query == clock_check::QUERY {
                 return Ok(clock_check::response());
             }
+            // A node that is still starting does not confirm a format: it could yet fail and be rolled back.
             if query == FORMAT_QUERY && handler.get().is_some() {
                 return Ok(Bytes::from(format.to_string()));
             }

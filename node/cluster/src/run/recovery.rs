@@ -24,6 +24,7 @@ impl Node {
     /// Returns the unreachable members that a recovery would remove. Fails if the cluster has a quorum or another node
     /// has a newer log.
     pub async fn lost_members(&self) -> Result<BTreeMap<u64, Member>, String> {
+        // Catching up needs a leader with a quorum, so success proves that no recovery is needed.
         if self.global.forward.catch_up(ELECTION_WAIT).await.is_ok() {
             return Err(
                 "the cluster has a majority; `tollgate node remove` removes individual nodes that are gone"
@@ -66,6 +67,7 @@ impl Node {
         let remaining = members.nodes().filter(|(node, _)| !lost.contains_key(node));
         let remaining = remaining.map(|(node, member)| (*node, member.clone())).collect();
         force_single_voter(&self.global.raft, remaining).await?;
+        // A node that has lost log entries normally stays out of elections. As the only voter, it must elect itself.
         self.global.abstention.clear();
         let caught_up = self.forward().catch_up(WRITE_TIMEOUT).await;
         caught_up.map_err(|error| format!("this node is not the leader yet: {error}"))?;

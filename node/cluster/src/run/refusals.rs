@@ -52,7 +52,8 @@ struct Sample {
 }
 
 impl RecentRefusals {
-    /// Records a wallet's totals. The samples of another wallet are dropped.
+    /// Records the running totals of the wallet with the ID `wallet`. Each wallet counts from its own start, so the
+    /// samples of an earlier wallet are dropped.
     pub(super) fn record(&mut self, totals: RequestTotals, wallet: u64, now: NodeTime) {
         if self.wallet != wallet {
             self.wallet = wallet;

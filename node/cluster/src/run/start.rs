@@ -37,9 +37,12 @@ const JOIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 pub(super) struct Started {
     pub(super) identity: Arc<Mutex<NodeIdentity>>,
     pub(super) member: Member,
+    /// The node's TLS configurations.
     pub(super) keys: Keys,
+    /// The cluster-wide Raft group, as opposed to a regional one.
     pub(super) global: Consensus,
     pub(super) peer_query: PeerQuery,
+    /// The table to which regional groups add their RPC handlers later.
     pub(super) group_handlers: GroupHandlers,
     pub(super) server: Server,
 }
@@ -73,6 +76,7 @@ pub enum StartError {
     Failed(String),
 }
 
+/// Opens the data directory, and restarts, bootstraps or joins, depending on its contents and on `settings.join`.
 pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Result<Started, StartError> {
     // Lets the fault tests switch on a deliberate bug, to prove that they detect it.
     planted::plant();
@@ -83,9 +87,11 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
         zone: settings.zone.clone(),
     };
     let directory = Directory::open(&settings.data).map_err(StartError::Directory)?;
+    // This does nothing unless the directory was just restored from a backup.
     prepare_first_start(&directory, &member).map_err(StartError::Failed)?;
     match NodeIdentity::open(directory).map_err(StartError::Directory)? {
         OpenedDirectory::Existing(identity) => {
+            // Only the node that created the cluster has the CA key in its identity.
             let is_bootstrap_node = identity.encrypted_authority_key().is_some();
             let started = start_services(*identity, member, settings, listener).await?;
             // The previous run may have stopped before it wrote the first entry.
@@ -136,6 +142,7 @@ async fn join_cluster(
     }
 }
 
+/// Starts Raft and the server on the cluster port.
 async fn start_services(
     identity: NodeIdentity,
     member: Member,

@@ -25,6 +25,7 @@ const PREFIX: &str = "snapshot-";
 #[derive(Clone)]
 pub struct SnapshotStore {
     directory: Arc<dyn Directory>,
+    /// Numbers the temporary files.
     next_number: Arc<AtomicU64>,
 }
 
@@ -150,6 +151,7 @@ impl Write for SnapshotWriter {
 
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
+        // The name is empty after `finish`, which hands the file to a `SnapshotFile`.
         if !self.name.is_empty() {
             _ = self.store.directory.remove(&self.name); // On failure, the next startup removes it.
         }

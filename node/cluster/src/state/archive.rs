@@ -169,6 +169,7 @@ impl Archive {
 
     /// Replaces the retention, and removes the segments that expire under it.
     pub(super) fn expire(&mut self, mut retention: Retention) {
+        // `first_hour` is the hour from which the ledger is complete, so it moves past each segment that expires.
         Arc::make_mut(&mut self.segments).retain(|segment| {
             let expires = retention.expires(segment.end_hour);
             if expires {

@@ -49,11 +49,12 @@ pub enum Record {
     Segment(usize, Step),
     /// An operator action other than a resource edit.
     Audit(AuditEntry),
-    /// The amounts that buckets have spent so far.
+    /// The amounts that buckets have spent so far. They extend each bucket's spending history.
     Samples(Vec<(BucketWindow, Amount)>),
     /// Thresholds that buckets have reached.
     Levels(Vec<Level>),
-    /// All warnings up to and including this ID were delivered.
+    /// All warnings up to and including this ID were delivered. An ID is the index of the log entry that created the
+    /// warning, and its number within that entry.
     Delivered((u64, u32)),
     /// Sets the number of days for which segments are kept, and expires older ones. Since format 4.
     Retention(Option<u32>, AuditEntry),
@@ -99,6 +100,7 @@ impl Record {
     pub(super) fn check(&self, format: u32) -> Result<(), Refused> {
         match self {
             Self::Retention(days, _) => retention::check(format, *days),
+            // Without a number of days, only the format is checked.
             Self::Expire => retention::check(format, None),
             Self::OfferReplacements(_) | Self::Replace(_) | Self::Exhausted(_)
                 if format < REPLACEMENT_FORMAT =>
@@ -204,6 +206,7 @@ impl History {
             CROSSED => self.warnings.crossed.extend(chunk.items()?),
             PENDING_WARNINGS => self.warnings.pending.extend(chunk.items::<Warning>()?),
             _ => {
+                // Any other section must hold rows of the closing segment, which follow the `CLOSING` section.
                 let closing = closing.as_mut().ok_or_else(|| chunk.unknown())?;
                 Arc::make_mut(&mut closing.rows).restore_shifted(chunk, ROWS_SHIFT)?;
             }

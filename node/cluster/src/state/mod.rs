@@ -10,6 +10,9 @@
 //!
 //! The code is pure: no clock, disk or randomness. A proposal is validated and then applied atomically, and never
 //! panics. The same proposals produce the same [`snapshot`] bytes on every node.
+//!
+//! The cluster's *data format* is a version number that rises once all nodes support the next one. It decides which
+//! proposals are allowed and how they are applied, so that nodes of different releases stay identical.
 
 pub mod archive;
 mod backup;
@@ -100,7 +103,8 @@ impl State {
         }
     }
 
-    /// Applies the log entry at `index`.
+    /// Applies the log entry at `index`. A refused proposal is a normal outcome, `Applied::Refused`. The only error is
+    /// an entry that switches to a data format that this version does not support.
     pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, UnsupportedFormat> {
         if let Proposal::Bootstrap(bootstrap) = proposal {
             cluster::check_supported(bootstrap.format)?;
@@ -154,6 +158,7 @@ impl State {
 
     /// Fails if a command needs a newer data format than the cluster's.
     fn check_commands_supported(&self, commands: &[Command]) -> Result<(), Refused> {
+        // `Command::Define` sets a budget together with its overrides.
         let needs = |format| Err(Refused::invalid("format", format, "an older one"));
         if !self.supports_regions() && commands.iter().any(|command| matches!(command, Command::Region(_))) {
             return needs("a data format with regional groups");
@@ -173,8 +178,12 @@ impl State {
         let regions = self.nodes.all().map(|(id, node)| (NodeId(id), node.member.region.clone()));
         self.quota.set_node_regions(regions.collect());
         if self.keeps_history() {
+            // This only sets a flag: old ledger rows go to segments instead of being rolled up.
             self.quota.archive_rows();
         }
+        // Older formats keep their older behavior, so that all releases compute the same state from the same log.
+        // `Resizing` decides what a rolling bucket keeps when its limit changes. `LateRefunds` decides whether a job's
+        // refund to a reopened bucket counts in full.
         let keeps_spend = self.has_format(quota::RESIZING_FORMAT);
         self.quota.set_resizing(if keeps_spend { Resizing::KeepsSpend } else { Resizing::KeepsContent });
         let records_refunds = self.has_format(quota::LATE_REFUNDS_FORMAT);
@@ -243,12 +252,14 @@ impl State {
             None => {}
         }
         let created = Cluster::bootstrap(index, bootstrap)?;
+        // The first node has sent no join request, so the cluster ID serves as its request ID.
         let first = Registration { request: bootstrap.cluster, member: bootstrap.first.clone() };
         self.nodes.register(nodes::FIRST_NODE, &first)?;
         self.cluster = Some(created);
         Ok(Applied::Bootstrapped)
     }
 
+    /// Removes a node permanently, and closes its sessions.
     fn forget(&mut self, removal: NodeRemoval) -> Result<Effect, Refused> {
         let applied = self.nodes.forget(removal)?;
         let notifications = quota::forget(&mut self.quota, removal.node, removal.at);

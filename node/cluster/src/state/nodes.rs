@@ -118,6 +118,7 @@ impl Nodes {
         self.forgotten.contains_key(&id)
     }
 
+    /// Registers a node under `id`. A repeated request returns the ID that it got the first time.
     pub(super) fn register(&mut self, id: u64, registration: &Registration) -> Result<Applied, Refused> {
         check(&registration.member)?;
         if let Some((id, _)) = self.known.iter().find(|(_, node)| node.request == registration.request) {
@@ -136,6 +137,8 @@ impl Nodes {
         Ok(Applied::Registered { node: id })
     }
 
+    /// Records a node's new incarnation (run number) and description. Refuses a number that is not higher than the
+    /// known one, unless the announcement is an exact repeat.
     pub(super) fn record_start(&mut self, start: &NodeStart) -> Result<Applied, Refused> {
         let NodeStart { node: id, incarnation, member } = start;
         check(member)?;

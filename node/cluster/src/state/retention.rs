@@ -67,6 +67,7 @@ pub fn check(format: u32, days: Option<u32>) -> Result<(), Refused> {
     }
 }
 
+/// The day that the cutoff should reach: `days` before today, counted from 1970. 0 if everything is kept.
 fn target_day(days: Option<u32>, now: Timestamp) -> u32 {
     days.map_or(0, |days| now.day().saturating_sub(days))
 }

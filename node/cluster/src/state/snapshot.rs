@@ -4,6 +4,8 @@
 //! ```text
 //! header (cluster ID) · metadata (format, log position) · cluster · nodes · resources · history · quota state · end
 //! ```
+//!
+//! A *section* has a number and holds items of one type. It is read back in one or more *chunks*.
 
 use std::io::{Read, Write};
 
@@ -110,6 +112,7 @@ impl State {
         cluster::check_supported(format).map_err(RestoreError::UnsupportedFormat)?;
 
         while let Some(chunk) = reader.chunk()? {
+            // The section numbers below `SECTIONS` (100) belong to the quota state.
             if chunk.section < SECTIONS { quota.restore(&chunk)? } else { state.restore_chunk(&chunk)? }
         }
         state.quota = quota.finish().map_err(RestoreError::Inconsistent)?;

@@ -26,7 +26,7 @@ pub type BucketWindow = (Timestamp, BucketName);
 pub struct Level {
     /// The bucket and its window.
     pub bucket: BucketWindow,
-    /// The highest threshold reached, or 0.
+    /// The highest threshold reached, or 0. In a report of exhaustion, it is the percentage spent, rounded up.
     pub percent: u8,
     /// The amount spent.
     pub spent: Amount,
@@ -91,6 +91,8 @@ impl Warnings {
                 continue;
             }
 
+            // If the limit was raised, this stores a lower percentage without a warning, so the thresholds can warn
+            // again.
             let before = self.crossed.insert(level.bucket.clone(), level.crossed());
             let percent_before = before.map_or(0, |crossed| crossed.percent);
             let is_newly_crossed =
@@ -108,6 +110,7 @@ impl Warnings {
     /// first.
     pub fn is_new_exhaustion(&self, level: &Level) -> bool {
         let Some(crossed) = self.crossed.get(&level.bucket) else { return false };
+        // It is new if the 80 % warning exists for the same limit, and more is spent now than at the last warning.
         let [_, last_before_exhaustion, _] = THRESHOLDS;
         self.pending.len() < MAX_PENDING
             && crossed.allowed == level.allowed

@@ -33,6 +33,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An established connection.
 pub(super) struct Connection {
+    /// The TLS stream, in a wrapper that records its progress and fails when the peer goes silent.
     stream: Monitored<TlsStream<TcpStream>>,
     peer: PeerInfo,
     /// Completes when the server stops, which aborts the connection.
@@ -46,6 +47,7 @@ pub(super) struct PeerInfo {
     pub(super) address: SocketAddr,
     /// The name in the peer's certificate. A joining node has none.
     pub(super) name: Option<NodeName>,
+    /// When a part of a large message last arrived over the connection. Timeouts restart on such progress.
     pub(super) progress: Progress,
 }
 
@@ -120,6 +122,8 @@ impl ConnectionAcceptor {
         tracing::warn!(%address, problem, "a connection to the cluster port was rejected");
     }
 
+    /// Completes the TLS handshake and queues the connection for its service. `permit` counts towards the limit for
+    /// peers. A joining node exchanges it for a permit of the smaller limit for joins.
     async fn handshake(
         &self,
         stream: TcpStream,
@@ -130,6 +134,8 @@ impl ConnectionAcceptor {
         let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         let hello = start.client_hello();
         let tls = self.keys.current();
+        // A wrong cluster ID is only logged here, as a diagnosis. The certificate checks are what reject the
+        // connection.
         let requested = hello.server_name().and_then(requested_cluster);
         if let Some(requested) = requested
             && requested != tls.name.cluster

@@ -86,6 +86,8 @@ impl PeerRelays {
         Some(local_end)
     }
 
+    /// Asks `member` for a tunnel to `node`. The tunnel is an in-memory pipe: what this node writes to `local_end` is
+    /// sent to the member, and the member's responses are later written to `incoming`.
     async fn open_through(&self, member: Target, node: u64) -> Result<OpenTunnel, CallError> {
         let (local_end, remote_end) = duplex(MAX_CHUNK_BYTES);
         let (outgoing, incoming) = split(remote_end);

@@ -1,4 +1,7 @@
 //! The gRPC service for peers: authorizes each call, applies its limits and dispatches it to a handler.
+//!
+//! A `Progress` is the time at which a part of a large message last arrived. `progress::timeout` restarts on each such
+//! arrival, so a slow transfer does not time out while it advances.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -64,6 +67,7 @@ impl PeerService {
             .max_encoding_message_size(MAX_RESPONSE_BYTES);
         let peer = request.extensions().get::<PeerInfo>();
         let connection = peer.map(|peer| peer.progress.clone()).unwrap_or_default();
+        // This connection carries log entries, so its progress also extends the calls that wait for replication.
         if method == Method::Append {
             connection.include_in(&self.handlers.replication);
         }
@@ -82,7 +86,8 @@ impl PeerService {
         }
     }
 
-    /// Finds the method's handler in the group that the call is addressed to.
+    /// Finds the method's handler in the Raft group that the call is addressed to: the regional group in its header, or
+    /// else the global group.
     fn handler(&self, request: &http::Request<Body>, method: Method) -> Result<Option<Handler>, Refusal> {
         let Some(group) = request.headers().get(GROUP_HEADER) else {
             return Ok(self.handlers.get(method).cloned());
@@ -181,6 +186,7 @@ fn request_stream(
     idle_timeout: Option<Duration>,
     connection: Progress,
 ) -> Messages {
+    // The state `open` becomes `None` after an error, which ends the stream.
     Box::pin(stream::unfold(Some((messages, connection)), move |open| async move {
         let (mut messages, connection) = open?;
         let next = match idle_timeout {

@@ -46,6 +46,7 @@ impl RoundTripTimes {
         all.retain(|node, _| round.contains_key(node));
         for (node, rtt) in round {
             let samples = all.entry(*node).or_default();
+            // A ping without a response is `None`, and adds no sample.
             samples.extend(rtt);
             samples.drain(..samples.len().saturating_sub(SAMPLES));
         }

@@ -55,6 +55,7 @@ impl Server {
         let Setup { keys, handlers, is_member, join_hooks } = setup;
         let address = listener.local_addr()?;
         let stop = watch::Sender::new(false);
+        // These queues only hand established connections to the services. The limits on connections are in `accept`.
         let (to_peers, peers) = mpsc::channel(16);
         let (to_joiners, joiners) = mpsc::channel(1);
         let queues = ServiceQueues { peers: to_peers, joiners: to_joiners };

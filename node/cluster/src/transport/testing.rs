@@ -87,6 +87,7 @@ pub(crate) async fn slow_link(to: SocketAddr, max_bytes: u64) -> SocketAddr {
     address
 }
 
+/// Copies up to `max_bytes` slowly, and then keeps the connection open without sending anything.
 async fn carry(from: OwnedReadHalf, mut to: OwnedWriteHalf, max_bytes: u64) {
     let mut from = from.take(max_bytes);
     let mut packet = vec![0; PACKET_BYTES];

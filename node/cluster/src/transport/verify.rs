@@ -21,6 +21,7 @@ use crate::identity::{ClusterId, NodeName};
 #[derive(Debug)]
 pub(super) struct PeerClientVerifier {
     pub(super) cluster: ClusterId,
+    /// webpki's verifier of the certificate chain.
     pub(super) chain: Arc<dyn ClientCertVerifier>,
 }
 
@@ -73,6 +74,8 @@ impl TrustServer for JoinTokenVerifier {
         _ocsp: &[u8],
     ) -> Result<(), Error> {
         let PeerChain { leaf, intermediates, now } = presented;
+        // A joining node has no CA certificate yet. The server sends it in its chain, and the token's fingerprint
+        // identifies it.
         let authority = intermediates.iter().find(|presented| Fingerprint::of(presented) == self.fingerprint);
         let Some(authority) = authority else {
             let error = Error::InvalidCertificate(CertificateError::UnknownIssuer);

@@ -25,7 +25,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 type Rows = Vec<(RowKey, Row)>;
 
-/// Settles all earlier sessions. Retries without a time limit.
+/// Settles the sessions that the quota state still has open for this node, and removes all old journals. `forward`
+/// sends writes to the leader. Retries without a time limit.
 pub(super) async fn recover(
     forward: Forward,
     earlier: Vec<UnfinishedSession>,
@@ -40,6 +41,8 @@ pub(super) async fn recover(
                 "the journal from before the restart is missing: its leases count as spent"
             );
         }
+        // `batches` report the usage in the journal. `pending_close` has the amounts that closing the session will
+        // forfeit: they count as spent, because nothing proves that they are unspent.
         let (batches, pending_close) = match settle_previous_session(unfinished, replayed) {
             Ok(settlement) => settlement,
             Err(error) => {
@@ -81,6 +84,7 @@ pub(crate) fn unreported_rows(
     Ok(unreported)
 }
 
+/// Writes one batch of an earlier session. A rejection is only logged.
 async fn report_batch(forward: &Forward, batch: Batch) {
     let session = batch.session;
     let sequence = batch.sequence;

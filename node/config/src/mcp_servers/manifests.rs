@@ -23,6 +23,7 @@ const MAX_SOCKET_BYTES: usize = 107;
 /// Collects the servers of several files.
 #[derive(Default)]
 pub(crate) struct Converter {
+    /// The route's `backendRefs`, one for each valid server.
     references: Vec<Value>,
     names: BTreeSet<String>,
 }
@@ -37,6 +38,7 @@ impl Converter {
             // One invalid reference would make the whole route invalid, so each is checked alone.
             let manifests = documents(&objects);
             let trial = manifests.clone() + &route(std::slice::from_ref(&reference));
+            // The trial needs no file name and no variables.
             let (_, trial_problems) = tollgate_crds::parse("", &trial, &|_| None);
             let error = match trial_problems.into_iter().next() {
                 Some(problem) => Some(EntryError::new(problem.field, problem.expected)),
@@ -86,6 +88,7 @@ fn convert(Server { name, transport, include_tools, exclude_tools, .. }: &Server
     let mut reference = json!({"name": name, "group": "gateway.envoyproxy.io", "kind": "Backend"});
     let mut objects = Vec::new();
     let mut annotations = BTreeMap::new();
+    // What a Backend has no field for goes into its annotations: the transport, and the Secret with further headers.
     let endpoint = match transport {
         Transport::Stdio(program) => {
             annotations.insert(MCP_TRANSPORT_ANNOTATION, "stdio".to_owned());

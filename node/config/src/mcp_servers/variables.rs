@@ -12,7 +12,7 @@ use crate::files::{FileError, read_text};
 #[derive(Clone)]
 pub(super) struct Variables<'a> {
     workspace: PathBuf,
-    /// The file is in an editor's directory.
+    /// Whether the file is in an editor's directory, such as `.vscode`.
     is_editors: bool,
     /// VS Code's `inputs`.
     inputs: &'a Value,
@@ -53,7 +53,8 @@ impl<'a> Variables<'a> {
         Self { workspace, is_editors, inputs, environment, from_file: BTreeMap::new() }
     }
 
-    /// An editor starts its servers in the workspace.
+    /// The directory in which a server starts, given its entry's `cwd`. An editor starts its servers in the workspace,
+    /// so for an editor's file `cwd` is relative to that.
     pub(super) fn working_directory(&self, cwd: Option<String>) -> Option<PathBuf> {
         if self.is_editors {
             Some(self.workspace.join(cwd.unwrap_or_default()))
@@ -118,7 +119,8 @@ impl<'a> Variables<'a> {
     }
 }
 
-/// Rewrites `$NAME` and `Bearer $NAME`, as Gemini CLI's files have them. Any other `$` is literal.
+/// Rewrites `$NAME` and `Bearer $NAME`, as Gemini CLI's files have them, to use `${NAME}`. Returns `None` for any other
+/// value, whose `$` is literal.
 pub(super) fn add_braces(value: &str) -> Option<String> {
     let (prefix, name) = value.split_once('$').filter(|(prefix, _)| matches!(*prefix, "" | "Bearer "))?;
     let is_name = name.starts_with(|first: char| first.is_ascii_uppercase())

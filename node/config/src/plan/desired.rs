@@ -3,6 +3,8 @@
 //!
 //! A path is *given* if it is among this node's `-f` arguments now. A file *has loaded* if a stored resource came from
 //! it. A *provider copy* is a stored copy of the resources that a node generates from an API key in its environment.
+//!
+//! `self.resources` is what the files define, while a parameter named `resources` is what the store has now.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::path::Path;
@@ -52,7 +54,8 @@ pub(super) struct DesiredState {
 }
 
 impl DesiredState {
-    /// Adds the resources and the problems of one file.
+    /// Adds the resources and the problems of one file. `known` has the documents that need no parsing because they are
+    /// stored already, and `variable` looks up environment variables.
     pub(super) fn read(
         &mut self,
         file: &FileText,
@@ -82,6 +85,7 @@ impl DesiredState {
             found.push(unreadable(file, "an empty file"));
         }
 
+        // The names of the resources that the problems in `found` reject.
         let rejected = rejected(&found);
         if !rejected.is_empty() {
             let stored =
@@ -94,6 +98,7 @@ impl DesiredState {
             }
         }
         self.rejected_resources.extend(rejected);
+        // For an `mcpServers` file, `server_list` has the problems of the servers that were skipped.
         self.problems.extend(found.into_iter().chain(file.server_list.iter().flatten().cloned()));
         for resource in loaded {
             self.add(resource, resources);
@@ -154,6 +159,7 @@ impl DesiredState {
             if has_moved {
                 self.moved += 1;
             }
+            // A moved document is treated as unknown, so that it is parsed again and gets its new line number.
             let needs_new_line = has_moved && self.moved <= MAX_MOVED;
             (document, if needs_new_line { None } else { known })
         });

@@ -1,6 +1,9 @@
 //! Classifies a row: what does it charge for? FOCUS has no column for the token type, so the type is read from the
 //! clouds' descriptions, such as Azure's `gpt-4o-0806-Inp-glbl`, AWS's `USE1-NovaPro-output-tokens` and Google's
 //! `Gemini 2.5 Flash Input Text Caching`.
+//!
+//! FOCUS is the FinOps Open Cost and Usage Specification, the common format of the clouds' billing exports. A `Record`
+//! is one row of such an export.
 
 use super::values::Decimals;
 use super::{Column, Record};
@@ -134,6 +137,7 @@ impl<'a> Charge<'a> {
     /// Adds the charge to an invoice, as one line.
     pub(super) fn add_to(&self, invoice: &mut Invoice, day: Day, total: Total) {
         let item = self.item();
+        // Without a model ID, the line keeps the whole description, in which the model is searched for later.
         let is_named = item != Item::Fee && !self.model_id.is_empty();
         let model = if is_named { self.model_id.to_owned() } else { self.full_description() };
 
@@ -156,6 +160,7 @@ impl<'a> Charge<'a> {
     }
 
     /// How the ledger identifies the key: Google's projects and Azure's resources by name, and AWS's roles by account.
+    /// `None` if the row names no key.
     fn identity(&self) -> Option<String> {
         // The account is the fifth field of an ARN: `arn:aws:iam::123456789012:role/name`.
         let name = match self.key.split(':').nth(4) {
@@ -171,6 +176,7 @@ impl<'a> Charge<'a> {
         parts.join(": ")
     }
 
+    /// The lower-case words of the description and the meter.
     fn words(&self) -> Vec<String> {
         words(&format!("{} {}", self.description, self.meter))
     }
@@ -204,6 +210,7 @@ pub(super) fn in_pricing_units(record: &Record<'_>, quantity: f64, mut decimals:
     let is_in_millions = record.get(Column::ServiceName).contains("Bedrock Edition")
         && record.get(Column::PricingUnit).eq_ignore_ascii_case("units")
         && cost >= quantity * MIN_USD_PER_MILLION;
+    // `block` is the number of tokens that one unit of `quantity` stands for, such as 1,000.
     let block = match positive(Column::BlockSize) {
         Some(size) => size,
         None if is_in_millions => 1e6,
@@ -235,6 +242,7 @@ fn unit_size(unit: &[String], text: &[String]) -> f64 {
         "m" | "million" => Some(1e6),
         _ => None,
     };
+    // `1,000,000` arrives as the words `1`, `000` and `000`, which are joined again.
     let digits: String = unit
         .iter()
         .filter(|word| word.bytes().all(|byte| byte.is_ascii_digit()))

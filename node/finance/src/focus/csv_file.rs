@@ -22,6 +22,7 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
     let mut skipped = 0;
     // Excel reads, and some programs write, a first line such as `sep=;`.
     while header_line.trim_ascii().is_empty() || header_line.starts_with(b"sep=") {
+        // Count the line that is being skipped. In the first round, none has been read yet.
         skipped += u64::from(!header_line.is_empty());
         header_line.clear();
         if input.read_until(b'\n', &mut header_line).map_err(|error| error.to_string())? == 0 {
@@ -34,12 +35,14 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
         .into_iter()
         .max_by_key(|separator| header_line.split(|byte| byte == separator).count())
         .unwrap_or(b',');
+    // With another separator than the comma, the file may have decimal commas. That is learned from its numbers.
     let mut decimals = if separator == b',' { Decimals::POINT } else { Decimals::default() };
     let mut reader =
         ReaderBuilder::new().delimiter(separator).flexible(true).from_reader(header_line.chain(input));
 
     let header = reader.byte_headers().map_err(|error| error.to_string())?.clone();
     let names: Vec<_> = header.iter().map(String::from_utf8_lossy).collect();
+    // For each column that is needed, its index in this file, or `None` if the file lacks it.
     let positions = sums.positions(&names.iter().map(|name| &**name).collect::<Vec<_>>())?;
 
     let mut row = ByteRecord::new();
@@ -47,7 +50,8 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
     for number in skipped + 2.. {
         let at_row = |error: String| format!("row {number}: {error}");
 
-        // The limit applies to each row anew.
+        // The limit applies to each row anew. The reader's input is the header line chained with the rest of the file,
+        // which has the limit.
         let (_, limited) = reader.get_mut().get_mut();
         limited.set_limit(MAX_ROW_BYTES);
         let has_row = reader.read_byte_record(&mut row).map_err(|error| at_row(error.to_string()))?;

@@ -27,6 +27,7 @@ pub(super) fn read(file: File, sums: &mut Sums) -> Result<(), String> {
     let reader = SerializedFileReader::new(file).map_err(invalid)?;
     let schema = reader.metadata().file_metadata().schema();
     let fields = schema.get_fields();
+    // For each `Column`, its index in this file, or `None` if the file lacks it.
     let positions = sums.positions(&fields.iter().map(|field| field.name()).collect::<Vec<_>>())?;
 
     let needed = positions.iter().flatten().map(|index| Arc::clone(&fields[*index])).collect();

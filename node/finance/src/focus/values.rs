@@ -48,6 +48,7 @@ impl Decimals {
         };
 
         let (whole, fraction) = text.split_once(point).unwrap_or((&text, ""));
+        // The thousands separator is whichever of `.` and `,` is not the decimal one.
         let group = other(point);
         let number = if point == '.' && !whole.contains(group) {
             text.parse::<f64>()
@@ -84,7 +85,8 @@ fn are_thousands(text: &str, separator: char) -> bool {
         && groups.all(|group| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// The sign that parentheses give, and the text without a currency symbol and spaces.
+/// Returns a sign and the bare number. The sign is -1 for a number in parentheses, as accountants write a negative one.
+/// `$`, apostrophes and spaces (also non-breaking ones) are removed, and a Unicode minus becomes `-`.
 fn strip_formatting(text: &str) -> (f64, Cow<'_, str>) {
     if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".,-+".contains(&byte)) {
         return (1.0, text.into());
@@ -102,7 +104,8 @@ pub(super) struct Dates {
 }
 
 impl Dates {
-    /// The UTC day of a time. `first_of_month` tells `3/4/2026` from `4/3/2026`. An error is what was expected.
+    /// The UTC day of a time. `first_of_month` is the row's `BillingPeriodStart`, whose month tells `3/4/2026` from
+    /// `4/3/2026`. An error describes what was expected.
     pub(super) fn day(&mut self, text: &str, first_of_month: &str) -> Result<Day, &'static str> {
         if let Some((last_text, day)) = &self.last
             && last_text == text

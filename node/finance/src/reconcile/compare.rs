@@ -6,6 +6,10 @@
 //! The causes are the fields of [`Causes`]. *Bypass* is traffic that did not pass the gateway. A day is *open* while
 //! the provider may still add usage to it. An *estimate* is usage that the ledger has for a request whose response
 //! reported none.
+//!
+//! *Ours* is the ledger's side and *theirs* the provider's. A `PerType` has one value for each token type. A model's
+//! *family* is its name without a date or a version. An *identity* is how the ledger names a credential: `key-` and the
+//! last characters of an API key, or a cloud's project, resource or account.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +63,7 @@ pub(super) fn compare(
         recorded.usage.keys().map(|(_, model)| &**model).filter(|model| *model != SEARCH).collect();
     let finder = Finder::new(families.into_iter());
     let is_foreign = foreign_keys(recorded, invoice);
+    // Caches the family for each model name or description on the invoice.
     let mut names: BTreeMap<&str, String> = BTreeMap::new();
 
     for line @ InvoiceLine { day, model, key, item, nano_usd, .. } in &invoice.lines {
@@ -87,6 +92,8 @@ pub(super) fn compare(
         }
     }
 
+    // Split each pair's difference. What was billed beyond the ledger is assigned afterwards, because that depends on
+    // the days before.
     let mut excesses = BTreeMap::new();
     for ((model, day), pair) in &mut pairs {
         pair.line.day = date_of(*day).to_string();

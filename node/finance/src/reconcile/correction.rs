@@ -1,6 +1,9 @@
 //! Suggests a PriceList that corrects the ledger's prices to those that the provider has billed.
 //!
 //! Prices are in nano-dollars per million tokens.
+//!
+//! *Ours* is the ledger's side and *theirs* the provider's. `scale(a, b, c)` is `a * b / c`, rounded. `NANO_USD` is one
+//! billion, and also serves as the denominator of factors in billionths.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +26,7 @@ const PRICE_STEP: i64 = 1_000;
 /// The limit of a PriceList for the backends and the models of an entry.
 const MAX_NAMES: usize = 64;
 
-/// The days of one model on which its price differs.
+/// The sums over the days of one model on which its price differs.
 #[derive(Default)]
 struct Sample {
     first_day: Option<Day>,
@@ -101,6 +104,7 @@ pub(super) fn price_list(
         let backends: BTreeSet<_> = sources.iter().map(|source| &source.backend).collect();
         let backends: Vec<_> = backends.into_iter().filter(exists).take(MAX_NAMES).collect();
         let models: BTreeSet<_> = sources.iter().map(|source| &source.sent_model).collect();
+        // A name with `*` is left out, because a PriceList would read it as a pattern.
         let models: Vec<_> = models.into_iter().filter(|name| !name.contains('*')).take(MAX_NAMES).collect();
 
         let price = current_price(snapshot, &sample.ours, today);

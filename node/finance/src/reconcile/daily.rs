@@ -18,8 +18,10 @@ use super::invoice::{Day, date_of, format_dollars, today};
 use super::report::{AccountReport, Amounts, Causes, Comparison, ReportLine};
 use super::{Reconciler, fetch};
 
+/// How often the thread checks whether a comparison is due.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// This many closed days are compared, in case the provider corrects them.
+/// This many closed days are compared, in case the provider corrects them. A day is closed once the provider adds no
+/// more usage to it.
 const CHECKED_DAYS: Day = 7;
 /// The delay before a failed comparison is repeated.
 const RETRY_MS: u64 = 15 * 60_000;
@@ -40,6 +42,7 @@ pub struct Checks(Mutex<BTreeMap<String, Arc<Check>>>);
 
 /// The state of the comparison thread.
 struct Checker {
+    /// Gives access to the ledger and the cluster.
     archiver: Arc<Archiver>,
     webhook: Option<Arc<Webhook>>,
     checks: Arc<Checks>,
@@ -86,8 +89,12 @@ impl Checks {
 }
 
 impl Checker {
+    /// Compares each account that is due, and delivers the alerts. An account is due once per day, after its
+    /// configuration has changed, and `RETRY_MS` after a failure.
     fn tick(&mut self, snapshot: &Snapshot) -> Result<(), String> {
         let is_leader = self.archiver.setup.cluster.node().is_leader();
+        // `daily` is an account's alert threshold, and enables the comparison. A node that is not the leader has no
+        // accounts to compare, so it drops all results.
         let accounts =
             || snapshot.billing_accounts.iter().filter(|account| is_leader && account.daily.is_some());
         self.checks.lock().retain(|_, check| accounts().any(|account| *account == check.account));

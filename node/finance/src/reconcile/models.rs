@@ -22,8 +22,9 @@ const VARIANTS: [&str; 16] = [
 /// Words of a model's ID that descriptions leave out.
 const OMITTED: [&str; 3] = ["instruct", "preview", "exp"];
 
-/// A model's name without a reseller's prefix, a date or a version. An interrupted request has only the alias, and
-/// reports may list a model under either.
+/// A model's family: its name without a reseller's prefix, a date or a version. For example,
+/// `us.anthropic.claude-sonnet-4-20250514-v1:0` gives `claude-sonnet-4`. Families are compared because an interrupted
+/// request has only the undated alias, and reports may list a model under either name.
 pub(super) fn family(model: &str) -> String {
     let lower_case = model.to_ascii_lowercase();
     let mut name = lower_case.rsplit('/').next().unwrap_or_default();
@@ -54,6 +55,8 @@ pub(crate) fn words(text: &str) -> Vec<String> {
     let mut last = ' ';
     for next in text.chars() {
         if next.is_alphanumeric() {
+            // A word ends at punctuation, between a letter and a digit, and before a capital that follows a small
+            // letter.
             let continues = last.is_alphanumeric()
                 && last.is_numeric() == next.is_numeric()
                 && !(last.is_lowercase() && next.is_uppercase());

@@ -40,8 +40,9 @@ pub(super) struct Metered {
     pub(super) nano_usd: i64,
     pub(super) requests: u64,
     pub(super) tokens: PerType<u64>,
-    /// The parts that the provider did not report.
+    /// The part of `requests` whose usage the provider's response did not report, or whose outcome is unknown.
     pub(super) estimated_requests: u64,
+    /// The part of `tokens` that was recorded for those requests.
     pub(super) estimated_tokens: PerType<u64>,
     pub(super) sources: BTreeSet<Source>,
 }
@@ -82,6 +83,8 @@ impl Recorded {
         let mut recorded = Self::default();
         for line in &found.lines {
             let mut values = line.values();
+            // These follow `COLUMNS`. The three model names are the one that the client requested, the one that was
+            // sent to the backend, and the one that the provider billed. `source` says where the price came from.
             let [team, backend, account, requested, sent, billed, source] =
                 COLUMNS.map(|_| values.next().unwrap_or_default());
 
@@ -107,6 +110,7 @@ impl Recorded {
             let (first_hour, _) = line.hours;
             let day = first_hour / 24;
             let metered = recorded.usage.entry((day, family(billed))).or_default();
+            // Provisioned throughput was bought in advance.
             metered.add(&row, source != PriceSource::Provisioned.name());
             metered.sources.insert(Source {
                 backend: backend.to_owned(),

@@ -45,6 +45,7 @@ where
     Box::pin(opened.flatten_stream())
 }
 
+/// Encodes the requests, and counts them in `sent`.
 fn requests<S>(input: S, sent: Arc<AtomicU64>) -> impl Stream<Item = Bytes> + Send + 'static
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
@@ -69,8 +70,11 @@ fn with_response_timeout<'s>(
     responses: stream::BoxStream<'static, Result<Bytes, CallError>>,
     outstanding: Outstanding,
 ) -> BoxStream<'s, RpcResult<AppendResult<Types>>> {
+    // The state `open` becomes `None` after an error, which ends the stream.
     Box::pin(stream::unfold(Some((responses, outstanding)), move |open| async move {
         let (mut responses, mut outstanding) = open?;
+        // The timeout restarts whenever a part of a large message arrives over this connection, so a slow link is no
+        // failure.
         let connection = client.peers.progress(&client.target);
         let error = loop {
             // Checked before the wait, so that a request sent during the wait still gets a full timeout.

@@ -83,6 +83,7 @@ impl Download {
     ) -> Result<SnapshotFile, CallError> {
         let request = stream::once(ready(pack(&self.request)));
         let mut messages = peers.stream(source, Method::Fetch, request, CHUNK_TIMEOUT).await?;
+        // The timeout restarts whenever a part of a large message arrives over this connection.
         let connection = peers.progress(source);
         while let Ok(Some(message)) = progress::timeout(&[&connection], CHUNK_TIMEOUT, messages.next()).await
         {
@@ -121,6 +122,7 @@ pub(super) fn serve(handlers: &mut Handlers, context: &HandlerContext) {
         let first =
             messages.next().await.ok_or_else(|| Refusal::malformed("the fetch request is missing"))?;
         let mut request: FetchRequest = unpack(&first?)?;
+        // A new download may get a newer snapshot. A resumed one must continue with the same snapshot.
         if request.parts == 0 {
             request.of.meta = snapshot_at_least(&context, &request.of.meta).await?;
         }
@@ -153,6 +155,7 @@ fn remaining_chunks(
 ) -> Result<Messages, Refusal> {
     let file = snapshots.snapshot(position_of(&meta)).map_err(Refusal::failed)?;
     let header = chunks::encode_header(&TransferHeader { vote, meta, bytes: file.length() });
+    // The slot for a read error is never inspected: the stream then ends without a trailer, which the receiver notices.
     let chunks = chunk_stream(file, SharedError::default()).skip(parts);
     Ok(stream::once(ready(header)).chain(chunks).map(Ok).boxed())
 }

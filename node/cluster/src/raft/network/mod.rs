@@ -5,6 +5,9 @@
 //!  heartbeats ─── AppendOnce ────────▶  Heartbeat ◀── Vote, PreVote, TransferLeader
 //!  snapshots ──── Offer, Fetch ──────▶  Snapshot
 //! ```
+//!
+//! The middle column has the RPC methods. The right one has the *lanes*: separate connections to the same node, so that
+//! large messages cannot delay heartbeats and votes.
 
 mod append;
 mod chunks;
@@ -159,6 +162,7 @@ impl RaftNetworkV2<Types> for RaftClient {
             // A heartbeat stream has a single message, so a unary call is cheaper.
             Lane::Heartbeat => stream_append_sequential(self, input, option),
             Lane::Log | Lane::Snapshot | Lane::Control | Lane::Relay(_) => {
+                // For a replication stream, openraft's time limit is one heartbeat interval.
                 let responses = append::stream(self, input, option.hard_ttl());
                 Box::pin(std::future::ready(Ok(responses)))
             }

@@ -7,6 +7,8 @@
 //!
 //! Any node can be the source, because a snapshot contains only committed entries. A transfer continues across a leader
 //! change.
+//!
+//! In openraft, a *vote* is a term and the node that leads or campaigns in it, so it also identifies a leader.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -48,6 +50,7 @@ pub(super) async fn send(client: &RaftClient, offer: &Offer) -> Result<SnapshotR
     loop {
         let response =
             client.peers.call(&client.target, Method::Offer, pack(offer), Method::Offer.deadline()).await?;
+        // The follower responds with its vote once it is done, and with `None` while the transfer is still running.
         if let Some(vote) = unpack(&response)? {
             return Ok(SnapshotResponse::new(vote));
         }
@@ -105,6 +108,8 @@ impl OfferReceiver {
         *transfer = Some(Transfer { vote: offer.vote, task });
     }
 
+    /// Tries the sources in order, and installs the first snapshot that arrives. If all fail, the next offer starts
+    /// again.
     async fn download_and_install(self: Arc<Self>, offer: Offer) {
         let HandlerContext { raft, snapshots, peers, region, .. } = &self.context;
         let spans_regions = offer.meta.last_membership.nodes().any(|(_, member)| member.region != *region);
@@ -120,6 +125,7 @@ impl OfferReceiver {
                 }
             };
             tracing::info!(node = source.node, bytes = snapshot.length(), "downloaded a snapshot");
+            // The leader may have changed during the download, so use the vote of the latest offer.
             let vote = lock(&self.transfer).as_ref().map_or(offer.vote, |transfer| transfer.vote);
             // A snapshot from a later term implies a newer leader, which will send its own offer.
             if position_of(&meta).term <= vote.leader_id().term {

@@ -1,4 +1,6 @@
 //! The server side of the Raft RPCs.
+//!
+//! In openraft, a *vote* is a term and the node that leads or campaigns in it. Every Raft request carries one.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, future, stream};
@@ -28,17 +30,20 @@ pub struct HandlerContext {
     pub peers: Peers,
     /// This node's region.
     pub region: String,
-    /// Whether this node may vote.
+    /// Keeps this node from voting until it has regained the log entries that it lost.
     pub abstention: Abstention,
 }
 
 /// Registers the handlers for all Raft RPCs.
 pub fn serve(handlers: &mut Handlers, context: &HandlerContext) {
+    // Let the server and the clients record the progress of log entries in one place. Calls that wait for replication
+    // extend their timeouts while there is progress.
     handlers.replication = context.peers.replication().clone();
     serve_entries(handlers, &context.raft);
     serve_votes(handlers, context);
     offer::serve(handlers, context);
     fetch::serve(handlers, context);
+    // Leaders of older versions push their snapshot instead of offering it.
     handlers.streaming_with(Method::Snapshot, context.clone(), |context, caller, messages| async move {
         let (header, file) = snapshot::receive(messages, &context.snapshots).await?;
         check_sender(caller, &header.vote)?;

@@ -42,6 +42,7 @@ pub(super) async fn send(
         let mut responses = client.peers.stream(&client.target, Method::Snapshot, messages, within).await?;
         responses.next().await.unwrap_or_else(|| Err(CallError::broken("no response to the snapshot")))
     };
+    // The timeout restarts whenever a part of a large message arrives over the connection.
     let response = progress::timeout(&[&client.peers.progress(&client.target)], within, response).await;
     let response = response.unwrap_or(Err(CallError::TimedOut { within }));
     if let Some(error) = lock(&read_error).take() {
@@ -101,6 +102,7 @@ fn to_streaming_error(error: RPCError<Types>) -> StreamingError<Types> {
         RPCError::Timeout(error) => error.into(),
         RPCError::Unreachable(error) => error.into(),
         RPCError::Network(error) => error.into(),
+        // This variant holds an empty enum, so it cannot occur.
         RPCError::RemoteError(error) => match error.source {},
     }
 }
@@ -138,11 +140,13 @@ async fn next_message(messages: &mut Messages) -> Result<Message, Refusal> {
     chunks::decode(&message)
 }
 
+/// Appends a chunk. Takes and returns the writer, so that it can move to a blocking thread and back.
 pub(super) fn write(mut writer: SnapshotWriter, bytes: &[u8]) -> io::Result<SnapshotWriter> {
     writer.write_all(bytes)?;
     Ok(writer)
 }
 
+/// Runs file I/O for an incoming snapshot on a blocking thread.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Refusal> {

@@ -1,5 +1,9 @@
 //! Replaces the journal's file with one that starts from a copy of the state. Requests continue meanwhile: their
 //! records go to the old file, and are copied to the new one just before it takes over.
+//!
+//! The `Log` is the journal's in-memory part, which `self.lock()` locks. A *frame* is one encoded record. While a
+//! checkpoint runs, `Log::since_checkpoint` collects the new frames. An invalid record resets it to `None`, which
+//! invalidates the checkpoint. A *broken* journal has had an error, and writes nothing until a checkpoint succeeds.
 
 use std::io;
 use std::sync::PoisonError;
@@ -25,7 +29,8 @@ impl Journal {
         }
     }
 
-    /// Continues under a new session; see `JournalState::resumed`. If the new file cannot be written, the journal is
+    /// Continues under the new session `opened`. `last` says what became of the old session's last batch, which decides
+    /// the usage that is carried over; see `JournalState::resumed`. If the new file cannot be written, the journal is
     /// broken until a later checkpoint succeeds. Blocks.
     pub(in crate::wallet) fn resume(&self, opened: Opened, last: LastBatch) {
         self.checkpoint(|| {
@@ -44,10 +49,12 @@ impl Journal {
     /// Writes a new file from the state that `start` returns. No flush runs meanwhile.
     pub(super) fn checkpoint(&self, start: impl FnOnce() -> JournalState) {
         let _alone = self.flushing.write().unwrap_or_else(PoisonError::into_inner);
+        // A checkpoint counts as a running flush, so that request threads leave their writes to a background thread.
         let replaced = self.while_flushing(Flush::Periodic, || self.replace_file(&start()));
         if let Err(error) = replaced {
             self.set_failure(&error);
             let mut log = self.lock();
+            // Drop the pending frames. Their records are in the log's state, which the next checkpoint stores.
             log.since_checkpoint = None;
             log.unwritten.clear();
         }
@@ -82,6 +89,7 @@ impl Journal {
         drop(file);
 
         self.lock().since_checkpoint = None;
+        // Write the records that were appended since the switch.
         self.write();
 
         file::sync_directory(&self.directory)?;

@@ -59,6 +59,7 @@ impl Draft {
 impl JournalFile {
     /// Writes and empties the buffer.
     pub(super) fn write_buffer(&mut self) -> io::Result<()> {
+        // Both descriptors append to the same file, so either would do.
         let mut file = &*self.descriptors[0];
         let written = file.write_all(&self.buffer);
         match written {
@@ -72,7 +73,8 @@ impl JournalFile {
         written
     }
 
-    /// The descriptor to use for this kind of flush.
+    /// The descriptor to use for this kind of flush. There are two kinds: the periodic flush, and the one before a
+    /// batch is sent to the leader.
     pub(super) fn descriptor(&self, kind: Flush) -> Arc<File> {
         Arc::clone(&self.descriptors[kind as usize])
     }

@@ -3,6 +3,9 @@
 //! A write to the page cache is cheaper than waking another thread, so a worker normally writes itself, and takes the
 //! records of all other requests along. But a file system may block writes while it flushes the file. During that time
 //! a background thread writes, and only the requests that have a new record wait for it.
+//!
+//! A *worker* is a thread that serves requests. A record is *appended* once it is in the `Log`, the journal's in-memory
+//! part, *written* once it is in the file, and *flushed* once it is on the disk.
 
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;
@@ -112,6 +115,7 @@ impl Drop for PendingWrite {
             return;
         }
         let log = self.journal.lock();
+        // A drop cannot await. Unlike `poll`, it writes on this thread even during a flush, unless the disk is slow.
         if log.was_slow || log.flushing_for().is_some_and(|elapsed| elapsed > SLOW_FLUSH) {
             self.write_in_background(log);
             return;

@@ -27,7 +27,8 @@ struct PreviousJournal {
 
 impl PreviousJournals {
     /// Reads all journal files, and creates the directory if it is missing. An unreadable file is set aside, and its
-    /// leases are forfeited.
+    /// leases count as spent. `boot` identifies the machine's current boot: a journal from an earlier boot may have
+    /// lost its unflushed records.
     pub(in crate::wallet) fn read(directory: &Path, boot: BootId) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
 

@@ -85,6 +85,7 @@ pub(super) async fn read(
         let by_model = parameters(&period, &["model", "api_key_id"]);
         let usage = client.list::<UsageRow>("/v1/organizations/analytics/usage", &by_model, "page").await?;
 
+        // The day on which a report was last refreshed is incomplete, so it and all later days count as open.
         for refreshed_at in [costs.refreshed_at, usage.refreshed_at].into_iter().flatten() {
             invoice.open_from = invoice.open_from.min(day_of(refreshed_at));
         }
@@ -108,6 +109,7 @@ pub(super) async fn read(
         }
     }
 
+    // The masked form of each key lets the comparison tell the gateway's keys from others.
     let page_size = vec![("limit", "1000".to_owned())];
     match client.list::<Key>("/v1/organizations/api_keys", &page_size, "after_id").await {
         Ok(keys) => {
@@ -137,6 +139,7 @@ fn parameters(days: &Range<Day>, groups: &[&str]) -> Parameters {
 }
 
 impl Group {
+    /// An invoice line with this group's day, model and key, and without amounts.
     fn line(&self, starting_at: &str) -> Result<InvoiceLine, String> {
         let day =
             day_of(starting_at.parse().map_err(|_| format!("the report has the time `{starting_at}`"))?);
@@ -162,6 +165,7 @@ impl CostRow {
             ("tokens", "output_tokens") => Item::Output,
             ("tokens", other) if other.starts_with("cache_creation.") => Item::CacheWrite,
             ("tokens", _) if !line.model.is_empty() => Item::OtherUsage,
+            // Anything else is a fee, the default item, and is listed under its cost type.
             _ => return Ok(InvoiceLine { model: cost_type.to_owned(), nano_usd, ..line }),
         };
         Ok(InvoiceLine { item, nano_usd, ..line })

@@ -118,6 +118,7 @@ impl<'a> Client<'a> {
                 all.refreshed_at = Some(earliest);
             }
 
+            // Without `has_more`, a cursor for the next page means that there is more.
             if !page.has_more.unwrap_or(page.next.is_some()) {
                 return Ok(all);
             }

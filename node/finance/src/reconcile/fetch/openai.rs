@@ -89,8 +89,10 @@ pub(super) async fn read(
 /// tokens of a usage report count only where the costs have no quantity.
 async fn add_usage(client: &Client<'_>, days: &Range<Day>, invoice: &mut Invoice) -> Result<(), String> {
     let lacks_quantity = |line: &InvoiceLine| line.item.is_tokens() && line.nano_usd != 0 && line.tokens == 0;
+    // If a cost has no quantity, its tokens must come from a usage report, which may be of another age.
     invoice.is_skewed = invoice.lines.iter().any(lacks_quantity);
     let with_quantity = invoice.lines.iter().filter(|line| line.tokens > 0);
+    // The days and model families (names without a date or a version) whose tokens the costs already have.
     let counted: BTreeSet<_> = with_quantity.map(|line| (line.day, family(&line.model))).collect();
 
     let by_model = parameters(days, &["api_key_id", "model"]);
@@ -156,6 +158,7 @@ fn by_day<T>(buckets: Vec<Bucket<T>>) -> impl Iterator<Item = (Day, T)> {
 }
 
 impl Cost {
+    /// Converts a cost to an invoice line, and derives what it charges for from the words of its name.
     fn line(self, day: Day) -> Result<InvoiceLine, String> {
         let Amount { value, currency } = &self.amount;
         if let Some(currency) = currency {
@@ -171,6 +174,7 @@ impl Cost {
             Some((model, detail)) => (Some(model), detail),
             None => (None, ""),
         };
+        // `all` has the words of the whole line item, and `detail` only those that describe the token type.
         let all = words(line_item);
         let detail = words(self.token_type.as_deref().unwrap_or(detail));
         let has = |words: &[String], word: &str| words.iter().any(|one| one == word);
