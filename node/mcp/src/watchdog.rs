@@ -23,12 +23,15 @@ pub(crate) enum Invalid {
 
 /// Waits until a stream must end. A call ends only if its credential is revoked; a listener also ends for other
 /// reasons.
+/// A *call* is the response to a request, and a *listener* is a stream of server-initiated messages.
 pub(crate) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid {
     let gateway = &*mcp.gateway;
     let is_listener = watched == Watched::Listener;
     let mut watch = Watch::new(&mcp.caller, mcp.revision, watched);
     let has_ended = |session: &ClientSession| gateway.mcp.ended_sessions.get(&session.id).is_some();
     loop {
+        // This waits a moment, and authenticates the client again if necessary. `Renewed` means that it is still known,
+        // and `Unrouted` that no rule matches its request any more.
         let verdict = watch.next(&gateway.pipeline).await;
         if is_listener && (gateway.mcp.is_draining() || mcp.client.session.as_ref().is_some_and(has_ended)) {
             return Invalid::Closed;
@@ -60,6 +63,7 @@ fn has_same_access(before: &McpContext, caller: &Caller, matched: &Matched) -> b
             .iter()
             .any(|rule| rule.access.as_ref().is_some_and(|access| access.external.is_some()));
     }
+    // The same client with the new route and caller. It is used only for the comparison, which ignores `revision`.
     let after = McpContext {
         gateway: Arc::clone(&before.gateway),
         revision: 0,
@@ -76,6 +80,7 @@ fn has_same_access(before: &McpContext, caller: &Caller, matched: &Matched) -> b
 
 /// A text that is equal for two contexts if their clients can see the same servers, tools and prompts.
 fn describe_access(mcp: &McpContext) -> String {
+    // A sample request to listen, with the arbitrary ID 0, shows which servers the client is authorized for.
     let request = Message::request(&0, LISTEN, &serde_json::json!({}));
     let servers = mcp.selected_servers().filter(|index| mcp.authorize(*index, &request, None).is_ok());
     let servers: Vec<_> = servers

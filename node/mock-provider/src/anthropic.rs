@@ -35,6 +35,7 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 
 /// Counts input tokens without generating output. Records no usage.
 pub(crate) fn count_tokens(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    // A request may continue a stored conversation, whose ID must be one that this provider could have issued.
     check_conversation(&context.body["thread"]["previous_message_id"])?;
     let count = context.input_tokens(&read(context)?.prompt);
     Ok(Reply::unbilled(&json!({"input_tokens": count})))
@@ -112,6 +113,7 @@ fn read_tools(request: &mut ModelRequest, body: &Value) -> Result<(), ApiError> 
     Ok(())
 }
 
+/// A message without content or usage, from which both a full response and a stream start.
 fn message(context: &HandlerContext<'_>) -> Value {
     json!({
         "id": context.meta.id("msg_"),

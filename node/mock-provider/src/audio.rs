@@ -48,6 +48,7 @@ impl AudioFormat {
         let length_ms = u32::try_from(tokens * TOKEN_MS).unwrap_or(u32::MAX / BYTES_PER_SECOND);
         let data = length_ms * (BYTES_PER_SECOND / 1_000);
         // PCM format and one channel, then bytes per sample and bits per sample.
+        // Each pair is two 16-bit fields in one little-endian word.
         let format = 0x0001_0001_u32;
         let sample = (16 << 16) | SAMPLE_BYTES;
         let header = [
@@ -79,6 +80,7 @@ impl AudioFormat {
         }
         let samples = tokens * TOKEN_MS * u64::from(RATE_HZ) / 1_000;
         // A sawtooth wave with a period of 120 samples, which is 200 Hz.
+        // Its values rise in steps of 50 from -3,000 to 2,950.
         let sample = |at: u64| i16::try_from(at % 120).unwrap_or(0) * 50 - 3_000;
         Bytes::from((0..samples).flat_map(|at| sample(at).to_le_bytes()).collect::<Vec<u8>>())
     }

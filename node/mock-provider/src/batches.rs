@@ -68,6 +68,7 @@ impl Batches {
         };
 
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // The path after `/batches`, such as `[ID, "cancel"]`. Gemini writes `ID:cancel`. `at` is that batch's index.
         let parts: Vec<&str> = rest.split(['/', ':']).skip(1).collect();
         let at = all.iter().position(|batch| batch.account == account && parts.first() == Some(&&*batch.id));
 
@@ -80,6 +81,7 @@ impl Batches {
             ("GET", [], _) => {
                 let own: Vec<_> =
                     all.iter().rev().filter(|batch| batch.account == account).map(Batch::show).collect();
+                // Only Gemini's paths have `v1beta`.
                 let list_name = if path.contains("v1beta") { "operations" } else { "data" };
                 Ok(json!({list_name: own}))
             }
@@ -130,6 +132,7 @@ fn run_gemini(model_path: &str, number: u64, body: &Value, run: Runner<'_>) -> F
     for item in array_items(&body["batch"]["inputConfig"]["requests"]["requests"]) {
         responses.push(match run(&format!("{model_path}:generateContent"), &item["request"]) {
             Ok(response) => json!({"response": response}),
+            // 3 is Google's code for an invalid argument.
             Err(_) => json!({"error": {"code": 3}}),
         });
     }
@@ -194,6 +197,7 @@ fn run_openai(
         None => format!("{id}_output.jsonl"),
     };
     let file_id = accounts.add_results(request, &file_name, output);
+    // The request's number stands in for the creation time, which keeps batches in order.
     let running = json!({
         "id": id,
         "status": "in_progress",

@@ -57,6 +57,7 @@ fn read_block(prompt: &mut Prompt, block: &Value, found: &mut Content, depth: u3
         }
         "tool_result" => {
             found.tool_result = true;
+            // A tool result counts toward the prompt, but its text is not part of the message's own text.
             read_into(prompt, &block["content"], &mut Content::default(), depth + 1)?;
         }
         // Each image, document or audio block has a fixed token cost.

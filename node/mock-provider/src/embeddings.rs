@@ -51,6 +51,7 @@ pub(crate) fn invoke(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         }
         return cohere(context);
     }
+    // Any other model has the format of Amazon Titan.
     check_fields(context.body, &["inputText", "dimensions", "normalize", "embeddingTypes"], "the body")?;
     let text = context.body["inputText"].as_str().ok_or_else(|| ApiError::field("inputText", "a string"))?;
     let dimensions = optional_count(context.body, "dimensions")?;
@@ -64,6 +65,7 @@ pub(crate) fn invoke(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 fn predict(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     check_fields(context.body, &["instances", "parameters"], "the body")?;
     let dimensions = optional_count(&context.body["parameters"], "outputDimensionality")?;
+    // Gemini's embedding models take one text per `:predict` call.
     let max = if context.model.starts_with("gemini-embedding") { 1 } else { MAX_PREDICT_TEXTS };
     let mut predictions = Vec::new();
     let mut sum = 0;

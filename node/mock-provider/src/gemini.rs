@@ -143,6 +143,7 @@ fn read_content(
     Ok(())
 }
 
+/// Checks the `thoughtSignature` fields, the opaque values that a client must send back with the model's calls.
 fn check_signatures(model: &str, parts: &[Value]) -> Result<(), ApiError> {
     let mut signatures = parts.iter().filter_map(|part| part["thoughtSignature"].as_str());
     if let Some(other) = signatures.find(|signature| ![SIGNATURE, SKIP_SIGNATURE].contains(signature)) {
@@ -263,6 +264,7 @@ fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) 
     }
     let last = response(context, &[json!({"text": ""})], Some((&completion.finish, usage)));
     frames.data(&last.to_string(), TokenCount::Zero);
+    // This event is sent only if the failure script asks for an error.
     let error = json!({
         "error": {"code": 503, "message": "simulated failure in the stream", "status": "UNAVAILABLE"},
     });

@@ -33,6 +33,7 @@ impl HiddenWork {
 
     /// Runs the request's first web tool, within the limits that the request sets.
     pub(crate) fn run_tool(&self, body: &Value) -> ToolUsage {
+        // Chat Completions enables web search with this field instead of a tool, and searches at most once.
         if body["web_search_options"].is_object() {
             let searches = self.tool_uses.min(1);
             return ToolUsage { input_tokens: searches * self.tool_tokens, searches };

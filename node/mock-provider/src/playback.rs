@@ -90,6 +90,7 @@ impl Playback {
             Frame { bytes: first, token_count: TokenCount::Zero },
             Frame { bytes: second, token_count: TokenCount::Zero },
         ]);
+        // The fault comes before frame 1, the second half.
         let fault = config.fault.map(|fault| (1, fault.kind));
         Self::new(frames, fault, Bytes::new(), config)
     }
@@ -186,6 +187,7 @@ impl Playback {
                 self.end(Outcome::Failed);
                 Step::Send(self.apply_sse_options(self.error.clone()))
             }
+            // The request counts as failed, but the stream continues.
             FaultKind::Garbage => {
                 self.config.tracker.end(Outcome::Failed);
                 Step::Send(self.apply_sse_options(Bytes::from_static(GARBAGE)))
@@ -207,6 +209,7 @@ impl Playback {
         if self.due_for != Some(self.next) {
             self.due_for = Some(self.next);
             let tokens = u32::try_from(token_count.total()).unwrap_or(u32::MAX);
+            // The time is added once per frame, to the previous due time, so that late polls do not slow the stream.
             self.due += self.config.token_interval.saturating_mul(tokens) + slow;
         }
         (self.due > Instant::now()).then_some(self.due)

@@ -44,6 +44,7 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
     let behaviour = &server.behaviour;
     let route = route::find(behaviour.dialects, &request.method, &request.uri, &request.headers)?;
     validate::check(behaviour.auth, &route, request.uri.path(), &request.headers)?;
+    // `/openai/v1/` is Bedrock's OpenAI-compatible API.
     let is_bedrock = route.dialect == Dialect::Amazon || request.uri.path().contains("/openai/v1/");
     if is_bedrock && let Some(key) = &behaviour.aws_key {
         key.check(request)?;
@@ -140,6 +141,7 @@ fn schedule(
     let header = request.headers.get(SCRIPT_HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let Some(text) = header.as_deref().or(suffix) else { return Ok((server.schedule(), seed)) };
     let script = text.parse::<Script>().map_err(|error| ApiError::bad_request(error.to_string()))?;
+    // A request's own script starts afresh, so its seed includes the request's number to vary the random steps.
     Ok((Arc::new(Schedule::new(script)), mix(seed, request.number)))
 }
 

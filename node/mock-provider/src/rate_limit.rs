@@ -158,6 +158,7 @@ impl RateLimiter {
     pub fn arrive(&mut self, demand: Demand, now_ms: u64) -> Result<u64, u64> {
         self.advance(now_ms);
         let tokens = self.token_charge(demand);
+        // One charge per limit: the request itself, its tokens, and its output, which counts only when it ends.
         let charges = [Charge::fixed(1), tokens, Charge { reserved: 0, settled: demand.output }];
 
         let waits =
@@ -216,6 +217,7 @@ impl RateLimiter {
 
     /// Returns the max of `used` for the limit at `index`, or `None` if that limit is not set.
     fn capacity(&self, index: usize) -> Option<u64> {
+        // `used` is scaled by 60,000, so a window of 10 seconds gets a sixth of the limit per minute.
         Some(self.limit.per_minute[index]? * self.window_ms(index).unwrap_or(MINUTE_MS))
     }
 

@@ -96,6 +96,7 @@ impl HandlerContext<'_> {
             Caching::Automatic => CacheUsage { written: 0, ..lock().lookup_and_store(prompt) },
             Caching::ToBreakpoint => lock().lookup_and_store_to_breakpoint(prompt),
         };
+        // The failure script can add work that is billed but never shown: web searches, and *silent* reasoning.
         let tool = self.generation.hidden.run_tool(self.body);
         let silent: u64 = completions.iter().map(|completion| completion.silent_tokens).sum();
         Usage {
@@ -139,6 +140,7 @@ impl Reply {
 }
 
 impl ResponseMeta {
+    /// Returns `prefix` and 24 hex digits that are a hash of the request number. `0x1d` is an arbitrary salt.
     pub(crate) fn id(self, prefix: &str) -> String {
         format!("{prefix}{:024x}", mix(0x1d, self.number))
     }
@@ -182,6 +184,7 @@ impl Frames {
         self.raw(event(name, json).into(), token_count);
     }
 
+    /// Finishes an SSE stream. `error` is sent only if the failure script asks for an error.
     pub(crate) fn finish(self, error: String) -> Events {
         Events { frames: self.0.into(), error: error.into(), content_type: "text/event-stream" }
     }

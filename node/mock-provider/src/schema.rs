@@ -70,6 +70,7 @@ impl Generator<'_> {
             }
             let value = match schema["properties"].get(name) {
                 Some(property) => self.generate(property, depth + 1),
+                // A required name without a schema here keeps the value that `allOf` gave it.
                 None => object.remove(name).unwrap_or(Value::Null),
             };
             object.insert(name.to_owned(), value);
@@ -120,6 +121,7 @@ fn string(schema: &Value) -> String {
     text
 }
 
+/// Returns 1, unless the schema's bounds or `multipleOf` suggest another number.
 fn number(schema: &Value) -> Value {
     if let Some(step) = schema.get("multipleOf")
         && schema.get("minimum").is_none()

@@ -68,6 +68,7 @@ fn is_openai_model(model: &str) -> bool {
 fn anthropic(model: &str, body: &Value) -> Result<(), ApiError> {
     for block in array_items(&body["messages"]).flat_map(|message| array_items(&message["content"])) {
         check_tool_call_id(block.get("id").or(block.get("tool_use_id")))?;
+        // The mock provider's signatures have no colon, so one with a colon was made elsewhere.
         let signature = block["signature"].as_str().unwrap_or_default();
         if block["type"] == "thinking" && (signature.is_empty() || signature.contains(':')) {
             return reject("messages: Invalid `signature` in `thinking` block");

@@ -90,6 +90,7 @@ pub(crate) fn greeting(question: &str) -> String {
     )
 }
 
+/// The output function of SplitMix64, with its published constants.
 fn scramble(mut z: u64) -> u64 {
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

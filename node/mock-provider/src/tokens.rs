@@ -66,6 +66,7 @@ impl Prompt {
         for_each_token(text, |range| self.add_token(fingerprint(&text.as_bytes()[range])));
     }
 
+    /// Adds tokens that have no text, such as a message's delimiters. They all hash alike.
     pub(crate) fn add_fixed(&mut self, tokens: u64) {
         for _ in 0..tokens {
             self.add_token(0);

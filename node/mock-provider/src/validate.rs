@@ -26,6 +26,7 @@ pub(crate) fn check(
             Dialect::Anthropic => header_value(headers, "x-api-key").or_else(|| bearer(headers)),
             // Bedrock's OpenAI-compatible API accepts a SigV4 signature or an API key.
             Dialect::OpenAi if path.contains("/openai/v1/") => header_value(headers, "authorization"),
+            // Azure OpenAI.
             Dialect::OpenAi if path.contains("/openai/") => {
                 header_value(headers, "api-key").or_else(|| bearer(headers))
             }
@@ -62,6 +63,7 @@ pub(crate) fn check_sampling(headers: &HeaderMap, body: &Value) -> Result<(), Ap
 /// Checks `anthropic_version` in the body, which Vertex AI requires and Anthropic's own API rejects.
 pub(crate) fn check_version(route: &Route, body: &Value) -> Result<(), ApiError> {
     const VERTEX_VERSION: &str = "vertex-2023-10-16";
+    // Only Vertex AI has the model in the path.
     match (&route.model, body["anthropic_version"].as_str()) {
         (Some(_), Some(VERTEX_VERSION)) | (None, None) => Ok(()),
         (Some(_), _) => Err(ApiError::bad_request(format!("anthropic_version: expected {VERTEX_VERSION}"))),

@@ -29,6 +29,7 @@ pub struct ConsoleCall {
     pub gateway: Arc<Gateway>,
     pub config: Arc<ActiveConfig>,
     pub port: InboundPort,
+    /// The request: its host, headers, model and the user's address.
     pub sample: Sample,
 }
 
@@ -73,6 +74,7 @@ impl ConsoleCall {
     fn accept(&self) -> Result<Call, Refusal> {
         let mut call = self.sample.accept(self.ingress(), self.port)?;
         // Unlike a dry run, this call must not pass a listener that requires a client certificate.
+        // The certificate check is skipped for a call without a peer address, so one is set.
         call.remote.peer = Some(self.sample.source);
         Ok(call)
     }

@@ -26,6 +26,7 @@ pub async fn serve(
     }
 
     let mut admitted = authorized.admit(context).await?;
+    // The rule's header filters apply first, and then those of the chosen backend.
     let filters = [&rule.changes, &rule.candidate_changes[admitted.candidate()]];
     let mut headers = forwarded_headers(admitted.call());
     if let Some(host) = &rule.host {
@@ -81,6 +82,7 @@ fn redirect_response(
     prefix: usize,
 ) -> Response<ResponseBody> {
     let Redirect { scheme, host, port, path: change, status } = redirect;
+    // A redirect to the same host must keep the path prefix under which a reverse proxy publishes the gateway.
     let published_at = if host.is_none() { call.remote.path_prefix } else { "" };
     let path = published_at.to_owned() + &rewrite_path(&call.uri, change.as_ref(), prefix);
 

@@ -111,6 +111,7 @@ fn add_buckets(
     buckets: &mut BTreeMap<(String, String), BucketInfo>,
 ) {
     let table = &config.snapshot.quota.budgets;
+    // Scratch space, in which `for_request` builds each bucket's key.
     let mut buffer = String::new();
     let named = named_model(call);
 
@@ -120,6 +121,7 @@ fn add_buckets(
             [model].into_iter().filter(is_served).collect()
         } else {
             let mut models: Vec<&str> = rule.models.iter().map(String::as_str).filter(is_served).collect();
+            // The rule's models cannot be listed. The budgets' own model patterns and `*` stand in for them.
             if rule.any_model {
                 models.extend(table.model_patterns().filter(is_served));
                 models.push(ANY_MODEL);
@@ -142,6 +144,7 @@ fn add_buckets(
                     source: Some(call.remote.address),
                 };
                 table.for_request(&request, &mut buffer, |compiled, key| {
+                    // A budget for which this request has no bucket key is left out, and so is a concurrency limit.
                     let Ok(key) = key else { return };
                     if compiled.reservation_mode != ReservationMode::Concurrency {
                         let entry = buckets.entry((compiled.budget.name.clone(), key.to_owned()));

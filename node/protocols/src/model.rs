@@ -1,4 +1,6 @@
 //! Model APIs over HTTP. Only the fields that routing and admission need are parsed.
+//!
+//! Those fields are the request's `Peek`.
 
 use std::sync::Arc;
 
@@ -40,6 +42,7 @@ pub async fn serve(
     context.operation = target.endpoint.operation();
     let mut call = Call::new(ingress, incoming, Kind::Model(target.endpoint));
     if let Err(refusal) = read(ingress, &mut call, target, context).await {
+        // The request is refused before authentication. Its record still names the client, so that it can be found.
         Box::pin(ingress.attribute(&call, context)).await;
         return Err(refusal);
     }
@@ -79,13 +82,16 @@ async fn adapt(
         return Err(Refusal::Malformed(Malformed::at("guardrailIdentifier", message)));
     }
 
+    // Collects the fields that the conversion leaves out.
     let mut dropped = Dropped::default();
+    // Counts toward the node's memory limit until this function returns.
     let _memory = call.memory_to_parse(&call.body)?;
     let body = adapter.request(&mut call.headers, std::mem::take(&mut call.body), &mut dropped);
     call.body =
         body.map_err(|Untranslatable { message, param }| Refusal::Malformed(Malformed { message, param }))?;
 
     let mut peek = Peek { dropped, ..parse(call, target)? };
+    // Later steps must know how this request differs from one that a client sent in the dialect itself.
     adapter.mark(&mut peek);
     Ok(peek)
 }

@@ -129,6 +129,7 @@ impl<'a> View<'a> {
         // The consumer and its key can each have an allowlist.
         let allowlists = [Some(&consumer.allowlist), allowlist.as_deref()];
         models.retain(|model| {
+            // If no rule matches without further headers, only the model's name can be checked.
             let Some(rule) = self.rule(&self.call.headers, &model.id) else {
                 return allowlists.iter().flatten().all(|allowed| allowed.allows_model(&model.id));
             };
@@ -146,6 +147,7 @@ impl<'a> View<'a> {
     fn complete(&self, mut model: ListedModel) -> ListedModel {
         let config = self.ingress.config;
         if let Some(rule) = self.callable(&model.id) {
+            // An alias shows the details of the model that it stands for.
             let target = self.grants.first().map_or(&*model.id, |grant| grant.caller().resolve(&model.id));
             model.details = config.snapshot.model_details(rule, target, clock::stamp().day());
         }

@@ -24,6 +24,7 @@ impl Frames {
         self.0.push(Frame { bytes: frame(&headers, payload.to_string().as_bytes()), token_count });
     }
 
+    /// Returns the stream, with the exception frame that is sent only if the failure script asks for an error.
     pub(super) fn finish(self) -> Events {
         let headers = [
             (":message-type", "exception"),

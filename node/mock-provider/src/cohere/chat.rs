@@ -27,6 +27,7 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
     let body = context.body;
     let mut request = ModelRequest::new(context.model);
+    // Tools have OpenAI's format, with the definition at the JSON pointer `/function`.
     openai::read_functions(&mut request, body, "/function")?;
     request.choice = match body["tool_choice"].as_str() {
         None => ToolChoice::Auto,
@@ -145,6 +146,7 @@ fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) 
     let delta = json!({"finish_reason": finish_reason(&completion.finish), "usage": usage_json(usage)});
     let end = json!({"type": "message-end", "delta": delta});
     frames.event("message-end", &end.to_string(), TokenCount::Zero);
+    // This event is sent only if the failure script asks for an error.
     let delta = json!({"finish_reason": "ERROR", "error": "simulated failure in the stream"});
     frames.finish(event("message-end", &json!({"type": "message-end", "delta": delta}).to_string()))
 }

@@ -59,6 +59,7 @@ pub(crate) fn speech(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 
 pub(crate) fn transcription(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let transcript = Transcript::new(context)?;
+    // Multipart form fields are strings.
     if context.body["stream"] == "true" && !transcript.is_billed_by_duration {
         return Ok(transcript.stream(context));
     }
@@ -80,6 +81,7 @@ struct Transcript {
 
 impl Transcript {
     fn new(context: &HandlerContext<'_>) -> Result<Self, ApiError> {
+        // The multipart parser has replaced the file with facts about it, such as its duration.
         let length_ms = context.body["file"]["sound_ms"].as_u64();
         let length_ms =
             length_ms.filter(|ms| *ms > 0).ok_or_else(|| ApiError::field("file", "a recording"))?;

@@ -27,6 +27,7 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
     let body = context.body;
     let mut request = ModelRequest::new(context.model);
+    // The last argument is the JSON pointer to the function's definition within a tool.
     super::read_tools(&mut request, body, "/function")?;
     for message in list(body, "messages")? {
         read_message(&mut request, message)?;
@@ -154,6 +155,7 @@ fn stream(context: &HandlerContext<'_>, completions: &[Completion], usage: &Usag
 }
 
 fn stream_choice(out: &mut ChunkWriter, context: &HandlerContext<'_>, index: usize, completion: &Completion) {
+    // The first chunk carries the hidden reasoning tokens, so their time passes before any output.
     let role = r#"{"role":"assistant","content":"","refusal":null}"#;
     out.delta(index, role, TokenCount::HiddenReasoning(completion.reasoning_tokens()));
     let mut call_index = 0;

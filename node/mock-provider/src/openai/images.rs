@@ -39,6 +39,7 @@ fn input_images<'a>(context: &HandlerContext<'a>) -> Result<Vec<&'a Value>, ApiE
         None if given.is_null() => Vec::new(),
         None => vec![given],
     };
+    // The multipart parser has replaced each uploaded file with facts about it, such as `is_png`.
     let is_image = |image: &&Value| image["is_png"] == true || image["image_url"].is_string();
     if images.is_empty() || !images.iter().all(is_image) {
         return Err(ApiError::field("image", "images as PNG"));
@@ -46,6 +47,7 @@ fn input_images<'a>(context: &HandlerContext<'a>) -> Result<Vec<&'a Value>, ApiE
     Ok(images)
 }
 
+/// `kind` is the prefix of the event names, if the response is streamed.
 fn reply(
     context: &HandlerContext<'_>,
     kind: &str,

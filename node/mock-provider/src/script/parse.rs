@@ -75,6 +75,7 @@ fn read_option(item: &str, options: &mut ResponseOptions) -> Result<bool, &'stat
     Ok(true)
 }
 
+/// Parses an action such as `reset@5@0.1` or `429:retry-after=1`. Also returns its probability, if it has one.
 fn read_action(item: &str) -> Result<(Action, Option<f64>), &'static str> {
     let (head, options) = item.split_once(':').unwrap_or((item, ""));
     let mut words = head.split('@');

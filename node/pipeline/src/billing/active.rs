@@ -1,4 +1,7 @@
 //! The reservation of an in-flight request, and estimates of its usage when the provider reports none.
+//!
+//! `counted` is the usage to charge, and `stats` is what the gateway has seen of the response. A *full* reservation
+//! covers the request's worst case. A *growing* one starts smaller, and is extended as the output arrives.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +34,8 @@ pub(crate) struct ActiveReservation {
     pub(crate) max_hidden_output: Option<u64>,
     /// The output token cap to send to the upstream.
     pub(crate) cap: Option<u64>,
-    /// Tracks the output against the reservation. Set if a budget limits the output.
+    /// Tracks the output against the reservation. Set if a budget limits the output, even if the reservation is capped
+    /// and so does not grow.
     pub(crate) growing: Option<ReservationGrowth>,
     /// The likely input tokens.
     pub(crate) typical_input: u64,
@@ -73,6 +77,7 @@ impl ActiveReservation {
         for (part, RequestBucket { budget, local_bucket, .. }) in self.account.buckets.iter().enumerate() {
             if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
                 let is_new = !counted.contains(local_bucket.name());
+                // The request costs 1 in a new bucket, and 0 in a bucket that an earlier attempt has charged.
                 self.reservation.prepay(part, u64::from(is_new));
                 if is_new {
                     counted.push(local_bucket.name().clone());
@@ -94,6 +99,7 @@ impl ActiveReservation {
         stats: &ResponseStats,
         silence: Duration,
     ) {
+        // A full reservation is charged its worst case, unless the provider has reported the final usage.
         let has_final_output = stats.complete && (stats.usage.is_some() || stats.details.audio_ms.is_some());
         if self.features.is_full && !has_final_output {
             *counted = self.worst_case();
@@ -175,6 +181,7 @@ impl ActiveReservation {
         }
 
         // A response that reached its cap gives only a lower bound on the length.
+        // The statistics are per choice.
         let length = usage.output / self.choices.max(1);
         usage_stats.record_length(request_bytes, length, self.reached_cap(usage.output));
         usage_stats.model.record_chunks(usage.output, stats.output_events);
@@ -183,6 +190,7 @@ impl ActiveReservation {
         // Tool results add input that the tokenizer has not seen, so only requests without them calibrate it.
         let searches = stats.searches.billed;
         if self.features.has_hosted_tools {
+            // `calls` are the other model calls that the provider has billed within this response.
             let uses = searches.web.max(searches.files).max(stats.details.calls.len() as u64);
             usage_stats.record_tool_uses(uses);
         } else if let Some(counted) = self.counted_input

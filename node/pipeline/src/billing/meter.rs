@@ -1,4 +1,7 @@
 //! Meter: measures a response's token usage and timing as it passes through, without delaying it.
+//!
+//! The API crate and the pricing crate each have their own `Usage`, `Modalities` and `Searches`, so this file also
+//! converts between them. `ResponseStats::estimate` is set only for audio and image requests.
 
 use tollgate_api::bound::TYPICAL_BYTES_PER_TOKEN;
 use tollgate_api::exchange::ResponseStats;
@@ -46,6 +49,7 @@ pub(crate) fn count_call(call: &CallUsage) -> MeteredUsage {
         complete: true,
         ..ResponseStats::default()
     };
+    // There is no estimate for the input of such a call, so its typical input is 0.
     count(&stats, 0)
 }
 
@@ -75,6 +79,7 @@ fn modalities(stats: &ResponseStats, usage: &Usage) -> Modalities {
 
 /// The token counts of a response. They are certain only if it is free, or complete with a reported input count.
 fn usage(stats: &ResponseStats, typical_input: u64) -> (Usage, Certainty) {
+    // The output that passed through the gateway: its bytes as tokens, but at least one token per event.
     let observed = stats.output_events.max(stats.output_bytes.div_ceil(TYPICAL_BYTES_PER_TOKEN));
     let observed = stats.estimate.map_or(observed, |likely| likely.output.max(observed));
     let input = stats.estimate.map_or(typical_input, |likely| likely.input);

@@ -23,7 +23,8 @@ pub(crate) type Charges = SmallVec<[Amount; 8]>;
 /// The max attempts to extend a reservation. The balance can change concurrently, so each attempt reads it again.
 const MAX_ATTEMPTS: u32 = 8;
 
-/// The node that pays, and the slot that a late charge keeps.
+/// The node that pays, and the request's slot among the node's in-flight requests. A background settlement keeps the
+/// slot.
 #[derive(Clone, Copy)]
 pub(crate) struct Payer<'a> {
     pub(crate) member: &'a Arc<Member>,
@@ -38,6 +39,7 @@ struct AccountBudget<'a> {
 }
 
 /// Settles a request. If the reservation must be extended first, this happens in a background task.
+/// The result is the pending journal write, which the background task does not return.
 pub(crate) fn settle(
     Payer { member, slot }: Payer<'_>,
     mut reservation: Reservation,
@@ -45,7 +47,8 @@ pub(crate) fn settle(
     account: &Arc<Account>,
     Charge { key, main: mut row, others, .. }: Charge,
 ) -> Option<PendingWrite> {
-    // A row that cannot be recorded on its own is added to the main row.
+    // `row` is the ledger row of the main model, and `others` are those of other models that the request called. A row
+    // that cannot be recorded on its own is added to the main row.
     for (key, other) in others {
         if !reservation.record(Arc::new(key), other) {
             row.merge(&other);
@@ -71,6 +74,7 @@ pub(crate) fn settle(
         for (index, extra) in shortfall {
             reserve_available(&member, &mut reservation, AccountBudget { account: &account, index }, extra)
                 .await;
+            // Usage that could not be reserved is not charged to this budget.
             actual[index] = actual[index].min(reservation.amount(index));
         }
         reservation.settle(&actual, key, row);
@@ -100,6 +104,7 @@ async fn reserve_available(
         }
         let mut extra: Charges = SmallVec::from_elem(0, account.buckets.len());
         extra[index] = step;
+        // The last argument is the usage and cost that the journal records with the extension, here none.
         if poll_fn(|cx| reservation.poll_extend(cx, &extra, (Usage::default(), 0))).await.is_ok() {
             shortfall -= step;
         }

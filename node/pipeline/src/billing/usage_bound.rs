@@ -54,6 +54,8 @@ impl UsageBound {
         uses: ToolUses,
         models: &impl OtherModels,
     ) -> Self {
+        // The uses of a tool for which the request sets no limit. In the worst case they are unbounded, and the sums
+        // below saturate.
         let assumed = if let ToolUses::Assumed(assumed) = uses { assumed } else { u64::MAX };
         let max_input = context_window.max(prompt);
         let mut bound = Self {
@@ -86,6 +88,7 @@ impl UsageBound {
                     }
                     output
                 }
+                // The image is billed at the image model, and adds nothing to the main model's input.
                 ToolKind::Image { model } => {
                     call(Some(model), GENERATED_IMAGE_TOKENS);
                     0

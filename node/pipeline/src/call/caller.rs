@@ -95,6 +95,7 @@ impl Caller {
         self.refuse((!self.may_use(candidate)).then_some(Forbidden::Backend), "")
     }
 
+    /// Fails if there is a `reason`. `model` is for the error message, and is empty if the check is not about a model.
     fn refuse(&self, reason: Option<Forbidden>, model: &str) -> Result<(), Refusal> {
         let Some(scope) = reason else { return Ok(()) };
         let caller = self.api_key.as_deref().unwrap_or_else(|| self.consumer.name());

@@ -47,8 +47,10 @@ pub(crate) fn fallbacks(plan: &Plan, skipped: &[bool]) -> Tried {
 /// Whether the rule has fallbacks, and all its primaries are paused or unhealthy.
 pub(crate) fn avoids_primaries(gateway: &Gateway, plan: &Plan, call: &Call) -> bool {
     let candidates = &plan.rule.candidates;
+    // A context window fallback serves only prompts that are too long for the others, so it is never a primary.
     let skipped: Tried = candidates.iter().map(|candidate| candidate.is_context_fallback).collect();
     let fallbacks = fallbacks(plan, &skipped);
+    // Readiness is ordered from best to worst, and only paused and unhealthy come after `Suspect`.
     let is_avoided = |candidate| readiness(plan, candidate, call, gateway.elapsed_ms()) > Readiness::Suspect;
     if !fallbacks.contains(&true) {
         return false;
@@ -56,6 +58,7 @@ pub(crate) fn avoids_primaries(gateway: &Gateway, plan: &Plan, call: &Call) -> b
     candidates.iter().zip(fallbacks).all(|(candidate, is_fallback)| is_fallback || is_avoided(candidate))
 }
 
+/// Picks a candidate with the given view of health. A weight of 0 excludes a candidate.
 fn choose_by(plan: &Plan, tried: &[bool], readiness: impl Fn(&Candidate) -> Readiness) -> Option<usize> {
     let states = plan.rule.candidates.iter().zip(tried).enumerate().map(|(index, (candidate, tried))| {
         let state = CandidateState {
@@ -78,6 +81,7 @@ fn choose_by(plan: &Plan, tried: &[bool], readiness: impl Fn(&Candidate) -> Read
 }
 
 fn readiness(plan: &Plan, candidate: &Candidate, call: &Call, now_ms: u64) -> Readiness {
+    // Health is recorded per model. Token counting and the Realtime API use a fixed name in place of the model's.
     let name = call.kind.health_name().map_or_else(|| candidate.model(&call.peek.model), Cow::Borrowed);
     let upstream = plan.config.upstream(candidate);
     upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness(plan.caller.id(), &name, now_ms))

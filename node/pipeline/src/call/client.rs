@@ -22,7 +22,7 @@ pub struct Remote {
     /// The socket's address. `None` in a dry run, which has no connection.
     pub peer: Option<IpAddr>,
     pub certificate: Option<Arc<ClientCertificate>>,
-    /// See `ReverseProxy::path_prefix`.
+    /// The path under which a reverse proxy publishes the client port. Empty, or without a trailing slash.
     pub path_prefix: &'static str,
 }
 
@@ -30,6 +30,7 @@ pub struct Remote {
 pub struct ClientCertificate {
     leaf: CertificateDer<'static>,
     intermediates: Vec<CertificateDer<'static>>,
+    /// The names in the leaf certificate, by which a Consumer is found.
     pub(crate) names: Vec<String>,
     last_check: Mutex<Option<CertificateCheck>>,
 }
@@ -55,6 +56,7 @@ impl ClientCertificate {
 
     /// A connection can outlast the certificate, its CA and the listener's settings, so the handshake's check is
     /// repeated.
+    /// The last result is reused for `RECHECK_INTERVAL`, unless the settings have changed.
     pub(crate) fn is_valid(&self, validation: &Arc<ClientValidation>) -> bool {
         let mut last = self.last_check.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(check) = &*last

@@ -25,13 +25,16 @@ pub(crate) struct Plan {
     pub(crate) pinned: Option<usize>,
     /// Set for a dry run, which must not influence real requests.
     pub(crate) is_dry_run: bool,
+    /// The backend and key that the call prefers or needs, for its conversation or its stored objects.
     pub(crate) affinity: Affinity,
-    /// Set for a model call that may use or create stored objects.
+    /// Set for a model call that may use or create objects that the provider stores, such as files. `Scope` translates
+    /// their IDs for this caller.
     pub(crate) objects: Option<Box<(Scope, Involvement)>>,
 }
 
 impl Plan {
     /// The refusal if no candidate can be chosen at all.
+    /// If a backend is forbidden for the caller, that is given as the reason.
     pub(crate) fn no_backend(&self) -> Refusal {
         let forbidden =
             self.rule.candidates.iter().find_map(|candidate| self.caller.authorize_backend(candidate).err());

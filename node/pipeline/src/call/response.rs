@@ -24,6 +24,7 @@ pub(crate) struct ModelResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     /// Boxed, because it is large and the response moves through every step.
+    /// It meters the body, and translates it if necessary.
     pub(crate) processor: Box<exchange::ResponseProcessor>,
     pub(crate) content: Content,
     /// The deadline for the entire request.
@@ -71,6 +72,7 @@ pub(crate) struct ClientLink {
 pub struct PermitBody {
     pub(crate) body: IncomingBody,
     pub(crate) permit: StreamPermit,
+    /// Masks the gateway's credentials if the upstream repeats them.
     pub(crate) redactor: Redactor,
 }
 

@@ -14,6 +14,7 @@ pub(crate) struct PreparedRequest {
     pub(crate) path: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Segments,
+    /// What is needed to read and translate the response to this request.
     pub(crate) response_context: ResponseContext,
 
     /// Whether to retry with chat completions if the upstream does not have this path. See `ApiSupport`.
@@ -23,7 +24,7 @@ pub(crate) struct PreparedRequest {
     /// The output cap that the gateway chose. If the upstream rejects it as too high, the request is retried with half.
     pub(crate) output_cap: Option<u64>,
     pub(crate) is_translated: bool,
-    /// Accounts for a translated `body`.
+    /// Counts a translated `body` toward the node's memory limit until it is dropped.
     pub(crate) _memory: Option<Permit>,
 }
 
@@ -55,6 +56,7 @@ pub(crate) struct RequestOptions {
     pub(crate) model_max_output: Option<u64>,
     /// Whether to request a stream from the upstream even if the client did not.
     pub(crate) force_stream: bool,
+    /// Whether the upstream is known to serve only Chat Completions.
     pub(crate) api_support: ApiSupport,
     /// The gateway-added fields that this upstream has rejected before. They are omitted.
     pub(crate) rejected_fields: Additions,
@@ -75,9 +77,11 @@ pub(crate) fn target<'a>(candidate: &'a Candidate, model: &'a str, options: Requ
         model_max_output: options.model_max_output,
         api_support: if backend.is_chat_only { ApiSupport::ChatOnly } else { options.api_support },
         rejected_fields: options.rejected_fields,
+        // To *gather* is to assemble the upstream's stream into one response for the client.
         gathers: options.force_stream,
     }
 }
 
 /// Asks a candidate for the input tokens of a call. Admission gets it from the driver, because only the driver sends.
+/// The `usize` is the candidate's index.
 pub(crate) type InputCounter = for<'a> fn(Routed<'a>, usize) -> BoxFuture<'a, Option<u64>>;

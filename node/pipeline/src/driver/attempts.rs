@@ -1,4 +1,7 @@
 //! The attempt loop. It is the only place where a call is sent again, and [`crate::steps::retry`] decides how.
+//!
+//! An *attempt* has one candidate backend and one reservation. It may send several requests, for example with another
+//! API key. The *primaries* are the candidates of the first priority, and the others are *fallbacks*.
 
 use std::time::Duration;
 
@@ -50,6 +53,7 @@ pub(super) async fn run<E: Exchange>(
     exchange: &mut E,
     mut failover: Failover<'_>,
 ) -> Result<E::Output, AttemptError> {
+    // The failure that the client would get if no further attempt were made.
     let mut earlier: Option<Box<Failure>> = None;
     loop {
         let error = match exchange.send(&failover).await {

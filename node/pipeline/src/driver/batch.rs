@@ -27,6 +27,7 @@ impl Authorized {
     pub async fn add_to_batch(&self, candidate: usize, cost: &mut BatchCost) -> Result<Bytes, Refusal> {
         let routed @ Routed { plan, call, .. } = self.0.routed();
         let Kind::BatchLine(endpoint) = call.kind else { return Err(route::not_found(call)) };
+        // The line gets the output cap that its cost was computed with, if it needs one.
         let output_cap = admit::add_to_job(&mut cost.0, routed, candidate).await?;
         let options = RequestOptions { output_cap, ..RequestOptions::default() };
         let source = ClientRequest { call, endpoint, body: &call.body };
@@ -42,6 +43,7 @@ impl Authorized {
 impl AccountClient {
     /// Fails if the cluster could not settle a batch in this account.
     pub fn check_batches(&self) -> Result<(), Refusal> {
+        // During a rolling upgrade, the cluster may not support jobs yet.
         if !jobs::are_supported(&self.gateway) {
             Err(Unavailable::UpgradePending.into())
         } else if self.has_client_credentials() {

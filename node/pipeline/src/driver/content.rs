@@ -35,6 +35,7 @@ impl State {
         }
         let consumer = plan.caller.consumer.name();
         let known = plan.caller.consumer.authenticated();
+        // A Realtime call is priced like the Responses API, but its events do not have that endpoint's format.
         let endpoint = if call.kind == Kind::Realtime { None } else { call.kind.endpoint() };
         let header = Header {
             request_id: request_id.to_owned(),
@@ -57,6 +58,8 @@ impl State {
         context: &mut RequestContext,
     ) -> Result<(), Refusal> {
         let Some(mut recorder) = self.select_recorder(context.request_id()) else { return Ok(()) };
+        // If the request is traced and a ContentLog copies content to spans, the recorder gets the `PendingCheck`. That
+        // delays the request's span until the response has been collected, and carries the content to it.
         if context.span.is_some() && recorder.policies.iter().any(|policy| !policy.spans.is_empty()) {
             let check = Arc::clone(context.pending_check.get_or_insert_default());
             recorder.span = Some((check, self.gateway.span_memory.clone()));
@@ -86,6 +89,7 @@ fn sample_percentile(request_id: &str) -> u32 {
 
 impl Authorized {
     /// Records a prompt that the protocol holds instead of the call, after [`Authorized::guard`].
+    /// `body` is called only if ContentLogs may apply.
     pub fn record<B: AsRef<[u8]>>(
         &mut self,
         body: impl FnOnce() -> B,

@@ -53,6 +53,7 @@ impl DryRun {
         sample: &Sample,
         named: Option<&Named>,
     ) -> Self {
+        // The steps need a request context. This one has no real request or port, and is discarded without a record.
         let peer = SocketAddr::new(sample.source, 0);
         let mut context =
             RequestContext::new(&gateway.telemetry, &http::Request::new(()), peer, Dialect::OpenAi);
@@ -82,6 +83,8 @@ impl DryRun {
         named: Option<&Named>,
         context: &mut RequestContext,
     ) -> Result<(), Refusal> {
+        // The rule is noted now, so that it is shown even if authentication fails. Authentication can add headers that
+        // select another rule, so it is noted again afterwards.
         self.rule = route::find(config, &call).map(|matched| Arc::clone(matched.rule()));
         let identified = match named {
             Some(named) => named::caller(ingress, named, &mut call, context).await?,
@@ -96,6 +99,7 @@ impl DryRun {
 
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;
+        // Only a refusal matters here, because the Guardrails are not run. The empty list names no additional ones.
         state.select_guard(&[], context)?;
         let routed @ Routed { plan, call, .. } = state.routed();
         for candidate in 0..plan.rule.candidates.len() {

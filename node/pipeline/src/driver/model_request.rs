@@ -56,8 +56,10 @@ impl<'a> ModelRequest<'a> {
             Some(unsent) => *unsent,
             None => attempt.address(upstream, self.translate(attempt, upstream)?).await?,
         };
+        // If the address fails and the backend has another, this leaves the request in `self.unsent`.
         match attempt.request(addressed, &mut self.unsent).await {
             Ok(response) => {
+                // Chat Completions worked where the requested API did not, so later calls go there directly.
                 if self.unknown_path.is_some() {
                     upstream.mark_chat_only(attempt.gateway.elapsed_ms());
                 }
@@ -72,6 +74,8 @@ impl<'a> ModelRequest<'a> {
     /// OpenAI-compatible servers support only part of the API, and only a request reveals which part. Rejected fields
     /// are therefore omitted from later calls too.
     pub(super) fn amend(&mut self, next: Next, error: AttemptError, tracking: &Tracking) {
+        // `next` is the change that the attempt loop has chosen: a smaller output cap, omitting the fields that the
+        // gateway added, translating to Chat Completions, or another API key.
         if let Next::Cap(cap) = next {
             self.options.output_cap = Some(cap);
         } else if next == Next::FewerFields {
@@ -80,6 +84,7 @@ impl<'a> ModelRequest<'a> {
             }
             self.options.rejected_fields = self.options.rejected_fields.union(error.rejected_fields);
         } else if next == Next::ChatApi {
+            // The remedy is cleared, so that Chat Completions is not tried again if this error is returned later.
             self.unknown_path = Some(Box::new(AttemptError { remedy: None, ..error }));
         } else if next == Next::Key {
             tracking.key_retries.fetch_add(1, Ordering::Relaxed);

@@ -41,6 +41,7 @@ pub(super) async fn caller(
 
     let rule = route::find(config, call);
     let consumers = &config.snapshot.consumers;
+    // The API keys that the rule's SecurityPolicy lists. If it has any, they replace the consumers' keys.
     let policy_keys = rule.as_ref().and_then(Matched::access).and_then(|access| access.api_keys.as_ref());
     let check = |key| check_key(key, consumers, policy_keys.map(|keys| &keys.clients));
     // An optional JWT policy refuses the placeholder, but lets a real key pass.
@@ -65,6 +66,7 @@ pub(super) async fn caller(
         Named::Key(_) | Named::Consumer(_) => return Err(refusal),
     };
 
+    // The model was an alias of this consumer's. The real model may match another rule, so start again.
     if call.resolve_alias(&identity.consumer)? {
         return Box::pin(caller(ingress, named, call, context)).await;
     }
@@ -81,6 +83,7 @@ pub(super) async fn caller(
 }
 
 /// Fails if the key is revoked or expired, or if the route has a list of `clients` that lacks it.
+/// Expiry is not checked if the route has such a list.
 fn check_key(
     key: &KeyRecord,
     consumers: &ConsumerTable,
@@ -95,6 +98,7 @@ fn check_key(
     Ok(())
 }
 
+/// The identity of a consumer without a particular key, which an empty key name stands for.
 fn keyless(consumer: &Arc<Consumer>) -> KeyRecord {
     KeyRecord { consumer: Arc::clone(consumer), key: "".into(), not_after_s: None, allowlist: None }
 }

@@ -59,6 +59,7 @@ impl Attempt<'_> {
 
         responses.sort_by_key(|(index, _)| *index);
         if let Some(error) = failure {
+            // The successful parts are charged. If one reported no usage, its input is estimated from its size.
             let typical_input = |index: usize| Bound::default().typical_input(parts[index].len());
             let spent = responses
                 .iter()
@@ -95,6 +96,7 @@ impl Attempt<'_> {
             Content::Complete(chunks) => (chunks, None),
             Content::Streaming(chunks, rest) => (chunks, Some(rest)),
         };
+        // The processor meters the unread rest of the body, and appends the result to `chunks`.
         if let Some(rest) = rest {
             let collected =
                 with_timeout(self.read_timeout(), Limited::new(rest, MAX_COLLECTED_BYTES).collect()).await;

@@ -47,13 +47,16 @@ impl Admitted {
             && is_pool(&rule.candidates[self.admission.candidate].backend)
         {
             self.state.read_body().await?;
+            // An HTTPRoute call cannot fail over, and nothing watches its `ClientLink`.
             let entry =
                 Entry { routed: self.state.routed(), client: &ClientLink::default(), has_fallback: false };
             let picker_headers = Box::pin(take_turn(entry, &mut self.admission, context)).await?;
+            // These tell the pool's endpoint picker the request's priority and owner.
             if let Some(picker_headers) = picker_headers {
                 picker_headers.write(&mut headers);
             }
         }
+        // The model name is empty, because an HTTPRoute request names no model.
         context.begin_attempt(&rule, self.admission.candidate, "");
         let upgrade = self.state.call.upgrade.take();
         if let Some(upgrade) = &upgrade {
@@ -105,6 +108,7 @@ impl Admitted {
         let candidate @ Candidate { backend, .. } = &rule.candidates[self.admission.candidate];
         let no_endpoint = || Refusal::NoEndpoint { backend: backend.name.to_string() };
         let unreachable = |reason| Refusal::Unreachable { backend: backend.name.to_string(), reason };
+        // Round robin chooses only among the listed endpoints.
         if backend.endpoints.is_empty() && backend.load_balancing == LoadBalancing::RoundRobin {
             return Err(no_endpoint());
         }
@@ -116,6 +120,7 @@ impl Admitted {
             self.state.read_body().await?;
         }
         let State { gateway, call, .. } = &mut *self.state;
+        // The body is in `buffered` if it has been read. Otherwise it is in `unread`, and is streamed from the client.
         let mut buffered = Segments::from(std::mem::take(&mut call.body));
         let method = &call.method.clone();
         let unread = if let Either::Left(unread) = call.take_body()? { Some(unread) } else { None };

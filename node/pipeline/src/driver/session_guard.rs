@@ -1,5 +1,8 @@
 //! Passes the events of a Realtime session through its Guardrails and ContentLogs. A session can outlast a
 //! configuration, so both are selected again whenever the configuration changes.
+//!
+//! A Guardrail may *mask* a value: it replaces the value with a placeholder before the provider gets it, and restores
+//! it in the provider's events. ContentLogs store only the placeholders.
 
 use std::sync::Arc;
 
@@ -46,6 +49,7 @@ impl SessionGuard {
             return Ok(());
         }
 
+        // The empty list names no Guardrails besides those that cover the call.
         let mut new_guard = state.select_guard(&[], context)?;
         if let Some(new_guard) = &mut new_guard
             && let Some(old_guard) = &self.guard
@@ -76,6 +80,8 @@ impl SessionGuard {
         for event in events {
             let deltas = Deltas::read(event.as_bytes());
             if deltas.audio.is_none() {
+                // The recorder uses the guard to mask restored values again. It is set for each event, because it can
+                // change.
                 let response = self.response.get_or_insert_with(|| recorder.response(None));
                 response.guard.clone_from(&self.guard);
                 let one_line = event.replace(['\n', '\r'], " ");
@@ -108,6 +114,7 @@ impl RealtimeLink {
         // A configuration change matters only if the session had a Guardrail or ContentLog, or could get one now.
         if is_outdated && (was_covered || may_be_covered) {
             // Authorizing the session again also selects its Guardrails and ContentLogs.
+            // No event is authorized here, so the body is empty.
             self.authorize(ingress, handshake, Bytes::new(), context).await?;
         }
 
@@ -146,6 +153,7 @@ impl RealtimeLink {
         let first_new = ready.len();
         let mut result = Ok(());
         if let Some(filter) = output {
+            // The filter gets the event twice: as the value to hand back, and as the bytes to check.
             result = filter.push(event.clone(), event.into()).await;
             while let Some((original, changed)) = filter.pop() {
                 ready.push(changed.map_or(original, |changed| text(&changed)));

@@ -23,7 +23,8 @@ const ESTIMATED_HEADER: HeaderName = HeaderName::from_static("x-tollgate-estimat
 /// How long admission waits for a backend's count.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks a backend for the input tokens of a model call. Returns `None` if it cannot count them.
+/// Asks a backend for the input tokens of a model call. Returns `None` if it cannot count them, fails, or takes longer
+/// than `COUNT_TIMEOUT`.
 pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_, Option<u64>> {
     Box::pin(async move {
         let endpoint = routed.call.kind.endpoint()?;
@@ -37,6 +38,7 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
             return None;
         }
 
+        // From here on, `endpoint` is the counting endpoint of the same API. `peek` parses the routing fields.
         let (endpoint, body) = bound::counting_request(endpoint, &routed.call.body)?;
         let mut call = routed.call.without_body().of_kind(Kind::Model(endpoint));
         let peek = tollgate_api::peek::peek(endpoint, &body).ok()?;
@@ -82,6 +84,7 @@ impl Attempt<'_> {
         let endpoint = self.endpoint;
         let body = self.call.body.clone();
         let model = self.model.to_string();
+        // This counts toward the node's memory limit until the task has finished with the body.
         let memory = self.call.memory_to_parse(&body).map_err(AttemptError::permanent)?;
         // The largest bodies take about a second to tokenize, which must not block other requests.
         let task = compute::run(self.plan.caller.consumer.name(), move || {

@@ -39,6 +39,7 @@ pub struct Watch {
     /// The call with its credentials.
     original: Option<Arc<Call>>,
     revision: u64,
+    /// When the client was last authenticated, which was with the configuration `revision`.
     checked: Instant,
 }
 
@@ -84,6 +85,7 @@ impl Watch {
                 Verdict::Unchanged
             }
             Ok(None) => Verdict::Unrouted,
+            // A credential that now belongs to someone else counts as revoked.
             Ok(Some((caller, matched))) if caller.consumer.owner() == self.consumer.owner() => {
                 Verdict::Renewed(Box::new((caller, matched)))
             }

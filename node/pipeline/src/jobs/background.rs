@@ -22,6 +22,7 @@ use crate::state::objects::ids::Origin;
 use crate::state::objects::scope::Scope;
 use crate::steps::send::account::{AccountClient, AccountRequest, Payload};
 
+/// The bounds of the pause between two polls of the provider.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
 /// A response that takes longer is charged its whole reservation. OpenAI's longest completion window is 8 hours, and
@@ -32,6 +33,7 @@ pub(crate) const MAX_DURATION: Duration = Duration::from_hours(24);
 pub(crate) struct Poller {
     /// The account that generates the response.
     account: AccountClient,
+    /// The response's owner and provider account, which are encrypted into the ID that the job stores.
     origin: Origin,
 }
 
@@ -55,6 +57,7 @@ impl Poller {
                 return admission.hand_over();
             }
 
+            // No job took over, so this node polls until the response ends, and settles it.
             context.operation = "responses_background";
             context.begin_attempt(
                 &self.account.rule,
@@ -81,6 +84,7 @@ impl Poller {
     ) -> Option<(Job, JobCost)> {
         let Self { account, origin } = self;
         let gateway = &account.gateway;
+        // The whole cluster must support jobs and be reachable. The leader could not poll with a client's own key.
         let is_possible = are_supported(gateway)
             && !account.has_client_credentials()
             && gateway.member.partition_reason().is_none();
@@ -109,6 +113,7 @@ impl Poller {
                 self.account.config = latest; // The key may have been rotated.
             }
             match self.account.get(&path, &[]).await.map(|body| exchange::stored_response_stats(&body)) {
+                // The response is still being generated.
                 Ok(Some(stats)) if stats.in_background => {}
                 Ok(stats) => return stats,
                 // A client error other than 429 would only repeat. Any other error is retried.
@@ -128,6 +133,7 @@ impl Poller {
 /// budgets need room for both. An unknown outcome is retried, because the node must know which of the two to settle.
 async fn reserve(mut job: Job, mut cost: JobCost) -> bool {
     loop {
+        // The max wait for quota is zero.
         match job.reserve(&mut cost, Duration::ZERO).await {
             Err(ReserveError::Unknown) => tokio::time::sleep(MAX_INTERVAL).await,
             result => return result.is_ok(),
@@ -164,6 +170,7 @@ pub(crate) async fn cancel(account: &AccountClient, id: &str) {
 }
 
 /// Gives the node that polls a response the time to read its usage.
+/// That is two of its longest pauses.
 pub(crate) async fn wait_for_poller() {
     tokio::time::sleep(MAX_INTERVAL * 2).await;
 }

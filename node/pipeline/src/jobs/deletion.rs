@@ -22,6 +22,7 @@ pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> 
                 return Ok(());
             }
             let job = background_job(account, origin, id, state).await;
+            // A running response is cancelled first, so that its final usage can be read before it is deleted.
             if state != State::Ended {
                 background::cancel(account, id).await;
             }
@@ -83,11 +84,14 @@ async fn open_jobs(
     origin: Origin,
     id: Option<&str>,
 ) -> Vec<Job> {
+    // Another node may just have created the job, so this node's replica is brought up to date first.
     catch_up(gateway).await;
     let mut jobs = tasks_of(gateway, origin.owner);
     jobs.retain(|Job { task, .. }| {
+        // A job stores the ID that the client knows: the origin and the provider's ID, encrypted together.
         let Some(gateway_id) = &task.id else { return false };
         let Some((stored, provider_id)) = gateway.cipher().decrypt(gateway_id) else { return false };
+        // Gemini's IDs start with `batches/`, which `id` lacks.
         let is_wanted = match id {
             Some(id) => provider_id.trim_start_matches("batches/") == id,
             None => task.kind == JobKind::Batch,

@@ -18,6 +18,7 @@ pub struct Lines<'a> {
     account: &'a AccountClient,
     /// `None` after its end.
     body: Option<PermitBody>,
+    /// The bytes that have been downloaded, but not yet returned as a line.
     pending: BytesMut,
     max_line_bytes: usize,
     /// Accounts for the longest line so far.
@@ -65,10 +66,12 @@ impl<'a> Lines<'a> {
     }
 
     async fn read_line(&mut self) -> Result<Bytes, Refusal> {
+        // The length of the start of `pending` that is known to have no line break.
         let mut searched = 0;
         loop {
             let end = memchr::memchr(b'\n', &self.pending[searched..]).map(|at| searched + at + 1);
             searched = self.pending.len();
+            // The permit grows to cover the buffer, and never shrinks.
             self.memory.grow((searched * LINE_COPIES).saturating_sub(self.memory.amount()))?;
             if end.unwrap_or(searched) > self.max_line_bytes {
                 let message =

@@ -53,6 +53,7 @@ fn take_due(
         let quota_state = state.quota();
         let now = Instant::now();
         let open = &quota_state.jobs().open;
+        // Forget the jobs that are no longer open, unless a poll of them is still running.
         schedule.retain(|id, due| due.is_none() || open.contains_key(id));
 
         let mut due = Vec::new();

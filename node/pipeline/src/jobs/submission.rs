@@ -18,10 +18,11 @@ use crate::steps::send::transport::CLOSED;
 /// A batch whose lines have passed the driver.
 pub struct Submission {
     pub account: AccountClient,
+    /// The batch's owner and provider account, which are encrypted into the ID that the client gets.
     pub origin: Origin,
     pub path: Vec<String>,
     pub body: Bytes,
-    /// The provider's ID of the input file, if the gateway uploaded it.
+    /// The provider's ID of the gateway's copy of the input file. A copy is made if any line had to be rewritten.
     pub copy: Option<String>,
     /// The API that the lines call.
     pub endpoint: Endpoint,
@@ -31,6 +32,7 @@ impl Submission {
     /// Reserves `cost` for `job`, creates the batch, and returns the provider's response.
     pub(crate) async fn run(self, mut job: Job, mut cost: JobCost) -> Result<Bytes, Refusal> {
         let gateway = Arc::clone(&self.account.gateway);
+        // The time for the cluster to respond, plus the time for other requests to release quota.
         let max_wait = gateway.admission_wait() + gateway.limits.contention_wait;
         match job.reserve(&mut cost, max_wait).await {
             Ok(()) => {}

@@ -1,5 +1,7 @@
 //! Charges usage that a provider began by itself and that no reservation covers. It is a job that reserves nothing, so
 //! what its budgets cannot pay becomes a debt.
+//!
+//! For example, a Realtime provider starts a response when speech ends, even if the budgets have just refused it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +31,8 @@ pub struct Payer {
 }
 
 impl Payer {
+    /// Takes the budgets of an admitted request, with all amounts set to zero. `None` if the cluster does not support
+    /// jobs yet.
     pub(crate) fn of(
         gateway: &Arc<Gateway>,
         admission: &Admission,
@@ -57,6 +61,7 @@ impl Payer {
         // Holding a request slot makes a drain wait for this task.
         let slot = job.gateway.slots.take(None);
         detach(async move {
+            // Reserving the empty cost opens the job. This is repeated until the cluster's decision is known.
             while matches!(job.reserve(&mut cost, Duration::ZERO).await, Err(ReserveError::Unknown)) {
                 tokio::time::sleep(super::RETRY_INTERVAL).await;
             }
@@ -64,6 +69,7 @@ impl Payer {
             let gateway = &job.gateway;
             let charges = &job.task.charges;
             let config = gateway.config.latest();
+            // Start from zero usage for each of the job's budgets, and add this response.
             let mut usage = charges.nothing();
             let meter = JobMeter {
                 usage_stats: &gateway.usage_stats,

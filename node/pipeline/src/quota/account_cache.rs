@@ -1,5 +1,7 @@
 //! Caches accounts by consumer, API key, model, route rule and candidate. If any budget depends on other attributes of
 //! a request, the cached accounts have no budgets, and the caller looks those up for each request.
+//!
+//! An `Account` says how a request is charged: its budgets, its price and its ledger row.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -83,6 +85,7 @@ impl CacheEntry {
     }
 }
 
+/// The index of the request's candidate within its rule.
 fn candidate_index(request: &BudgetRequest<'_>) -> Option<usize> {
     request.rule.candidates.iter().position(|candidate| std::ptr::eq(candidate, request.candidate))
 }

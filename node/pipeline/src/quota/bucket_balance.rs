@@ -31,19 +31,23 @@ pub(super) struct BucketBalance {
 impl BucketBalance {
     /// Reads the balance of a request's bucket.
     pub(super) fn read(member: &Member, bucket: &RequestBucket) -> Self {
-        // The replica does not have the leases of a regional group.
+        // `own_lease` is the ID of this node's lease, and the amount that its wallet has received. It is `None` if the
+        // wallet leases from a regional group, because the replica does not have those leases.
         let is_global = member.wallet.is_global(&member.wallet.current());
         let own_lease = if is_global { bucket.local_bucket.lease_granted(member.wallet.now()) } else { None };
         member.node.replica().with_state(|state| {
             let quota_state = state.quota();
             let name = bucket.local_bucket.name();
+            // The wall clock, but never earlier than the time of the quota state.
             let now = stamp().max(quota_state.now());
+            // The budget is looked up by name, which gives its current ID and its settings.
             let budget = quota_state.budget(&bucket.budget.budget.name);
             let limit = budget
                 .and_then(|(budget, _)| quota_state.bucket_limit(&BucketName { budget, ..name.clone() }));
             let capacity = limit.map_or(0, |limit| limit.capacity);
 
             let budget = budget.map(|(_, budget)| budget);
+            // `span` is the current window, and `view` is the bucket's state in it.
             let span = budget.and_then(|budget| budget.window.span_at(now));
             let view = span.and_then(|span| quota_state.bucket_at(name, span.start, now));
             // A bucket that the quota state does not have yet is unused, so its whole capacity is free.

@@ -81,6 +81,7 @@ pub(super) fn budget_status(
         return BudgetStatus { limit, spent: limit.saturating_sub(amount), until_ms };
     }
 
+    // The ID of this node's lease, and what the node has spent from it.
     let own = bucket.local_bucket.lease_spend(now);
     let lease = own.map(|(lease, _)| lease);
     let mut cached = bucket.cache.budget_status.lock().unwrap_or_else(PoisonError::into_inner);
@@ -96,6 +97,7 @@ pub(super) fn budget_status(
             .node
             .replica()
             .with_state(|state| read(state.quota(), bucket.local_bucket.name(), own, is_global));
+        // If the replica does not have the budget yet, the status is all zeros.
         let (budget_status, reported) = read.unwrap_or_default();
         CachedBudgetStatus { at: now, lease, budget_status, reported }
     });
@@ -123,6 +125,7 @@ pub fn budget_status_of_key(member: &Member, compiled: &CompiledBudget, key: &st
     limit.apply_to(&mut budget);
 
     // An unused bucket gets no local bucket, because callers choose some keys freely.
+    // A bucket that refills within seconds is read from the replica alone.
     let is_leased = is_open && Refill::of(&budget).fast_fill_ms().is_none();
     let local_bucket = if is_leased { wallet.local_bucket(&name, &Terms::of(&budget)).ok() } else { None };
     let own = local_bucket.and_then(|local_bucket| local_bucket.lease_spend(member.wallet.now()));
@@ -165,6 +168,7 @@ fn read(
         Some((lease, _)) if is_global => {
             let known =
                 quota_state.leases(name, span.start).into_iter().find(|one| one.record.lease == lease);
+            // `overrun` is the reported spend beyond what the lease had granted.
             known.map_or(0, |one| one.record.settled.saturating_add(one.record.overrun))
         }
         // The replica does not have the leases of a regional group, so it is assumed to include as much of this node's

@@ -71,11 +71,13 @@ pub struct Gateway {
     pub body_memory: Arc<Pool>,
     /// Requests that wait longer than the admission wait. They are limited, so that they do not fill `slots`.
     pub(crate) long_waiters: Arc<Pool>,
+    /// The identities among which the pools above are shared.
     pub(crate) principals: Principals,
     /// The budgets that recently had a large reservation, which could take the quota that a small one needs to grow.
     pub(crate) large_reservations: LargeReservations,
     /// What past responses have shown about each model and consumer.
     pub(crate) usage_stats: UsageStatsRegistry,
+    /// Limits the retries that add load to a failing backend. It is unrelated to quota.
     pub(crate) retries: RetryBudget,
     pub queues: Arc<Queues>,
     /// The agent run that each subagent belongs to.
@@ -84,6 +86,7 @@ pub struct Gateway {
     pub(crate) verdicts: VerdictCache,
     /// The memory for the prompts and responses of spans that are not exported yet.
     pub(crate) span_memory: Allowance,
+    /// The public keys (JWKS) of JWT issuers.
     pub key_sets: KeySetCache,
     /// The cipher for object IDs. It is created at its first use, because its key may be in the replicated state.
     objects: OnceLock<Arc<ObjectCipher>>,
@@ -144,6 +147,7 @@ impl Gateway {
     /// How long a request waits for the cluster to grant a lease.
     pub fn admission_wait(&self) -> Duration {
         let measured = || {
+            // The time of one lease batch: two round trips, or the wallet's measured latency if that is longer.
             let batch = (2 * self.member.node.round_trip()).max(self.member.wallet.latency());
             ADMISSION_BASE_WAIT + ADMISSION_WAIT_BATCHES * batch
         };

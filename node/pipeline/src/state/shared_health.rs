@@ -101,6 +101,7 @@ fn apply_peer_reports(reports: &mut watch::Receiver<HealthReports>, breakers: &B
     let wall_ms = clock::unix_ms();
     let breakers = breakers.lock().unwrap_or_else(PoisonError::into_inner);
     for (name, report) in &*reports.borrow_and_update() {
+        // A report expires by the wall clock, but breakers count milliseconds since this node started.
         let until_ms = now_ms + report.until_ms.saturating_sub(wall_ms);
         if let Some(breaker) = breakers.get(name) {
             breaker.mark_suspect(until_ms);

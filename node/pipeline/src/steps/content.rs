@@ -1,5 +1,9 @@
-//! Hands a call's prompts and responses to the ContentLogs that cover it. They get what the provider gets and sends:
-//! masked, and without the values that a Guardrail restores for the client.
+//! Hands a call's prompts and responses to the ContentLogs that cover it. A ContentLog is a policy that stores such
+//! content. If it is *required*, a request that cannot be recorded is refused.
+//!
+//! A Guardrail may *mask* a value in a prompt, such as an email address: the provider gets a placeholder instead. Where
+//! the response repeats the placeholder, the gateway *restores* the value for the client. ContentLogs must not store
+//! the value. So a prompt is recorded after masking, and a response gets its placeholders back before it is recorded.
 
 use std::sync::Arc;
 
@@ -17,17 +21,22 @@ use crate::steps::guardrails::Guard;
 pub(crate) struct Recorder {
     pub(crate) store: Arc<ContentStore>,
     pub(crate) policies: Vec<Arc<ContentLog>>,
+    /// The metadata of this call's records, such as the consumer and the model.
     pub(crate) header: Header,
     pub(crate) endpoint: Option<Endpoint>,
-    /// Set if the request's span gets the content, with the memory that all spans share for it.
+    /// Set if the content also goes into the request's tracing span. The `PendingCheck` delays that span until the
+    /// response has been collected, and carries the content to it. The `Allowance` is the memory limit for the content
+    /// of all spans.
     pub(crate) span: Option<(Arc<PendingCheck>, Allowance)>,
 }
 
 /// Collects a response, and records as much as there is when it is dropped.
 pub(crate) struct ResponseRecorder {
     recorder: Arc<Recorder>,
+    /// The call's Guardrails, which know the masked values and their placeholders.
     pub(crate) guard: Option<Arc<Guard>>,
     body: Vec<u8>,
+    /// Whether `body` is the whole response, is truncated, or is omitted.
     pub(crate) extent: Extent,
     /// The part of the content store's memory limit that `body` occupies. This `Share` is unrelated to budgets.
     memory: Share,
@@ -46,7 +55,7 @@ impl Recorder {
 
     /// Starts to collect a response. `guard` masks the values that it has restored for the client.
     pub(crate) fn response(self: &Arc<Self>, guard: Option<Arc<Guard>>) -> ResponseRecorder {
-        // Vectors would fill the store.
+        // The vectors in an embeddings response would fill the store, so its record has no body.
         let extent =
             if self.endpoint == Some(Endpoint::Embeddings) { Extent::Omitted } else { Extent::Whole };
         ResponseRecorder {
@@ -58,6 +67,7 @@ impl Recorder {
         }
     }
 
+    /// The most bytes of a body that any of the ContentLogs keeps.
     fn max_bytes(&self) -> usize {
         self.policies.iter().map(|policy| policy.max_bytes).max().unwrap_or(0)
     }
@@ -65,7 +75,7 @@ impl Recorder {
     /// Hands a body to each ContentLog and to the span. Returns whether any ContentLog has taken it.
     fn record(&self, direction: Direction, body: &[u8], extent: Extent) -> bool {
         let kept = &body[..body.len().min(self.max_bytes())];
-        // An error without a length only means that the last character is cut off.
+        // A body that is not UTF-8 is omitted. An error without a length only means that the last character is cut off.
         let is_binary = std::str::from_utf8(kept).is_err_and(|error| error.error_len().is_some());
         let extent = if is_binary {
             Extent::Omitted
@@ -80,6 +90,7 @@ impl Recorder {
             && memory.has_room(body.len())
         {
             check.with_content(|content| {
+                // The conventions are the attribute formats in which the span shows the content.
                 content.conventions = self.policies.iter().flat_map(|policy| policy.spans.clone()).collect();
                 content.endpoint = self.endpoint;
                 content.memory.push(memory.take(body.len()));
@@ -105,6 +116,7 @@ impl ResponseRecorder {
     /// so that no restored value is cut before it is masked again.
     pub(crate) fn push(&mut self, chunk: &[u8]) {
         let Recorder { store, policies, .. } = &*self.recorder;
+        // A required ContentLog must get the response, so it may exceed the memory limit. `request` checked for room.
         let has_room = store.memory.has_room(chunk.len()) || policies.iter().any(|policy| policy.is_required);
         if self.extent == Extent::Whole && has_room && self.body.len() <= self.recorder.max_bytes() {
             self.memory.grow(chunk.len());
@@ -117,8 +129,10 @@ impl ResponseRecorder {
 
 impl Drop for ResponseRecorder {
     fn drop(&mut self) {
-        // The buffer's share is released first, because the store counts its own copy.
+        // Replacing the share with an empty one releases the buffer's memory. That comes first, because the store
+        // counts its own copy.
         self.memory = self.recorder.store.memory.take(0);
+        // Put the placeholders back. This is `None` if nothing was masked.
         let masked = self.guard.as_ref().and_then(|guard| guard.without_restored(&self.body));
         if !self.body.is_empty() || self.extent != Extent::Whole {
             self.recorder.record(Direction::Response, masked.as_ref().unwrap_or(&self.body), self.extent);

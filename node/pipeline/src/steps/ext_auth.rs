@@ -100,6 +100,7 @@ async fn ask(
         Err(reason) => {
             let service = &settings.backends[0].name;
             tracing::warn!(%service, fails_open = settings.fails_open, "external authorization failed: {reason}");
+            // To *fail open* is to let the request pass although the service gave no decision.
             if !settings.fails_open {
                 return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
             }

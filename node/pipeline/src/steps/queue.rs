@@ -57,6 +57,7 @@ pub struct Preview {
 }
 
 /// Returns when the attempt may be sent. Its reservation must then be renewed, because it may have been released.
+/// If the backend is an InferencePool, the result has the headers for its endpoint picker.
 pub(crate) async fn enter(
     entry: Entry<'_>,
     admission: &mut Admission,
@@ -75,6 +76,7 @@ pub(crate) async fn enter(
         let (priority, objective) =
             requested_priority(&call.headers, quota, &candidate.backend, class.priority, claim.objective)?;
         let queue = gateway.queues.open(&claim, candidate, &candidate.model(&call.peek.model));
+        // A Capacity without configured limits learns them. For a pool, it watches the pool's load.
         let pool = match upstream {
             Some(upstream) if capacity.settings.is_learned() => upstream.pool_gauge(),
             _ => None,
@@ -156,6 +158,7 @@ async fn wait(
     context: &mut RequestContext,
 ) -> Result<Turn, Refusal> {
     let capacity = claim.capacity;
+    // The state of the queue as this request finds it, including the limit that holds it up (`obstacle`).
     let found = status(queue, claim, priority);
     // Earlier waits of this request count toward the max wait.
     let before = context.capacity_wait.take().map_or(Duration::ZERO, |earlier| earlier.duration());
@@ -171,6 +174,7 @@ async fn wait(
         limit = if gets_slot { SLOT_GRACE } else { Duration::ZERO };
     }
 
+    // For the request's record: the class and the owner of the flow that it waits behind.
     let behind = found
         .behind
         .as_ref()
@@ -191,6 +195,7 @@ async fn wait(
         if limit.is_zero() { None } else { tokio::time::timeout(limit, &mut waiting.turn).await.ok() };
     client.is_queued.store(false, Ordering::Relaxed);
     drop(waiting);
+    // Stop the record's clock: `before` now has the total of all waits, including this one.
     record.before = record.duration();
     record.since = None;
 
@@ -200,12 +205,14 @@ async fn wait(
             return Ok(turn);
         }
         _ if spills => Reason::Spilled,
+        // A full queue has dropped this request.
         Some(Err(_evicted)) => Reason::QueueFull,
         None => Reason::TimedOut,
     };
     gauge.outcome = if spills { Outcome::Spilled } else { Outcome::Refused };
     let retry_after = Duration::from_millis(status(queue, claim, priority).clears_in_ms.max(1));
     let capacity = Arc::clone(&capacity.name);
+    // Here, `limit` is the name of the limit that held the request up.
     let limit = record.limit;
     let waited = record.before;
     Err(Refusal::NoCapacity(Box::new(NoCapacity { capacity, limit, reason, waited, retry_after })))

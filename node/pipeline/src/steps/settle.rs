@@ -56,6 +56,7 @@ impl SettlementGuard {
         if let Charge::Waived(state) = charge {
             admission.fail_attempt(state);
         }
+        // A reservation that counts toward a concurrency limit must last until the response ends.
         if !admission.limits_concurrency() {
             self.context.cost_nano_usd = admission.settle_unmetered().or(self.context.cost_nano_usd);
         }
@@ -97,6 +98,7 @@ impl SettlementGuard {
         if let Some(handover) = self.handover.take()
             && stats.in_background
         {
+            // The response is charged later, so this record has only the cost of earlier attempts.
             self.context.cost_nano_usd = admission.take_cost();
             handover(admission, stats.clone(), &self.context);
             return None;
@@ -104,6 +106,7 @@ impl SettlementGuard {
 
         let mut counted = admission.count(stats);
         let is_complete = self.context.end == EndReason::Complete;
+        // The budget whose output cap has ended the response, if any.
         let capped_by = if is_complete { admission.capped_by(&counted) } else { None };
         let (cost, write) = admission.settle(&mut counted, stats, timing).unwrap_or_default();
         self.context.cost_nano_usd = cost;
@@ -111,6 +114,7 @@ impl SettlementGuard {
         if let Some(exhausted) = capped_by {
             self.context.record_truncation(exhausted);
         }
+        // The body ended normally, but the provider reported an error in it.
         if stats.failed && self.context.end == EndReason::Complete {
             self.context.end = EndReason::UpstreamClosed;
         }
@@ -170,7 +174,8 @@ impl Metered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Charge {
     Due,
-    /// Due after `REJECTION_TIME`, unless it is waived first.
+    /// Due once the server has had a short time to reject the call, unless it is waived first.
     DueSoon,
+    /// The server did not run the call. The state says whether it rejected the call or never started it.
     Waived(AttemptState),
 }

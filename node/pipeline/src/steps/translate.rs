@@ -33,6 +33,8 @@ pub(crate) fn prepare(
     let backend = &candidate.backend;
     let model = candidate.model(&call.peek.model);
     let target = target(candidate, &model, options);
+    // Anthropic's beta flags that the backend does not accept are removed from the headers, and the fields that depend
+    // on them from the body.
     let client = filter_betas(&call.headers, &backend.beta_filters);
     let is_removed = |flag: &&str| !backend.beta_filters.iter().all(|filter| filter.allows(flag));
     let body = if backend.beta_filters.is_empty() {
@@ -41,6 +43,7 @@ pub(crate) fn prepare(
         exchange::without_betas(body, beta_flags(&call.headers).filter(is_removed))
     };
 
+    // A translation parses the whole body, which counts toward the node's memory limit.
     let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
     let mut memory = if is_decoded { Some(call.memory_to_parse(&body)?) } else { None };
     let upstream =
@@ -50,11 +53,13 @@ pub(crate) fn prepare(
         memory.shrink_to(upstream.body.len());
     }
     if rule.refuses_unknown_fields {
+        // `dropped` lists the fields that the translation has left out.
         upstream.response_context.dropped().refuse_unknown().map_err(Refusal::Untranslatable)?;
     }
 
     let mut headers =
         forwarded_headers(&client, rule, candidate, upstream.translated.then(|| endpoint.dialect()));
+    // The header that names the model must agree with the renamed model in the body.
     if candidate.model_override.is_some()
         && let Ok(value) = HeaderValue::from_str(target.model)
     {

@@ -88,6 +88,7 @@ pub(super) fn of_new(
 
 /// The error for a client's own object if no rule has its backend. A 404 would make the client give the object up,
 /// although the cause may be a mistake in the configuration.
+/// Returns `None` in any other case.
 pub(crate) async fn missing_backend(
     ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
     call: &Call,
@@ -95,6 +96,7 @@ pub(crate) async fn missing_backend(
 ) -> Option<Refusal> {
     let identity = ingress.authenticate(call, ExternalCheck::Skipped).await.ok()?;
     let consumer = identity.map_or(Consumer::Anonymous, |record| Consumer::Authenticated(record.consumer));
+    // `open` decodes the ID, and fails unless this client may use the object.
     let (origin, _) =
         Scope::new(gateway.cipher(), &consumer, ObjectPolicy::default()).open(id?, None).ok()?;
 

@@ -1,5 +1,7 @@
 //! Google's resumable uploads. An authenticated request starts one and gets a URL for the content. The SDKs send no key
 //! to that URL, so its ID authorizes the upload, as it does at Google.
+//!
+//! An `Origin` is an object's owner and provider account. It is encrypted into the ID.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
 use tollgate_crds::ObjectPolicy;
@@ -27,6 +29,7 @@ pub(super) fn rewrite_url(
     origin: Origin,
     own_parameters: &str,
 ) {
+    // These headers would reveal the provider's own upload URL and ID.
     headers.remove("x-goog-upload-control-url");
     headers.remove("x-guploader-uploadid");
     let Some(url) = headers.remove(UPLOAD_URL) else { return };
@@ -69,6 +72,7 @@ pub(super) async fn proceed(
     response
         .headers_mut()
         .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
+    // The parameters name the upload's Guardrails, which later parts can find only through the ID.
     rewrite_url(response.headers_mut(), gateway, &call, origin, &admitted.upload_parameters());
     let response = admitted.response_steps(context).apply(Ok(response)).await?;
     // The request has no credentials. The IDs in the response get their owner from `origin`.

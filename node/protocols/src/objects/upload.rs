@@ -30,6 +30,7 @@ pub(super) struct Upload {
     head: Option<Head>,
     /// What Guardrails have read of a body that is not a form.
     start: Bytes,
+    /// Counts what Guardrails have read toward the node's memory limit.
     _memory: Option<Permit>,
     rest: Rest,
 }
@@ -91,6 +92,7 @@ impl Upload {
         let is_form = self.head.is_some();
 
         let limit = self.rest.max_held;
+        // An empty permit, which grows with each chunk.
         let mut memory = grant.call().memory.more(0)?;
         // The empty prefix leaves the file's name as the client sent it. `send` marks it later.
         let mut bytes = self.head.take().map(|head| head.with_name_prefix("")).unwrap_or_default();
@@ -156,9 +158,11 @@ impl Upload {
                 }
                 next = rest.next().await?;
             }
+            // `None` marks the end of the body.
             let _stopped_reading = sender.send(None).await;
             Ok(())
         };
+        // A successful copy does not end the wait, because the provider's response is still to come.
         tokio::select! {
             response = send(Payload::Form { chunks, length, content_type: None }) => response,
             Err(refusal) = copy => Err(refusal),

@@ -70,6 +70,7 @@ impl Failure {
         let retry_after = if let Refusal::Budget(budget) = &refusal { budget.retry_after() } else { None };
         let is_out_of_budget =
             matches!(refusal, Refusal::Budget(BudgetRefusal::Exhausted(_) | BudgetRefusal::OverBudget(_)));
+        // A budget without a retry time will not recover by waiting.
         let is_final = is_unauthenticated(&refusal) || (is_out_of_budget && retry_after.is_none());
         let provider_error = provider_error(&refusal);
 
@@ -88,6 +89,7 @@ impl Failure {
 
     /// An error that leaves the connection open.
     pub(super) fn new(error: &ApiError) -> Self {
+        // The `error` member is the same as in an HTTP response. OpenAI's format does not use the request ID.
         let mut body: Value = serde_json::from_slice(&error.render(Dialect::OpenAi, "")).unwrap_or_default();
         let event_id = format!("event_{:032x}", rand::random::<u128>());
         let status = error.status.as_u16();

@@ -66,6 +66,8 @@ pub async fn handle(
     *incoming.request.headers_mut() = turn_headers(incoming.request.headers(), incoming.request.uri());
 
     let peer = incoming.peer;
+    // A Realtime handshake connects to the provider. A Responses handshake reaches no backend, so it counts as a
+    // lookup, and each turn is a model call of its own.
     let kind = if api == Api::Realtime { Kind::Realtime } else { Kind::Lookup };
     let mut handshake = Call::new(ingress, incoming, kind);
     ingress.require_client(&mut handshake).await?;

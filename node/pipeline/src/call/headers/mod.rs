@@ -66,6 +66,7 @@ pub(crate) fn complete_headers(
 
 /// Fails if the backend forwards a credential of the client's, and `client` lacks it.
 pub(crate) fn check_credential(backend: &Backend, client: &HeaderMap) -> Result<(), Refusal> {
+    // The credential is injected into a throwaway map, only to learn whether that fails.
     let injected = credentials::inject(backend, client, &mut HeaderMap::new());
     injected.map(drop).map_err(|reason| no_credential(backend, reason))
 }
@@ -82,12 +83,16 @@ pub(crate) fn no_credential(backend: &Backend, reason: NoCredential) -> Refusal 
 
 /// Returns the client's headers without hop-by-hop headers, credentials, control headers, and headers of a dialect that
 /// the upstream does not use.
+/// `translated_from` is the client's dialect if the request is translated.
 pub(crate) fn forwarded_headers(
     client: &HeaderMap,
     rule: &Rule,
     candidate: &Candidate,
     translated_from: Option<Dialect>,
 ) -> HeaderMap {
+    // A client can bring its own provider key in two ways: in the usual header, if the backend has no credential
+    // (`has_own_key`), or in an override header that the backend names (`client_key`). With neither, the gateway's
+    // account pays, and the client may not send the headers that select an account.
     let has_own_key = forwards_key(rule, &candidate.backend, client);
     let uses_gateway_account = !has_own_key && credentials::client_key(&candidate.backend, client).is_none();
     let mut headers = HeaderMap::with_capacity(client.len() + 4);

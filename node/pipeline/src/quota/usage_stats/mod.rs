@@ -21,6 +21,7 @@ pub(crate) struct UsageStats {
     /// The response lengths of this consumer with this model.
     consumer: Arc<ModelProfile>,
     /// Calls of provider-hosted tools, such as web search, per response. Only requests that offer such tools count.
+    /// The profile's lengths are numbers of calls here.
     tool_uses: Arc<ModelProfile>,
     conversations: Arc<Conversations>,
     by_request_size: Arc<LengthCache>,
@@ -103,6 +104,7 @@ impl UsageStats {
 
     /// Records the number of hosted tool calls in a response whose request offered hosted tools.
     pub(crate) fn record_tool_uses(&self, uses: u64) {
+        // `false` means that the count was not truncated.
         self.tool_uses.record_length(uses, false);
     }
 

@@ -34,7 +34,9 @@ const AZURE_RESET: &str = "x-ratelimit-reset-tokens";
 /// What a pool's endpoint picker learns about the caller. It replaces what the client has sent.
 #[derive(Debug)]
 pub(crate) struct PickerHeaders {
+    /// The name of an InferenceObjective, the resource that gives a request its priority in a pool.
     pub(crate) objective: Option<Arc<str>>,
+    /// The owner of the request, such as a team. The picker shares the pool fairly among owners.
     pub(crate) fairness_id: Arc<str>,
 }
 
@@ -64,6 +66,7 @@ pub(crate) fn requested_priority(
     priority: i32,
     objective: Option<&Arc<str>>,
 ) -> Result<(i32, Option<Arc<str>>), Refusal> {
+    // The objective that the client names. It is ignored if it is unknown, or has a higher priority than the class.
     let named =
         OBJECTIVE.iter().find_map(|name| quota.objective(backend, headers.get(*name)?.to_str().ok()?));
     let (mut priority, objective) = match named.filter(|named| named.priority <= priority) {
@@ -81,6 +84,7 @@ pub(crate) fn requested_priority(
 }
 
 /// The rate limits that a response states. Each of the backend's `keys` is assumed to have limits of its own.
+/// So the numbers are multiplied by `keys`. `counting` is the provider's rule for counting tokens.
 pub(super) fn rate_limits(
     headers: &HeaderMap,
     counting: Counting,

@@ -92,6 +92,7 @@ fn queue_id(
     let (per_backend, per_model) = capacity.per;
     let backend = &candidate.backend;
     // Each region has its own pods for a pool, and all models of a pool saturate together.
+    // So if its limits are learned instead of configured, a pool has one queue per region, for all models.
     let is_local = tollgate_crds::is_pool(backend) && capacity.settings.is_learned();
     let parts: [&str; 5] = [
         &capacity.name,

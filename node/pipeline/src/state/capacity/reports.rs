@@ -42,6 +42,7 @@ pub async fn run(all: Arc<Queues>) {
                 tokio::spawn(fetch(Arc::clone(&all), peer.clone(), queues.to_vec()));
             }
         }
+        // The queues are not kept alive during the sleep.
         drop(used);
         let factor = u32::try_from(1 + others.len() / NODES_PER_INTERVAL).unwrap_or(u32::MAX);
         tokio::time::sleep(MIN_INTERVAL.saturating_mul(factor).min(MAX_INTERVAL)).await;

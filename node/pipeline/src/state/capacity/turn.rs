@@ -15,6 +15,7 @@ use super::{SharedQueue, headers};
 /// releases the concurrency slot.
 pub(crate) struct Turn {
     queue: Arc<SharedQueue>,
+    /// What the queue has counted for this attempt. It is `None` only during the drop.
     admission: Option<Admission>,
     slot: Option<WalletReservation>,
     /// How it ends if it is dropped now.
@@ -71,6 +72,7 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
+        // The concurrency slot is released first, so that it is free when the queue admits the next request.
         self.slot = None;
         let Some(admission) = self.admission.take() else { return };
         // Without a runtime, the node is stopping.

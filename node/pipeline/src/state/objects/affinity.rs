@@ -40,6 +40,7 @@ impl Affinity {
         // is left empty, so the result depends only on the candidate.
         let model = candidate.model("");
         let name = name.namespace.bytes().chain([b'/']).chain(name.name.bytes()).chain(model.bytes());
+        // The draw replaces the random choice among equal candidates, so a session always gets the same one.
         let session_draw = self.session.map(|session| choice::session_draw(session, name));
         let readiness = if self.ignores_health { Readiness::Ready } else { state.readiness };
         let state = CandidateState { readiness, session_draw, ..state };
@@ -56,6 +57,8 @@ impl Affinity {
 
     /// Whether only one account can serve the request.
     pub(crate) fn is_bound(&self) -> bool {
+        // The needs above `Reasoning` are a stored object and a stored conversation. Encrypted reasoning does not bind,
+        // because another backend can serve the request without it.
         self.pinned.as_deref().is_some_and(|pinned| pinned.pin.need > Need::Reasoning)
     }
 

@@ -32,10 +32,12 @@ struct Items {
 impl ItemStore {
     pub(crate) fn insert(&self, owner: Owner, id: String, item: Bytes) {
         let mut items = self.lock();
+        // `put` returns the earlier item with this ID, which counts as removed.
         items.change(owner, |cache| (size(&item), cache.put(id, item)));
         while items.bytes > MAX_BYTES
             && let Some(&(_, largest)) = items.by_size.last()
         {
+            // Add nothing, and remove the least recently used item of the largest owner.
             items.change(largest, |cache| (0, cache.pop_lru().map(|(_, item)| item)));
         }
     }

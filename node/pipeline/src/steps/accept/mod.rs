@@ -60,10 +60,12 @@ impl Rest {
                 // keeping the one whose memory it has already filled.
                 next = self.next_chunk(call).await?;
             }
+            // The connection's read buffer has grown too. That memory is already in use, so it cannot be refused.
             call.memory.grow_anyway(buffer.len().min(READ_BUFFER_BYTES));
             call.body = buffer.freeze();
         }
         if self.encoding == Encoding::Gzip {
+            // The decompressed body gets a new, empty permit (`sibling`), which then replaces the compressed body's.
             let compressed = std::mem::take(&mut call.body);
             (call.body, call.memory) =
                 encoding::gunzip(compressed, self.max_bytes, call.memory.sibling()).await?;
@@ -88,6 +90,7 @@ impl Rest {
         Ok(None)
     }
 
+    /// The unread bytes according to `Content-Length`, or 0 without that header.
     fn declared_bytes(&self) -> usize {
         usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX)
     }

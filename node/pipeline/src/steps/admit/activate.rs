@@ -24,6 +24,8 @@ impl CostEstimate<'_> {
     ) -> ActiveReservation {
         let account = Arc::clone(&self.account);
         let bound = self.bound;
+        // `Capped` reserves less than the max length, and sends that as the cap. `Growing` extends the reservation as
+        // the response streams. `Full` reserves the max length, or has no budget that limits the length.
         let cap = match control {
             OutputControl::Capped => Some(length),
             OutputControl::Growing => self.cap_of_growing_response(length),
@@ -38,7 +40,9 @@ impl CostEstimate<'_> {
         let growing = match control {
             OutputControl::Growing => {
                 let mut growing = ReservationGrowth::new(member, reserved, max_length, &account.usage_stats);
+                // The output that the model generates while a slow cluster grants an extension.
                 growing.wait_tokens = self.min_lead_tokens();
+                // The wallet gets the leases for the expected growth in advance.
                 growing.expected = stream_lease::expect_growth(self, length);
                 if cap.is_some() {
                     growing.exhausted_budget = self.scarcest();
@@ -86,6 +90,7 @@ impl CostEstimate<'_> {
 
     /// The index of the budget with the smallest balance relative to the cost of a max-length response.
     fn scarcest(&self) -> Option<usize> {
+        // `amounts` gives the cost of a response of that length in each budget.
         let amounts = self.amounts(self.max_length).ok()?;
         let buckets = &self.account.buckets;
         let scarcity = |index: &usize| {

@@ -54,6 +54,8 @@ pub(crate) async fn reserve(
     if !call.kind.passes(Step::Budgets) {
         return Ok(admission);
     }
+    // A context window fallback is a backend for prompts that are too long for the others. The first attempt goes there
+    // only if one of them has the conversation that the request continues.
     let needs_fallback = plan.affinity.needs_context_fallback(&plan.rule.candidates);
     let is_skipped = |candidate: &Candidate| {
         (candidate.is_context_fallback && !needs_fallback) || !call.kind.is_served_by(candidate)
@@ -67,6 +69,7 @@ pub(crate) async fn reserve(
         }
         None => reserve_any(routed, &mut skipped, counter, context).await?,
     };
+    // From here on, `skipped` has the candidates that failover must avoid. The chosen one is not among them.
     skipped[candidate] = false;
     admission.candidate = candidate;
     admission.active = Some(active);
@@ -96,6 +99,7 @@ pub(crate) async fn add_to_job(
     candidate: usize,
 ) -> Result<Option<u64>, Refusal> {
     let estimate = reserve::estimate(routed, candidate).await?;
+    // A line reserves its longest response. `parts` has its cost in each budget, and `intent` its usage and price.
     let (length, cap) = estimate.longest();
     let requested = &routed.call.peek.model;
     let upstream = routed.plan.rule.candidates[candidate].model(requested);
@@ -154,11 +158,13 @@ async fn reserve_any(
     let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter))
         .await
         .map_err(|denial| denial.refusal)?;
+    // The first candidate serves after all, so the failovers that were recorded above did not happen.
     context.failed_attempts.clear();
     Ok((candidate, active))
 }
 
 /// Skips the candidates that have the same priority as the refused one and are covered by the same budget.
+/// If the denial is not about one budget, all candidates of that priority are skipped.
 fn skip_equivalent(routed: Routed<'_>, refused: usize, denial: &Denial, skipped: &mut Tried) {
     let plan = routed.plan;
     let priority = plan.rule.candidates[refused].priority;
@@ -185,6 +191,7 @@ pub(crate) async fn scarce_budget(
     let (longest, _) = estimate.longest();
     let mut parts = estimate.account.buckets.iter().zip(estimate.amounts(longest)?);
     let scarce = parts.position(|(bucket, amount)| {
+        // The 0 says that this request is not among those that wait for the bucket.
         let available = || quota::available(&routed.gateway.member, bucket, 0);
         bill::is_enforced(&bucket.budget)
             && bill::counts_output(&bucket.budget)

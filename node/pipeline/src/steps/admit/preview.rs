@@ -25,6 +25,7 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
     let allowed = routed.plan.caller.authorize_backend(&routed.plan.rule.candidates[candidate]);
     allowed.map_err(|refusal| (refusal, OnExhausted::NextPriority))?;
     let mut estimate = estimate(routed, candidate).await.map_err(refuse)?;
+    // Measure the prompt more exactly, and recompute the max usage from that.
     estimate.refine(counter).await.map_err(refuse)?;
     estimate.update_bound();
     // A real admission falls back to ever shorter reservations, so the last size decides.
@@ -54,6 +55,7 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
     };
     let budget_status = buckets.budget_status(member, bucket);
     let state = Box::new(BudgetState::new(&bucket.budget, amount, budget_status.remaining(), budget_status));
+    // A request that exceeds the whole limit would be refused even if nothing were spent.
     let is_too_large =
         amount.max(1) > budget_status.limit.max(BucketLimit::of(&bucket.budget.budget).capacity);
     let refusal =
@@ -69,6 +71,7 @@ pub(crate) fn deciding_candidate(routed: Routed<'_>, verdicts: &[Result<(), Unpa
         plan.rule.candidates.iter().map(|candidate| candidate.is_context_fallback).collect();
     let mut first = None;
     while let Some(candidate) = choice::choose(gateway, plan, call, &skipped) {
+        // A candidate decides if it is paid for, or if its budget refuses without allowing a fallback.
         if !matches!(verdicts[candidate], Err((_, OnExhausted::NextPriority))) {
             return Some(candidate);
         }

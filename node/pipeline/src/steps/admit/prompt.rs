@@ -14,6 +14,7 @@ use crate::refusal::budget::Unavailable;
 
 /// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
 const MAX_INLINE_COUNT_BYTES: usize = 16 * 1024;
+/// The token counts of texts that were seen before, per consumer.
 static COUNTS: LazyLock<CountCache> = LazyLock::new(CountCache::default);
 /// The assumed number of provider tokens per 1,000 tokens counted here, until the provider has reported a count. The
 /// newest Claude models produce up to 50% more tokens than OpenAI's for the same text.
@@ -71,6 +72,7 @@ impl Prompt {
     /// Returns the account, with its cost budgets added back if the request may cost something although its model is
     /// free. That is so if the request also uses other models, or if earlier responses of this model had a cost.
     pub(super) fn with_needed_budgets(&self, account: Arc<Account>) -> Arc<Account> {
+        // For a free model, `buckets` is `covering` without the cost budgets. Otherwise both are the same `Arc`.
         let may_cost = self.request.other_models().next().is_some() || !account.learned.is_empty();
         if may_cost && !Arc::ptr_eq(&account.buckets, &account.covering) {
             Arc::new(account.with_cost_budgets())
@@ -108,6 +110,7 @@ impl Prompt {
         if let Some(reported) = self.reported {
             return reported.saturating_add(reported / PROVIDER_MARGIN);
         }
+        // `inline` is what the body itself holds. A reference, such as a file ID or a URL, has an unknown size.
         let inline = self.text_tokens(model, account).saturating_add(self.best().attachments.tokens);
         match self.stored {
             Some(stored) if !self.best().has_references => inline.saturating_add(stored),
@@ -119,6 +122,7 @@ impl Prompt {
     /// usage.
     pub(super) fn text_tokens(&self, model: &str, account: &Account) -> u64 {
         let Some(counted) = &self.counted else { return self.request.input };
+        // The ratio is per 1,000 tokens. The result never exceeds `request.input`, the bound of one token per byte.
         let default_ratio = if bound::is_exact(model) { 1_000 } else { DEFAULT_TOKENS_PER_1000 };
         account.usage_stats.model.calibrate_input(counted.input, default_ratio).min(self.request.input)
     }

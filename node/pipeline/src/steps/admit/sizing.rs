@@ -1,6 +1,8 @@
 //! Collects what the reservation decision needs to know about a request, its budgets and the cluster.
 //!
-//! `decision` defines the terms *lead*, *cap* and *large reservation*.
+//! Lengths are in output tokens. The *lead* is how far a growing reservation stays ahead of the response. A *cap* is a
+//! max length that is sent to the upstream. A *large reservation* is far more than its request is likely to use.
+//! `self.amounts(length)` is the cost of a response of that length in each budget.
 
 use tollgate_api::exchange;
 use tollgate_ratelimit::response::{lead_tokens, tokens_in_flight};
@@ -33,6 +35,8 @@ impl CostEstimate<'_> {
                 None
             },
         };
+        // One of five measures of a budget's balance, or `None` if the budget is not enforced. The 0 passed to
+        // `available` says that this request is not among those that wait for the bucket.
         let balance = |index: usize, balance| {
             let bucket = &buckets[index];
             bill::is_enforced(&bucket.budget).then(|| match balance {
@@ -52,12 +56,14 @@ impl CostEstimate<'_> {
         decision::decide(&demand, &budgets)
     }
 
+    /// What earlier responses predict about this one. `ceiling` is the longest response to consider.
     fn history(&self, ceiling: u64) -> History {
         let usage_stats = &self.account.usage_stats;
         let p90 = usage_stats.length(P90);
         let median = usage_stats.length(MEDIAN);
         let is_stoppable = self.is_stoppable();
         let request = &self.prompt.request;
+        // Whether the bound on the input may be far above the real input.
         let has_loose_input = self.prompt.is_uncertain()
             || !request.hosted.is_empty()
             || request.attachments.tokens > request.attachments.typical_tokens;
@@ -92,6 +98,7 @@ impl CostEstimate<'_> {
             !self.is_stoppable() || self.prompt.is_uncertain() || !self.prompt.request.hosted.is_empty();
         // Record this before the reservation is granted. Otherwise streams admitted meanwhile would reserve too little.
         // A dry run, or a request whose input exceeds the balance, will reserve nothing, so it is not recorded.
+        // The 1 compares the input with the whole balance, instead of a fraction of it.
         if is_large && !self.routed.plan.is_dry_run && self.fits(&self.bound, 1) {
             large.record(self.enforced().filter(|budget| bill::counts_usage(budget)));
         }
@@ -147,6 +154,7 @@ impl CostEstimate<'_> {
             && (peek.stream || self.can_force_stream())
     }
 
+    /// Whether the gateway can request a stream from the upstream, and assemble it for a client that asked for none.
     fn can_force_stream(&self) -> bool {
         let upstream = self.routed.plan.config.upstream(&self.routed.plan.rule.candidates[self.candidate]);
         self.generating_endpoint().is_some_and(|endpoint| exchange::can_be_gathered(endpoint, &self.target()))

@@ -33,10 +33,14 @@ pub(super) async fn wait_for(
     let gateway = routed.gateway;
     let wallet = estimate.account.buckets.wallet();
     let expected = expect(estimate, estimate.amounts(grown_length(estimate, length)).unwrap_or_default());
+    // `request_leases` asks for what is missing, and returns whether the response may start now. A partitioned node
+    // does not wait, because no lease could arrive.
     if wallet.request_leases(&expected) || gateway.member.partition_reason().is_some() {
         return StreamLease::Present;
     }
     let wait = Wait::start();
+    // The usual limit is the admission wait. During a leader election, the request may wait until its deadline, if it
+    // gets one of the limited permits for long waits.
     let long_limit = deadline.saturating_duration_since(Instant::now());
     let permit = gateway.long_waiters.take(routed.call.memory.principal());
     loop {
@@ -45,6 +49,7 @@ pub(super) async fn wait_for(
         if !wait.pause(limit).await {
             return StreamLease::TimedOut;
         }
+        // The wait also ends if another wallet now pays for the request, because these leases no longer matter.
         if wallet.request_leases(&expected) || quota::has_switched(&gateway.member, &estimate.account) {
             return StreamLease::Arrived;
         }
@@ -64,12 +69,14 @@ pub(super) fn expect_growth(estimate: &CostEstimate<'_>, length: u64) -> Option<
     Some(expected)
 }
 
+/// `length` plus the output for which a stream keeps leases in advance, up to the response's max length.
 fn grown_length(estimate: &CostEstimate<'_>, length: u64) -> u64 {
     let (max_length, _cap) = estimate.longest();
     let ahead = leased_ahead_tokens(estimate.account.usage_stats.model.rate());
     length.saturating_add(ahead).min(max_length)
 }
 
+/// Pairs each of the request's local buckets with the amount that it is expected to need.
 fn expect(estimate: &CostEstimate<'_>, amounts: impl IntoIterator<Item = Amount>) -> ExpectedGrowth {
     let local_buckets = estimate.account.buckets.local_buckets().iter();
     ExpectedGrowth::new(

@@ -1,4 +1,7 @@
 //! Authenticates a client with a JSON Web Token, and finds the consumer that the token stands for.
+//!
+//! A *SignIn* is the resource that lets people sign in through an identity provider. Its rules map a token's claims to
+//! a *person*. A *tenant* is a namespace whose resources are not trusted to affect other namespaces.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +28,7 @@ pub(super) async fn authenticate_jwt(
 ) -> Result<(), Refusal> {
     // Clear all claim headers first, so that a client cannot forge them.
     let claims = issuers.iter().flat_map(|issuer| &issuer.claims);
+    // A value of `None` removes the header.
     auth.headers.extend(claims.map(|claim| (claim.header.clone(), None)));
     let mut refusal = None;
     for issuer in issuers {
@@ -38,6 +42,7 @@ pub(super) async fn authenticate_jwt(
                     let value = |claim: &ClaimHeader| HeaderValue::try_from(token.claim(&claim.claim)?).ok();
                     let claims = issuer.claims.iter();
                     auth.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
+                    // Remember where the token was found, so that it can be removed from the request.
                     auth.sources.push(source.clone());
                     let of_key = auth.identity.take();
                     auth.identity = Some(identity(Realm { config, scope }, issuer, &token, of_key)?);
@@ -81,6 +86,7 @@ pub(super) async fn verify_jwt<'t>(
 /// Refuses a verified token if its person is offboarded. This also applies if the token's subject maps to a Consumer
 /// that does not name the person as its user.
 pub(super) fn check_person(config: &ActiveConfig, token: &Token<'_>) -> Result<(), Refusal> {
+    // The claims are read only if anybody has ever been offboarded.
     if !config.people.has_no_leavers()
         && let Ok(Some(sign_in)) = config.snapshot.sign_in_for(token.issuer())
         && let Ok(person) = sign_in.person(token.claims(), None)
@@ -91,6 +97,7 @@ pub(super) fn check_person(config: &ActiveConfig, token: &Token<'_>) -> Result<(
 }
 
 /// The Consumer for the `iss` and `sub` of a token that `issuer` has verified.
+/// `name` is the `iss` claim.
 pub(super) fn consumer_of_token<'c>(
     config: &'c ActiveConfig,
     issuer: &Issuer,
@@ -115,6 +122,7 @@ fn identity(
     check_person(config, token)?;
     let subject = token.subject().map_err(token_refusal)?;
     let consumer = consumer_of_token(config, issuer, token.issuer(), subject);
+    // A tenant's Consumer must not claim the clients of other routes.
     let consumer = consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));
     if let Some(consumer) = consumer {
         return Ok(keyless_identity(Arc::clone(consumer)));
@@ -166,6 +174,7 @@ fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> Ke
         model_aliases: [].into(),
         allowlist: Allowlist::default(),
         end_user: None,
+        // This number tells a Consumer from a deleted one of the same name. 0 means that none is assigned.
         identity: 0,
         is_tenant,
     }))

@@ -112,6 +112,8 @@ impl FilteredBody {
             let ready = if let Some(frame) = ready!(Pin::new(inner).poll_frame(cx)).transpose()? {
                 self.push(frame.data_ref().map_or(&[], |data| data))?
             } else {
+                // The body has ended. What is left is a whole body that is not a stream, or a stream's unfinished
+                // event.
                 self.inner = None;
                 self.pending.extend_from_slice(self.events.as_ref().map_or(&[], Splitter::pending));
                 self.filter.apply(self.pending.split().freeze())?
@@ -124,6 +126,7 @@ impl FilteredBody {
     }
 
     /// Returns the events that `chunk` completes.
+    /// A body that is not a stream is only collected, so the result is empty.
     fn push(&mut self, chunk: &[u8]) -> Result<Bytes, ResponseAborted> {
         let Some(events) = &mut self.events else {
             self.pending.extend_from_slice(chunk);

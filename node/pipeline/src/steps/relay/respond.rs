@@ -27,6 +27,7 @@ pub(crate) struct Relayed {
 
 /// Builds the client's response to a model call. The request is settled when the body is complete. If it already is,
 /// the response must wait for `unwritten`.
+/// `handover` takes over the reservation if the provider continues the response in the background.
 pub(crate) fn when_done(
     response: ModelResponse,
     admission: Admission,
@@ -40,9 +41,11 @@ pub(crate) fn when_done(
     let mut headers = response_headers(&upstream, metered.response.processor.mode());
     let report = admission.budget_report();
     let dialect = context.dialect();
+    // Whether the request is settled before the budget headers are written. A stream is not.
     let mut charged = Charged::No;
     drop(upstream);
     context.status = status;
+    // The request's context moves into the guard, which records it when the response ends.
     let mut settlement = SettlementGuard::new(admission, handover, context.take());
 
     let mut unwritten = None;
@@ -106,6 +109,7 @@ pub(crate) fn unmetered(
         }
         Unmetered::Stream(source) => ResponseBody::Relay(Box::new(Relay::new(source, settlement))),
         Unmetered::Tunnel(tunnel) => {
+            // The tunnel settles the request when it closes. The 101 response itself has no body.
             tokio::spawn(tunnel.run(settlement));
             ResponseBody::from_chunks(Vec::new())
         }

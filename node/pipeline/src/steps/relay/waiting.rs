@@ -35,6 +35,8 @@ pub struct Waiting {
 }
 
 /// Waits for the first output of a streamed call, or responds earlier if the backend is slow.
+/// `forwarding` is the running attempt loop. It owns the request's context, and returns it with the response. `stream`
+/// is the format in which the client expects events.
 pub(crate) async fn respond(
     mut forwarding: Forwarding,
     stream: ClientStream,
@@ -55,6 +57,7 @@ pub(crate) async fn respond(
         () = header_delay(|| may_send_headers_early || client.is_queued.load(Ordering::Relaxed)) => HeaderMap::new(),
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(stream.content_type()));
+    // Without early headers, the client has already waited for the whole delay, so it gets a keep-alive at once.
     let waiting = Waiting {
         forwarding,
         stream,
@@ -78,6 +81,8 @@ impl Waiting {
     /// Ready with the body that replaces this one.
     pub(crate) fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<ResponseBody> {
         Pin::new(&mut self.forwarding).poll(cx).map(|(response, mut context)| {
+            // The client already has status 200 and a stream's headers, so anything but a stream becomes an error
+            // event.
             let error = match response {
                 Ok(response) if self.is_stream(response.headers()) => return response.into_body(),
                 Ok(_) => read_error("it does not have the content type of a stream"),

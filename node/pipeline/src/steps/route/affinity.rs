@@ -1,4 +1,8 @@
 //! Finds the account that has a request's stored objects, or its conversation in the prompt cache.
+//!
+//! An *account* is a backend with one of its API keys. Clients know stored objects, such as files, by the gateway's
+//! IDs, which encode the owner, the account and the provider's ID. A `Scope` decodes them for one caller, and notes in
+//! `pin` which account the request needs.
 
 use smallvec::SmallVec;
 use tollgate_api::endpoint::{Dialect, Endpoint};
@@ -25,6 +29,7 @@ pub(super) fn keep_session(gateway: &Gateway, endpoint: Endpoint, plan: &mut Pla
         keys.is_some_and(ApiKeyPool::has_multiple)
     };
     let has_choice = rule.candidates.len() > 1 || rule.candidates.iter().any(has_keys);
+    // Calls with the same hash prefer the same backend and key. It stands for the conversation or for its owner.
     plan.affinity.session = match rule.objects.affinity {
         SessionAffinity::Enabled if has_choice => {
             session::hash(consumer.name(), endpoint, &call.headers, &call.body)
@@ -46,6 +51,7 @@ pub(super) fn resolve_objects(
 ) -> Result<(), Refusal> {
     let rule = &plan.rule;
     let consumer = &plan.caller.consumer;
+    // `None` means that the request neither uses nor creates stored objects.
     let Some(involvement) = Involvement::of(endpoint, &call.body, rule.objects) else { return Ok(()) };
     let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
     call.rewrite_body(scope.resolve(&call.body)?);
@@ -74,6 +80,7 @@ pub(super) fn resolve_objects(
         let indexes: SmallVec<_> = (0..rule.candidates.len()).filter(is_pinned).collect();
         (!indexes.is_empty()).then(|| Box::new(Pinned { pin, candidates: indexes }))
     });
+    // *Scattered* means that some of the objects are not in the account that gets the request.
     scope.is_scattered |= scope.pin.is_some() && plan.affinity.pinned.is_none();
     plan.objects = Some(Box::new((scope, involvement)));
     Ok(())

@@ -65,6 +65,7 @@ pub(crate) async fn expand(
 /// copies, which outlive a restart of that node.
 async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<String, Bytes> {
     let node = &gateway.member.node;
+    // If this node made the item and no longer has it, there is nobody to ask.
     let holder = items::node_of(&ids[0]).filter(|holder| *holder != node.id());
     let address =
         |id| node.replica().with_state(|state| Some((id, state.nodes().node(id)?.member.address.clone())));
@@ -94,6 +95,7 @@ async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<
 
     let result = task.await.ok().flatten().unwrap_or_default();
     let fetched: BTreeMap<String, &RawValue> = serde_json::from_slice(&result).unwrap_or_default();
+    // The reply does not say which of `owners` an item belongs to, so the copy is stored under the first.
     let keep = |(id, item): (String, &RawValue)| {
         let item = Bytes::from(item.get().to_owned());
         gateway.items.insert(owners[0], id.clone(), item.clone());

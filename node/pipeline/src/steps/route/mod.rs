@@ -65,6 +65,7 @@ pub(crate) async fn plan(
     if let Some(endpoint) = call.kind.endpoint() {
         // A form carries its files itself.
         let has_ids = call.kind.passes(Step::ObjectIds) && call.peek.form.is_none();
+        // These APIs can refer to earlier output items by ID, which are replaced with the items themselves.
         if has_ids && matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::InputTokens) {
             Box::pin(items::expand(ingress, endpoint, &plan, call)).await?;
         }
@@ -80,6 +81,7 @@ pub(crate) async fn plan(
             let is_endpoint = matches!(found.rule.mcp, Some(McpEndpoint::Servers(_)));
             return if is_endpoint { Ok(plan) } else { Err(not_found(call)) };
         }
+        // A redirect needs no backend.
         Matched::Http(found) if found.rule.redirect.is_some() => true,
         Matched::Http(found) if picks_invalid_backend(&found.rule) => false,
         Matched::Http(_) | Matched::Model(_) | Matched::Object(_) => !plan.rule.candidates.is_empty(),

@@ -63,9 +63,11 @@ pub fn in_rule(
         };
         Affinity::of_session(session).apply(index, candidate, state)
     });
+    // The session's hash decides, so the random number is a constant.
     let index = choice::next(states, 0)?;
     let candidate = &rule.candidates[index];
     let keys = config.upstream(candidate)?.auth.keys.iter().flat_map(|keys| keys.numbers());
+    // The key with the lowest hash for this owner wins. 0 stands for a backend without API keys.
     let key = keys.min_by_key(|number| choice::session_draw(session, number.to_le_bytes())).unwrap_or(0);
     let rank = if is_first_party(&candidate.backend) { Rank::FirstParty } else { Rank::Compatible };
     Some((rank, index, key))

@@ -18,7 +18,9 @@ pub(crate) struct AttemptError {
     pub(crate) progress: AttemptProgress,
     /// The fields that the gateway added and the backend rejected.
     pub(crate) rejected_fields: Additions,
+    /// What the failure is attributed to, which decides whether and where the call is retried.
     pub(crate) cause: Cause,
+    /// A change that may help at the same backend, such as a smaller output cap.
     pub(crate) remedy: Option<Remedy>,
 }
 
@@ -43,6 +45,7 @@ impl From<AttemptProgress> for AttemptState {
 }
 
 impl AttemptError {
+    /// A failure of the request itself, which no retry can fix.
     pub(crate) fn permanent(refusal: Refusal) -> Self {
         Self::new(refusal, Cause::Request)
     }

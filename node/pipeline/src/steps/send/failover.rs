@@ -2,6 +2,9 @@
 //!
 //! A *candidate* is one of the backends in the call's route rule. The *primaries* are those of the first priority.
 //! `retry` makes the decisions, and this file supplies its facts.
+//!
+//! A *context window fallback* is a candidate for prompts that are too long for the others. `Tried` has one flag per
+//! candidate, and the functions of `choice` pass over those that are set.
 
 use std::sync::atomic::Ordering;
 
@@ -35,6 +38,7 @@ impl<'a> Failover<'a> {
     /// Starts at the candidate `index`, and never goes to those in `skipped`.
     pub(crate) fn new(routed: Routed<'a>, client: &'a ClientLink, index: usize, mut skipped: Tried) -> Self {
         let fallbacks = choice::fallbacks(routed.plan, &skipped);
+        // If the call starts at a fallback, remember a primary that it passed over. `choose_any` ignores health.
         let avoided_primary =
             if fallbacks[index] { choice::choose_any(routed.plan, &fallbacks) } else { None };
         skipped[index] = true;
@@ -84,6 +88,8 @@ impl<'a> Failover<'a> {
                 self.retries.next(cause, error.remedy, Alternatives { may_add_load: false, ..alternatives });
         }
 
+        // After `LargerContext`, only context window fallbacks are left. `Back` and `BackLater` return to an earlier
+        // candidate, whose retry was deferred until the others had failed.
         if let Next::LargerContext(_) = next {
             self.tried = self.without_context_fallbacks();
         } else if let Next::Back(_) | Next::BackLater(_) = next {
@@ -115,6 +121,7 @@ impl<'a> Failover<'a> {
         if error.cause == Cause::Backend && error.is_unfit() {
             return Cause::Unfit;
         }
+        // The attempt was given up before its full timeout, because another backend was left to try.
         if let Refusal::UpstreamTimeout { timeout, .. } = error.refusal
             && Some(timeout) == policy.headers_timeout
         {
@@ -161,6 +168,7 @@ impl<'a> Failover<'a> {
         choice::choose(self.routed.gateway, self.routed.plan, self.routed.call, tried)
     }
 
+    /// `None` if the client has disconnected, which forbids any further attempt.
     fn max_retries(&self) -> Option<u32> {
         let retries = self.routed.plan.rule.retry_policy.retries.unwrap_or(DEFAULT_RETRIES);
         (!self.client.is_gone.load(Ordering::Relaxed)).then_some(retries)

@@ -45,6 +45,7 @@ impl Attempt<'_> {
         mut response: ModelResponse,
         admission: &mut Admission,
     ) -> Result<ModelResponse, AttemptError> {
+        // A response that is already complete is returned as it is.
         let ModelResponse {
             content: Content::Streaming(_, body),
             processor,
@@ -60,6 +61,7 @@ impl Attempt<'_> {
         let read = async {
             loop {
                 let stats = processor.stats();
+                // If a budget is exhausted instead, the response is ended here, with the usage so far.
                 let BodyEvent::Frame(frame) = poll_fn(|cx| poll_next(cx, body, admission, stats)).await
                 else {
                     let counted = admission.count(processor.stats());
@@ -67,6 +69,7 @@ impl Attempt<'_> {
                     *truncated_by = Some(admission.exhausted_budget());
                     return Ok(());
                 };
+                // The processor takes the frame, and appends the response to `chunks` once it is complete.
                 let is_open = self.feed(breaker, frame, processor, &mut chunks)?;
                 if !is_open || processor.stats().failed {
                     return Ok::<_, AttemptError>(());

@@ -4,6 +4,9 @@
 //! so nothing is recorded that one caller can bring about alone.
 //!
 //! An endpoint that responds with a rate limit or a client error is working, so its circuit breaker records a success.
+//!
+//! The returned `Cause` steers the retry: `Key` tries another API key, `Backend` another backend, `Transient` may also
+//! try the same backend again, and `Request` ends the call.
 
 use std::time::Duration;
 
@@ -35,6 +38,7 @@ pub(crate) fn is_own_fault(status: StatusCode, body: &[u8]) -> bool {
 
 impl Attempt<'_> {
     /// The name under which pauses and overloads are recorded.
+    /// It is the model's name, except that token counting has a fixed one, because its rate limits are separate.
     pub(crate) fn health_name(&self) -> &str {
         Kind::Model(self.endpoint).health_name().unwrap_or(&self.model)
     }
@@ -63,8 +67,10 @@ impl Attempt<'_> {
         let listed_statuses = &self.plan.rule.retry_policy.statuses;
         let is_listed = |status: u16| listed_statuses.iter().flatten().any(|range| range.contains(&status));
         let cause = match status.as_u16() {
+            // The provider has rejected the gateway's credential.
             _ if let Some(cause) = self.record_rejection(call, status, retry_after) => cause,
             429 => return self.record_throttle(breaker, call.credential.key(), retry_after),
+            // 529 is Anthropic's status for an overload.
             503 | 529 => return self.record_overload(breaker),
             // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
             501 | 505 => return Cause::Backend,
@@ -107,6 +113,7 @@ impl Attempt<'_> {
             ErrorKind::Overloaded => self.record_overload(breaker),
             ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => self.record_failure(breaker),
         };
+        // The error came within a 200 response, which may have been charged. That has a cause of its own.
         let cause = if cause == Cause::Key { Cause::KeyInResponse } else { cause };
         let refusal = self.event_refusal(key, error);
         AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) }
@@ -150,6 +157,7 @@ impl Attempt<'_> {
         retry_after: Option<Duration>,
     ) -> Cause {
         let cause = self.record_rate_limit(breaker, key, retry_after);
+        // No other key can help, so the 429 is noted for the backend's capacity queue.
         if cause == Cause::Backend {
             self.tracking.throttle.get_or_init(|| Throttle(retry_after));
         }

@@ -52,6 +52,7 @@ impl Attempt<'_> {
             && !self.call.peek.background
         {
             let stats = processor.stats();
+            // If the attempt fails now, its charge is estimated from the usage in the opening events.
             admission.record_early_usage(stats);
             let wake = poll_fn(|cx| {
                 if timeout.poll_expired(cx).is_ready() {
@@ -68,6 +69,7 @@ impl Attempt<'_> {
                 Wake::Upstream(BodyEvent::Frame(frame)) => {
                     timeout.record_activity(Instant::now());
                     let before = buffered.len();
+                    // `feed` appends the processed events to `buffered`, and returns false at the end of the body.
                     if !self.feed(breaker, frame, processor, buffered)? {
                         *content = Content::Complete(std::mem::take(buffered));
                         break;
@@ -99,6 +101,7 @@ impl Attempt<'_> {
     }
 }
 
+/// Whether the stream has had only its opening events so far: no output, stop reason, end or error.
 const fn is_opening(stats: &ResponseStats) -> bool {
     !(stats.has_output() || stats.stopped || stats.complete || stats.failed)
 }

@@ -54,6 +54,7 @@ pub enum ToolError {
 impl ToolServers {
     /// The server with this index in the route.
     pub fn get(&self, index: usize) -> ToolServer {
+        // Each server has a rule of its own, whose only candidate is its backend.
         let name = &self.0.rules[index].candidates[0].backend.name;
         ToolServer(name.namespace.clone(), name.name.clone())
     }
@@ -100,6 +101,7 @@ impl ToolServer {
                     endpoint.breaker.record_success();
                     return Ok((response, endpoint.address().to_owned()));
                 }
+                // The server closed a pooled connection without reading the request, so it is safe to send it again.
                 Err(SendError::StaleConnection(_)) => {}
                 Err(SendError::Timeout(timeout)) => return Err(ToolError::Timeout(timeout)),
                 Err(SendError::Connection(error)) => {

@@ -69,11 +69,13 @@ pub(crate) fn start(
     mut request: Request<UpstreamBody>,
 ) -> impl Future<Output = Result<Response<PermitBody>, ClientError>> + use<> {
     let (client, permit) = endpoint.client(request.headers());
-    // Capturing allocates, so it is skipped for servers that are known not to need it.
+    // Capturing gives a handle with which the connection can be taken out of the pool, as llama.cpp needs below. It
+    // allocates, so it is skipped for servers that are known to keep their connections open.
     let keeps_connections = Arc::clone(&endpoint.keeps_connections);
     let connection = (!keeps_connections.load(Ordering::Relaxed)).then(|| capture_connection(&mut request));
     // The secrets in the URL, if there are any, travel in an extension of the request.
     let query = request.extensions_mut().remove();
+    // The redactor masks the request's credentials if the response repeats them.
     let mut redactor = Redactor::new(request.headers(), query);
     let response = client.request(request);
     async move {
@@ -93,6 +95,7 @@ pub(crate) fn start(
             && let Some(connection) = connection
             && let Some(connection) = &*connection.connection_metadata()
         {
+            // The response is a stream, so the pool must not reuse this connection.
             connection.poison();
         }
         Ok(response.map(|body| PermitBody { body, permit, redactor }))

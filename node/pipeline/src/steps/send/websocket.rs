@@ -46,6 +46,8 @@ impl AccountClient {
     ) -> Result<ProviderSocket, Refusal> {
         let backend = &self.candidate().backend;
         let timeout = timeout.map_or(HANDSHAKE_TIMEOUT, |timeout| timeout.min(HANDSHAKE_TIMEOUT));
+        // The handshake is built and authenticated as an HTTP request with an empty body. Its scheme then changes from
+        // `http` to `ws`, or from `https` to `wss`.
         let (upstream, _, mut head) = self.begin(Method::GET, path)?;
         head.headers_mut().remove(header::CONTENT_TYPE);
         let credential = self.authenticate(upstream, &mut head, Some(&Bytes::new().into())).await?;
@@ -53,6 +55,7 @@ impl AccountClient {
         let (Parts { uri, headers, .. }, ()) = head.into_parts();
         let request = uri.to_string().replacen("http", "ws", 1).into_client_request();
         let mut request = request.map_err(|_| self.unreachable("its URI is invalid"))?;
+        // The redactor masks the credentials in these headers if the provider repeats them.
         let mut redactor = Redactor::new(&headers, None);
         request.headers_mut().extend(headers);
 
@@ -107,6 +110,7 @@ impl AccountClient {
 }
 
 /// Avoids a key that the backend has refused, for the Realtime API. A lack of credit concerns all APIs.
+/// Pauses are recorded per model, and `REALTIME` takes the place of a model's name.
 fn pause(key: &KeyGuard, response: &http::Response<Option<Vec<u8>>>, now_ms: u64) {
     let status = response.status();
     let body = response.body().as_deref().unwrap_or_default();

@@ -94,6 +94,8 @@ impl<'a> Checker<'a> {
 
         let request = CallContent { peek: self.peek(&body)?, body };
         let end_user = request.peek.end_user(&request.body).map(Cow::into_owned);
+        // `written_model` is the name as the client wrote it, before aliases. A later line of a known model reuses the
+        // authentication and routing of the previous one where it can.
         let known =
             self.models.iter().position(|model| model.line.call().peek.written_model() == request.peek.model);
         let index = if let Some(index) = known {
@@ -106,6 +108,7 @@ impl<'a> Checker<'a> {
         };
 
         let Model { line, upstream, end_user: first_end_user } = &self.models[index];
+        // Only a trusted consumer may name end users. For any other, the field has no effect on budgets.
         let is_trusted =
             line.caller().consumer.authenticated().is_some_and(|known| known.trusted_for_end_users);
         if is_trusted && self.ingress.config.snapshot.uses_end_user() && end_user != *first_end_user {

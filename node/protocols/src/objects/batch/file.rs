@@ -32,6 +32,7 @@ const MIN_STATUS_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct InputFile<'a> {
     pub(super) account: &'a AccountClient,
     pub(super) id: &'a str,
+    /// Translates the gateway's object IDs in a line to the provider's.
     pub(super) scope: &'a Scope,
     /// The prefix that marks a file's name as the owner's.
     pub(super) name_prefix: String,
@@ -138,6 +139,7 @@ impl InputFile<'_> {
             if self.account.is_azure() && checker.upstream_model().is_none() {
                 checker.endpoint = batches::endpoint_of_line(&line).map_err(Refusal::Malformed)?;
             }
+            // A line wraps a request body, which is at `range`. Only that part is checked and replaced.
             let range = batches::request_of_line(checker.endpoint, &line).map_err(Refusal::Malformed)?;
             let request = self.scope.clone().resolve(&line.slice(range.clone()))?;
             let request = checker.check(request, context).await?;
@@ -157,6 +159,7 @@ impl InputFile<'_> {
         checker: &mut Checker<'_>,
         context: &mut RequestContext,
     ) -> Result<Value, Refusal> {
+        // The lines pass the checker a second time, and must not be counted twice.
         checker.restart();
 
         let boundary = format!("{:032x}", rand::random::<u128>());
@@ -186,6 +189,7 @@ impl InputFile<'_> {
                 next = self.next(&mut lines, checker, context).await?.map(|line| line.rewritten);
             }
             let is_complete = sender.send(Some(tail.into())).await.is_ok();
+            // `None` marks the end of the form.
             let _stopped_reading = sender.send(None).await;
             Ok::<_, Refusal>(is_complete)
         };

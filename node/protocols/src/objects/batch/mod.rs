@@ -30,6 +30,7 @@ pub(super) struct NewBatch<'a> {
     pub(super) call: &'a Call,
     pub(super) account: &'a AccountClient,
     pub(super) scope: &'a Scope,
+    /// The batch's owner and provider account.
     pub(super) origin: Origin,
     pub(super) body: Bytes,
 }
@@ -86,11 +87,13 @@ impl NewBatch<'_> {
         let mut checker =
             Checker::new(ingress, call, origin.account, LineApi { endpoint, path_model: model.as_deref() });
 
+        // The byte ranges of `body` to replace: each inline request, or the ID of the input file if it was copied.
         let mut changes = Vec::new();
         let mut copy = None;
         match input {
             Input::Inline(requests) => {
                 for (index, range) in requests.into_iter().enumerate() {
+                    // Yield now and then, because other requests share this thread. This budget is Tokio's.
                     tokio::task::consume_budget().await;
                     let request = checker.check(body.slice(range.clone()), lines).await;
                     let request =
@@ -162,6 +165,7 @@ pub(super) fn present(
         return rewritten;
     }
     let mut text = String::from_utf8_lossy(&rewritten).into_owned();
+    // The gateway's ID is the origin and the provider's ID, encrypted together.
     let new_id = cipher.encrypt(origin, &id);
     if results_url.is_some()
         && let Ok(Value::Object(mut members)) = serde_json::from_str(&text)

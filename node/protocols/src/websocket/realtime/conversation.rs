@@ -104,6 +104,7 @@ impl Conversation {
     pub(super) fn add_audio(&mut self, chars: usize) {
         let per_token = self.input_format.chars_per_s() / INPUT_TOKENS_PER_S;
         self.has_audio = true;
+        // Each whole token, which is 100 ms of audio, is counted now. The remaining characters wait for the next call.
         self.audio_chars += chars as u64;
         self.new_tokens += self.audio_chars / per_token;
         self.unsettled_audio_ms += self.audio_chars / per_token * (1_000 / INPUT_TOKENS_PER_S);
@@ -144,6 +145,7 @@ impl Conversation {
 
     /// Records a finished response, which has read `new_tokens` of the new input.
     pub(super) fn record_response(&mut self, usage: &Usage, new_tokens: u64) {
+        // A response that reports no input has not read the conversation.
         if usage.input > 0 {
             self.known_tokens = self.known_tokens.max(usage.total);
             self.new_tokens = self.new_tokens.saturating_sub(new_tokens);
@@ -160,6 +162,7 @@ impl Conversation {
         self.open_transcriptions = self.open_transcriptions.saturating_sub(1);
         let by_duration = || {
             let duration = std::time::Duration::try_from_secs_f64(usage["seconds"].as_f64()?).ok()?;
+            // A started second counts as a whole one.
             let input = duration.as_secs().saturating_add(1).saturating_mul(INPUT_TOKENS_PER_S);
             let modalities =
                 Modalities { audio: Tokens { input, ..Tokens::default() }, ..Modalities::default() };

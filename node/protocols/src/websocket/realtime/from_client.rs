@@ -51,6 +51,7 @@ impl Session<'_> {
             _ => self.on_other(&kind, &mut event, text).await,
         };
         cleared.map(|cleared| Forward::Event(cleared, event.to_json())).map_err(|mut failure| {
+            // An error names the client's event that caused it.
             failure.event["error"]["event_id"] = event_id;
             failure
         })
@@ -81,6 +82,7 @@ impl Session<'_> {
         let mut context = self.context();
         let config = self.client.gateway.config.latest();
         let ingress = self.client.ingress(&config);
+        // `clear` authorizes the event. Only a refused event is logged, so the context is discarded otherwise.
         let cleared = match self.link.clear(ingress, &self.client.handshake, text, &mut context).await {
             Ok(cleared) => cleared,
             Err(refusal) => return Err(Failure::of_turn(refusal, context)),
@@ -112,6 +114,8 @@ impl Session<'_> {
         }
 
         let mut response = self.settings(event, "response")?;
+        // `new_tokens` is the input that no response has read yet. The response's settings are added to it only to size
+        // the reservation. The empty name means that they are not within a named JSON member.
         let earlier_tokens = self.conversation.new_tokens;
         self.conversation.add_content("", &event.get("response").unwrap_or_default());
         let demand = self.conversation.demand(response.get("max_output_tokens"));
@@ -123,6 +127,7 @@ impl Session<'_> {
         if let Some(max_output) = turn.start() {
             response.set("max_output_tokens", &max_output);
         }
+        // A response with its own `input` does not read the conversation.
         let reads_conversation = response.raw("input").is_none();
         turn.new_tokens = if reads_conversation { earlier_tokens } else { 0 };
         turn.client_event_id = event_id;
@@ -185,6 +190,7 @@ impl Session<'_> {
         self.release_standby();
 
         let demand = TurnSize { input_tokens: demand.input_tokens.saturating_add(STANDBY_TOKENS), ..demand };
+        // No client event requests this turn, so its body is empty.
         let standby = self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn);
         self.standby = Some(standby.map_err(|failure| failure.closing(CloseCode::Policy))?);
         Ok(())

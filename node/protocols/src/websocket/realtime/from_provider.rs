@@ -75,6 +75,8 @@ impl Session<'_> {
             kind => {
                 let turn =
                     self.turns.iter_mut().find(|turn| turn.response_id.as_deref() == Some(response_id));
+                // `observe` counts the output, and returns true if the response has reached its limit and must be
+                // cancelled.
                 if let Some((turn, delta)) = turn.zip(event["delta"].as_str())
                     && turn.observe(kind, delta, &self.conversation)
                 {
@@ -94,6 +96,7 @@ impl Session<'_> {
         if is_due && self.turns.is_empty() {
             let mut turn = self.unrequested_turn(TurnSize::SMALLEST).await?;
             turn.call.context_mut().operation = "realtime_transcription";
+            // The turn has no usage of its own. Settling adds the conversation's transcriptions and audio.
             turn.settle(Some(CallUsage::default()), &mut self.conversation, EndReason::Complete);
         }
         Ok(())
@@ -106,6 +109,7 @@ impl Session<'_> {
         let estimate =
             CallUsage { usage: Usage { input, total: input, ..Usage::default() }, ..CallUsage::default() };
         let stats = response_stats(reported, estimate, &mut self.conversation);
+        // The payer has the budgets of an earlier turn.
         if let Some(payer) = self.payer.clone() {
             payer.charge(stats);
         }
@@ -113,6 +117,7 @@ impl Session<'_> {
 
     /// The index of a response's turn. A new response belongs to the oldest request, if there is one.
     async fn turn_of(&mut self, response_id: &str) -> Result<usize, End> {
+        // A turn without a response ID has been requested, but the provider has not created its response yet.
         let find = |id| self.turns.iter().position(|turn| turn.response_id.as_deref() == id);
         let index = if let Some(index) = find(Some(response_id)).or_else(|| find(None)) {
             index
@@ -138,6 +143,7 @@ impl Session<'_> {
             None => self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn),
         };
         let mut turn = turn.map_err(|failure| End::Local(Some(failure.closing(CloseCode::Policy))))?;
+        // The provider does not know this turn's output limit, so the gateway cancels the response when it is reached.
         turn.cancel_at_tokens = turn.start();
         turn.demand.input_tokens = demand.input_tokens;
         Ok(turn)
