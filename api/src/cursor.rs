@@ -13,7 +13,8 @@ use crate::scan::{skip_space, string_end, unescape, value_end, visited};
 pub(crate) struct JsonCursor<'a> {
     text: &'a str,
     at: usize,
-    /// The values whose ends are known, in order. Those before `at` are removed when they are passed.
+    /// The *index*: long values whose ends an earlier scan has found, in order. It lets the cursor jump over them.
+    /// Entries before `at` are removed when they are passed.
     long_values: &'a [LongValue],
 }
 
@@ -107,6 +108,7 @@ impl<'a> JsonCursor<'a> {
                 if name == wanted {
                     found = Some(*value);
                 }
+                // `members` requires each value to be consumed.
                 value.take_raw();
             });
         }
@@ -125,6 +127,7 @@ impl<'a> JsonCursor<'a> {
         }
         self.elements(|element| {
             each(*element);
+            // `each` got a copy of the cursor, so the element still has to be consumed.
             element.take_raw();
         });
     }

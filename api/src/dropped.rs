@@ -63,7 +63,7 @@ impl Dropped {
         HeaderValue::try_from(self.names.join(", ")).ok()
     }
 
-    /// Fails if an unknown field was dropped.
+    /// Fails if an unknown field was dropped. This is for routes that are configured to refuse unknown fields.
     pub fn refuse_unknown(&self) -> Result<(), Untranslatable> {
         let reason = "the model's API has no such field, and this route refuses unknown fields.";
         match &self.first_unknown {
@@ -72,7 +72,8 @@ impl Dropped {
         }
     }
 
-    /// Records a known field that only tunes or hints.
+    /// Records a dropped field for the report to the client, once per name and up to `MAX_NAMES`. A *hint* is a known
+    /// field that only tunes a request, but unknown fields are reported in the same list.
     pub(crate) fn hint(&mut self, path: impl Display) {
         if self.names.len() < MAX_NAMES {
             let name = printable(&path.to_string());

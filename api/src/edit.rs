@@ -157,6 +157,7 @@ impl Draft {
         self.addition.is_some() || !self.changes.is_empty()
     }
 
+    /// Returns the body with all edits applied.
     pub(crate) fn finish(mut self) -> Segments {
         if !self.is_changed() {
             return Segments::from(self.body);
@@ -175,6 +176,7 @@ impl Draft {
     fn write(&self, start: usize) -> Segments {
         let mut splice = Splice::new(&self.body);
         let mut applied = vec![false; self.changes.len()];
+        // The closure returns whether a member stays. `kept_end` is the offset after the last one that does.
         let kept_end = splice.retain(self.members(), |splice, member| {
             let Some(at) = self.changes.iter().position(|(field, _)| member.is(field)) else { return true };
             // The duplicates of a replaced field are removed.
@@ -204,6 +206,7 @@ impl Draft {
     fn appended(&self) -> Option<Segments> {
         let (field, number) = self.addition?;
         let members = self.body.trim_ascii_end().strip_suffix(b"}")?.trim_ascii_end();
+        // `members` is the body up to the end of its last member, and `end` is the closing brace with its whitespace.
         let (members, end) = self.body.split_at(members.len());
         if members.ends_with(b"{") {
             return None; // An empty object must not get a comma.

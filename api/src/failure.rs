@@ -107,6 +107,7 @@ impl ApiError {
     /// the error's code or type.
     pub(crate) fn classify(json: &Value, status: Option<StatusCode>) -> Self {
         let holder = error_holder(json);
+        // `error` is the object with the code and the type. Some servers put those at the top level.
         let error = if holder["error"].is_object() { &holder["error"] } else { holder };
         let message = match (message(holder), status) {
             (Some(message), _) => message.into_owned(),
@@ -165,7 +166,8 @@ fn is_account_limit(error: &Value, message: &str) -> bool {
     // This is a limit that the customer set at Anthropic.
     let is_own_limit =
         message.starts_with("You have reached your specified") && message.contains("usage limits");
-    // An error about an unknown field starts with the field's name, which the client chooses.
+    // An error about an unknown field starts with the field's name. The client chooses that name, and could otherwise
+    // make its own error look like an account limit.
     let is_about_field = message.contains("Extra inputs are not permitted");
     error["details"]["error_code"] == "enforced_spend_limit_reached"
         || matches!(error["code"].as_str(), Some(ACCOUNT_LIMIT | "billing_hard_limit_reached"))

@@ -74,6 +74,7 @@ impl Form {
         let boundary = boundary(content_type)?;
         let delimiter = format!("--{boundary}");
         let finder = memmem::Finder::new(&delimiter);
+        // A line break may precede the first boundary. From here on, `start` is the offset of the current boundary.
         let mut start = if body.starts_with(b"\r\n") { 2 } else { 0 };
         if !body[start..].starts_with(delimiter.as_bytes()) {
             let message =
@@ -141,6 +142,7 @@ fn parse_headers(
     after: usize,
     number: usize,
 ) -> Result<(disposition::Disposition, usize), Malformed> {
+    // Spaces and tabs may follow a boundary on its line.
     let padding = body[after..].iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
     let start = after + padding;
     let limit = body.len().min(start + MAX_HEADER_BYTES);

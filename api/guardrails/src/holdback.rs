@@ -1,4 +1,7 @@
 //! Scans a text that arrives in chunks. It holds back only the end that may still become part of a finding.
+//!
+//! A *finding* is a range of the text that a guardrail's rule matched, such as an e-mail address. The scanner's
+//! `prefixes` DFA tells whether a text is the start of a possible match.
 
 use std::sync::Arc;
 
@@ -97,6 +100,7 @@ impl Holdback {
 
     /// Whether more text could change what matches at `decided`.
     fn may_continue(&mut self) -> bool {
+        // Whenever the DFA gives up, the text is held, which is the safe choice.
         let Some(Progress { mut state, offset, .. }) = self.resume_or_start() else { return true };
 
         let dfa = &self.scanner.prefixes;
@@ -161,6 +165,7 @@ impl Holdback {
 
     /// Removes the released text that no detector needs as context, and adjusts all offsets.
     fn discard_old_context(&mut self) {
+        // An escape sequence may start before the context, so its max length is kept as well.
         let context_start = self.released.saturating_sub(CONTEXT_BYTES + escapes::MAX_BYTES);
         let discarded = self.buffer.floor_char_boundary(context_start);
         self.buffer.drain(..discarded);

@@ -2,6 +2,9 @@
 //!
 //! A placeholder contains a keyed hash of the caller and the value. All nodes and turns therefore choose the same one
 //! without shared state, which keeps prompt caches and signed thinking valid.
+//!
+//! A *finding* is a range of the text that a guardrail's rule matched, such as an e-mail address. Values are masked
+//! before a request goes to the model. If the response repeats a placeholder, the value is restored for the client.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,6 +15,7 @@ use tollgate_api_types::spans::{Replacement, escaped};
 
 use crate::scanner::Finding;
 
+/// How much of the hash a placeholder shows. Each byte takes two hex digits.
 const HASH_BYTES: usize = 6;
 /// The max size of the values that are kept. A session would otherwise collect them without end.
 const MAX_KEPT_BYTES: usize = 4 << 20;
@@ -38,6 +42,7 @@ impl Masks {
         merge_overlaps(&mut findings);
 
         let replace = |(Finding { label, range, replacement, .. }, may_restore)| {
+            // An external guardrail service chose its own replacement. Such a value is never restored.
             if let Some(text) = replacement {
                 return Replacement { range, text };
             }
@@ -86,7 +91,8 @@ impl Masks {
         replacements
     }
 
-    /// Undoes [`Masks::restore`] in a body or a stream, where a value may be escaped once or twice.
+    /// Undoes [`Masks::restore`] in a body or a stream, where a value may be JSON-escaped once or twice. If the search
+    /// cannot be built, the result is empty, so that no value is revealed.
     pub fn hide(&self, body: &[u8]) -> Vec<u8> {
         let forms = self.values.iter().flat_map(|(placeholder, value)| {
             [value.clone(), escaped(value), escaped(&escaped(value))].map(|form| (form, placeholder))
@@ -99,6 +105,7 @@ impl Masks {
     /// If `text` ends with an incomplete placeholder, returns the offset at which that starts.
     pub(crate) fn unfinished(&self, text: &str) -> Option<usize> {
         let start = text.rfind('[')?;
+        // A placeholder that extends the end of `text` is the first one that sorts after it.
         let (next, _) =
             self.values.range::<str, _>((Bound::Excluded(&text[start..]), Bound::Unbounded)).next()?;
         next.starts_with(&text[start..]).then_some(start)
@@ -108,6 +115,7 @@ impl Masks {
 /// Sorts findings, and merges those that overlap. A merged value may be restored only if all its parts may.
 fn merge_overlaps(findings: &mut Vec<(Finding, bool)>) {
     findings.sort_by_key(|(finding, _)| finding.sort_key());
+    // Returning true removes `next`, which has then been merged into the finding before it.
     findings.dedup_by(|(next, may_restore_next), (merged, may_restore_merged)| {
         if next.range.start >= merged.range.end {
             return false;

@@ -2,6 +2,10 @@
 //!
 //! Offsets count bytes from the start of the text. Tool arguments are JSON, and are scanned with their escapes decoded.
 //! A *raw* offset refers to the text as it was sent, before that decoding.
+//!
+//! A *finding* is a range of the text that a guardrail's rule matched, such as an e-mail address. A *placeholder* is
+//! the text that masks a finding. Text is *decided* once more fragments cannot change its findings, and *final* once
+//! its replacements are chosen.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,14 +42,14 @@ pub struct StreamedText {
 /// One scanner's progress through the text.
 struct Scan {
     holdback: Holdback,
-    /// The number that is added to the indexes of the scanner's rules.
+    /// The index of this scanner's first rule among the rules of all scanners. Each scanner counts its own from 0.
     first_rule: usize,
     /// The offset up to which the scanner has reported all findings.
     decided: usize,
 }
 
 impl StreamedText {
-    /// Starts a text. Each scanner comes with the number that is added to its rules' indexes.
+    /// Starts a text. Each scanner comes with the index of its first rule among the rules of all scanners.
     pub fn new<'s>(kind: TextKind, scanners: impl Iterator<Item = (&'s Arc<Scanner>, usize)>) -> Self {
         let scans = scanners.map(|(scanner, first_rule)| Scan {
             holdback: Holdback::new(scanner),
@@ -97,14 +101,14 @@ impl StreamedText {
         (text, self.findings.iter().filter_map(within).collect())
     }
 
-    /// Adds a finding in the pending text.
+    /// Adds a finding that did not come from the scanners. Its offsets count from the start of the pending text.
     pub fn add(&mut self, finding: Finding) {
         let range = self.start + finding.range.start..self.start + finding.range.end;
         self.findings.push(Finding { range, ..finding });
     }
 
-    /// Makes up to `max_bytes` of the decided text final, without splitting a finding or a placeholder. Pass its
-    /// replacements to [`StreamedText::replace`].
+    /// Returns the next part that can become final, and its findings: up to `max_bytes` of the decided text, without
+    /// splitting a finding or a placeholder. Pass its replacements to [`StreamedText::replace`].
     pub fn next_final(&self, max_bytes: usize, masks: &Masks) -> (&str, Vec<Finding>) {
         let (decided, mut findings) = self.decided();
         let mut end = max_bytes;
@@ -155,12 +159,14 @@ impl StreamedText {
     pub fn take(&mut self, fragment: &str) -> Option<String> {
         let start = self.taken;
         let end = self.taken + fragment.len();
+        // The raw offset at which the pending text starts. Everything before it is final.
         let final_end = self.json.as_ref().map_or(self.start, |json| json.raw_offset(0));
         if end > final_end {
             return None;
         }
 
         let mut result = String::new();
+        // `copied` is the offset in `fragment` up to which it has been copied or replaced.
         let mut copied = 0;
         while let Some(Replacement { range, text }) = self.edits.front_mut()
             && range.start < end

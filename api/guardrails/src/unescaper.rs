@@ -108,6 +108,7 @@ impl Unescaper {
             }
         }
 
+        // Each run gets the whole `text`. A number is replaced by a string, so its replacement needs quotes.
         let replace = |run: Run| Replacement {
             range: self.raw_range(run.range),
             text: if run.is_number { format!("\"{}\"", escaped(text)) } else { escaped(text) },

@@ -35,6 +35,7 @@ pub struct Attachments {
 }
 
 impl Attachments {
+    /// Adds one attachment with its max and typical tokens. `data` is its text in the request body.
     fn add(&mut self, tokens: u64, typical_tokens: u64, data: &str) {
         self.tokens = self.tokens.saturating_add(tokens);
         self.typical_tokens = self.typical_tokens.saturating_add(typical_tokens);
@@ -43,7 +44,8 @@ impl Attachments {
 }
 
 impl TextCounter<'_> {
-    /// Records an image. If `data` is not an inline image, it counts as the largest possible one.
+    /// Records an image. If its dimensions cannot be read from `data`, it counts as the largest possible one, unless
+    /// the model has a fixed price for the `detail` level `low`.
     pub(super) fn add_image(&mut self, data: Option<&str>, detail: Option<&str>) {
         let rule = self.images;
         let data = data.unwrap_or_default();
@@ -90,6 +92,7 @@ impl TextCounter<'_> {
         } else {
             (None, bytes.div_ceil(TYPICAL_PAGE_BYTES) * TYPICAL_PAGE_TOKENS)
         };
+        // This flag says that the input may fill the whole context window, so the file itself adds 0 to the bound.
         self.found.has_references |= max.is_none();
         self.found.attachments.add(max.unwrap_or(0), typical, data);
     }
@@ -98,6 +101,7 @@ impl TextCounter<'_> {
     /// form.
     pub(super) fn add_encrypted(&mut self, json: &str) {
         let bytes = length(json.as_bytes());
+        // The quick measure counts one token per byte. The exact count assumes at most one per two bytes.
         let max = if matches!(self.measure, Measure::Bytes) { bytes } else { bytes / 2 };
         self.found.attachments.add(max, bytes / TYPICAL_BYTES_PER_TOKEN, json);
     }

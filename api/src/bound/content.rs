@@ -1,4 +1,7 @@
 //! Token bounds for the messages of OpenAI, Anthropic and Cohere, where a part's `type` determines its kind.
+//!
+//! The functions return the tokens of text. Other input, such as files, is recorded in `counter.found`, where
+//! `has_references` means that some content has no known size. `skip` consumes a value and returns 0 tokens.
 
 use std::borrow::Cow;
 
@@ -56,7 +59,8 @@ impl PromptLevel {
     }
 
     fn array_cost(self, list: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
-        // The tokens for the array itself, and those added for each of its elements.
+        // The tokens for the array itself, and those added for each of its elements: the chat template's tokens for a
+        // message, or the delimiters around a content part.
         let (mut sum, overhead) = match self {
             Self::Messages => (0, counter.template.message),
             Self::Content => (0, 2),
@@ -73,6 +77,7 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
     let mut part = Part::default();
     let start = *object;
     object.members(|name, value| {
+        // A copy of the cursor, with which the value can be read again after it is consumed.
         let lookahead = *value;
         sum += match name {
             _ if value.is_null() => skip(value),
@@ -92,6 +97,7 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
                 0
             }
             _ if is_file_member(name) => {
+                // From the second such member on, the start of the part is kept so that all of them can be visited.
                 part.with_more_files = part.file.map(|_| start);
                 part.file.get_or_insert(lookahead);
                 skip(value)
@@ -113,6 +119,7 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
     sum + part.cost(counter, depth)
 }
 
+/// Whether a member of this name may hold or reference a file. `result` holds a generated image.
 fn is_file_member(name: &str) -> bool {
     matches!(
         name,
@@ -127,6 +134,7 @@ impl Part<'_> {
         let mut sum = 0;
         part.members(|name, value| {
             sum += if is_file_member(name) && !value.is_null() { cost(*value) } else { 0 };
+            // `cost` read a copy of the cursor, so the value still has to be consumed.
             value.take_raw();
         });
         sum
@@ -173,6 +181,7 @@ fn file_cost(
         };
     }
     match inline_data(file) {
+        // The media type only has to say whether this is audio. A PDF is recognized by its header.
         Some(data) => counter.add_file(&data, if class == ContentClass::Audio { "audio/" } else { "" }),
         None => counter.found.has_references = true,
     }

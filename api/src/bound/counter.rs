@@ -23,11 +23,14 @@ enum Form {
 /// The tokens that a chat template adds.
 #[derive(Clone, Copy)]
 pub(super) struct Template {
+    /// Added once per request.
     pub(super) request: u64,
+    /// Added for each message.
     pub(super) message: u64,
 }
 
 impl Template {
+    /// Large enough for the template of any model.
     const ANY: Self = Self { request: REQUEST_TOKENS, message: MESSAGE_TOKENS };
     /// Three tokens and the role for each message, and three that start the response.
     /// <https://developers.openai.com/cookbook/examples/how_to_count_tokens_with_tiktoken>
@@ -37,7 +40,9 @@ impl Template {
 /// Measures the text of a request, and collects the request's other costs, such as attachments and hosted tools.
 pub(super) struct TextCounter<'a> {
     pub(super) measure: Measure<'a>,
+    /// The token counts of texts that this caller has sent before.
     pub(super) cache: Option<CacheScope<'a>>,
+    /// How the model bills an image.
     pub(super) images: ImageRule,
     /// The chat template of the model.
     pub(super) template: Template,
@@ -67,6 +72,7 @@ impl<'a> TextCounter<'a> {
 
     /// Measures the decoded text of the next string, or its raw JSON if it cannot be decoded.
     pub(super) fn decoded_string(&self, string: &mut JsonCursor<'_>) -> u64 {
+        // Two fast paths avoid decoding: a long string whose length is already known, and a string without escapes.
         if matches!(self.measure, Measure::Bytes)
             && let Some(bytes) = string.take_measured_string()
         {
@@ -84,6 +90,8 @@ impl<'a> TextCounter<'a> {
         }
     }
 
+    /// Returns the cached tokens of `text`, or else calls `count`. `method` is the model and the form, on which the
+    /// count also depends.
     fn cached(&self, text: &str, method: (&str, Form), count: impl FnOnce() -> u64) -> u64 {
         match self.cache {
             Some(cache) => cache.count(text, method, count),

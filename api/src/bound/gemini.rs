@@ -1,4 +1,7 @@
 //! Token bounds for Gemini request bodies, where the name of a part's member determines its kind.
+//!
+//! The functions return the tokens of text. Other input, such as files, is recorded in `counter.found`, where
+//! `has_references` means that some content has no known size. `skip` consumes a value and returns 0 tokens.
 
 use super::classes::{self, ContentClass, is_named};
 use super::counter::TextCounter;
@@ -35,6 +38,7 @@ fn content(value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
     })
 }
 
+/// Consumes one member of a part, and returns its text tokens. `is_named` accepts snake case and camel case.
 fn part_member(name: &str, value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
     if name == "text" && value.peek_byte() == Some(b'"') {
         counter.decoded_string(value)
@@ -61,6 +65,7 @@ fn file_or_text(name: &str, value: &mut JsonCursor<'_>, counter: &mut TextCounte
     }
     let media_type =
         value.member_text("mimeType").or_else(|| value.member_text("mime_type")).unwrap_or_default();
+    // `class` is `None` for an unknown member. A known one without `data` refers to a stored file.
     match value.member_text("data") {
         Some(data) if class.is_some() => counter.add_file(&data, &media_type),
         None if class.is_some() && media_type.starts_with("image/") => counter.add_image(None, None),

@@ -74,6 +74,7 @@ impl MediaRequest {
             let sizes = json::members(body, ["input", "instructions"]).ok();
             let sizes =
                 sizes.and_then(|[input, instructions]| text_bytes(input).zip(text_bytes(instructions)));
+            // If the body cannot be read, all of it counts as text to speak.
             let (input, instructions) = sizes.unwrap_or((length(body), 0));
             return Some(Self {
                 text_bytes: input.saturating_add(instructions),
@@ -84,6 +85,7 @@ impl MediaRequest {
         if !matches!(endpoint, Endpoint::ImageGenerations | Endpoint::ImageEdits) {
             return None;
         }
+        // If the body cannot be read, all of it counts as the prompt for one image.
         Some(Self::of_images(body).unwrap_or(Self {
             text_bytes: length(body),
             generated_images: 1,
@@ -98,6 +100,7 @@ impl MediaRequest {
         if !images.starts_with(b"[") {
             return None;
         }
+        // An `n` that is missing or not a number means one image.
         let count = count.filter(|count| matches!(count, [b'-' | b'0'..=b'9', ..])).unwrap_or(b"1");
         Some(Self {
             text_bytes: text_bytes(prompt)?,
@@ -140,6 +143,8 @@ impl MediaRequest {
         contents
     }
 
+    /// The max usage. Each byte of text counts as a token, and each input image as the largest generated one. A
+    /// transcript is assumed to have no more tokens than its audio.
     pub(crate) fn bound(&self) -> Bound {
         let audio = self.input_audio_tokens(MIN_AUDIO_BYTES_PER_SECOND);
         let transcript = audio.min(MAX_TRANSCRIPT_TOKENS);
@@ -153,6 +158,7 @@ impl MediaRequest {
                 .saturating_add(input_images),
             uncapped_output: transcript.saturating_add(generated).saturating_add(speech),
             audio: self.audio,
+            // This supplies the defaults, including a single choice.
             ..Bound::from_input(0)
         }
     }
@@ -171,6 +177,7 @@ impl MediaRequest {
         }
     }
 
+    /// The tokens of the input audio if it has this bitrate, up to the model's input limit.
     fn input_audio_tokens(&self, bytes_per_second: u64) -> u64 {
         if self.audio_bytes == 0 {
             0

@@ -84,6 +84,7 @@ pub(super) fn read(tools: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> u64 {
                 if !settings.is_null() {
                     tokens += read_tool(kind, *settings, hosted);
                 }
+                // `read_tool` read a copy of the cursor, and `members` requires each value to be consumed.
                 settings.take_raw();
             });
         }
@@ -94,6 +95,7 @@ pub(super) fn read(tools: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> u64 {
 /// Adds a tool of type `name` to `hosted` if the provider runs it. Returns the tokens that a predefined tool adds.
 fn read_tool(name: &str, tool: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> u64 {
     let model = || tool.member_text("model").map(Cow::into_owned);
+    // A predefined tool, such as a shell, is hosted if it names an environment other than `local`.
     let runs_at_provider = || {
         let environment = tool.member("environment").and_then(|environment| environment.member_text("type"));
         environment.is_some_and(|kind| kind != "local")
@@ -118,7 +120,8 @@ fn read_tool(name: &str, tool: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> 
     0
 }
 
-/// Adds the work that a top-level field other than `tools` enables.
+/// Adds the work that a top-level field other than `tools` enables. `request_max_tokens` returns the request's output
+/// cap, which applies to a model call that has none of its own.
 pub(super) fn read_field(
     name: &str,
     value: JsonCursor<'_>,
@@ -151,7 +154,7 @@ pub(super) fn read_field(
     }
 }
 
-/// Applies the Responses API's `max_tool_calls`, which limits all hosted tools.
+/// Applies the Responses API's `max_tool_calls`, which limits each hosted tool. Calls of a language model are exempt.
 pub(super) fn limit_calls(hosted: &mut [HostedTool], max: u64) {
     for tool in hosted.iter_mut().filter(|tool| !matches!(tool.kind, ToolKind::Call { .. })) {
         tool.max_uses = Some(tool.max_uses.map_or(max, |own| own.min(max)));
@@ -164,6 +167,7 @@ fn add(hosted: &mut Vec<HostedTool>, kind: ToolKind, max_uses: Option<u64>) {
     let kind = if hosted.len() < MAX_TOOLS { kind } else { overflow() };
     match hosted.iter_mut().find(|tool| tool.kind == kind) {
         Some(same) => {
+            // `None` means unlimited, so the sum is unlimited if either side is.
             same.max_uses = same.max_uses.zip(max_uses).map(|(one, other)| one.saturating_add(other));
         }
         None => hosted.push(HostedTool { kind, max_uses }),

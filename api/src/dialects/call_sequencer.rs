@@ -21,6 +21,7 @@ pub(super) struct CallSequencer {
 #[derive(Debug)]
 struct OpenCall {
     index: usize,
+    /// Follows the nesting of the arguments, which are complete once their outer bracket closes.
     arguments: JsonDepth,
 }
 
@@ -34,6 +35,7 @@ impl CallSequencer {
     /// Flushes the queue at the end of the stream, so that incomplete calls do not block the others.
     pub(super) fn finish(&mut self, emit: &mut impl FnMut(&Event)) {
         while !self.queued.is_empty() {
+            // The open call will get no more arguments, so it stops blocking the queue.
             self.open = None;
             self.replay_queued(emit);
         }
@@ -54,6 +56,7 @@ impl CallSequencer {
             }
             // Further arguments for a completed call can only be whitespace.
             (Event::ToolCallArguments { .. }, _) => return,
+            // Any other content ends the open call. `must_wait` let it through, so that call is complete.
             (_, open) => *open = None,
         }
         emit(event);

@@ -61,6 +61,7 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<Vec<VendorExtension>, Untr
     for (vendor, name, is_required) in OTHER_VENDOR_FIELDS {
         let value = fields.json(name)?;
         let path = fields.path_of(name);
+        // An empty list asks for nothing, so it is no reason to refuse the request.
         let value = value.filter(|value| value.get() != "[]");
         let kind = ExtensionKind::Field(name);
         extensions.extend(value.map(|value| VendorExtension { vendor, kind, value, path, is_required }));
@@ -84,6 +85,7 @@ fn take_google_fields(
     fields: &mut Fields<'_>,
     extensions: &mut Vec<VendorExtension>,
 ) -> Result<(), Untranslatable> {
+    // Consumes a field under either spelling, and returns its value and its path.
     let mut either = |camel: &str, snake: &str| {
         let name = if fields.has(camel) { camel } else { snake };
         Ok::<_, Untranslatable>(fields.json(name)?.map(|value| (value, fields.path_of(name))))
@@ -112,11 +114,13 @@ pub(super) fn tool(
     let extension =
         |vendor, value| VendorExtension { vendor, kind: ExtensionKind::Tool, value, path, is_required: true };
     if let Some(kind) = kind.filter(|kind| is_dated(kind)) {
+        // `members` is the rest of the tool as JSON text, such as `,"name":"web_search"`.
         let members = fields.take_remaining();
         let value = fields.validate_json("type", format!(r#"{{"type":"{kind}"{members}}}"#))?;
         return Ok(Some(extension(Vendor::Anthropic, value)));
     }
     for (name, google_key) in GOOGLE_TOOLS {
+        // A tool without a `type` is recognized by its key.
         let is_match = kind.map_or_else(|| fields.has(name) || fields.has(google_key), |kind| kind == name);
         if is_match {
             let settings = fields.raw(name).or_else(|| fields.raw(google_key));
@@ -137,7 +141,7 @@ fn is_dated(kind: &str) -> bool {
 }
 
 /// Returns the extensions that the upstream format `wire` supports. Any other extension is dropped, or refused if it
-/// affects the response.
+/// `is_required`, which means that dropping it would change the response.
 pub(crate) fn supported<'a>(
     extensions: &'a [VendorExtension],
     wire: Wire,
@@ -187,6 +191,7 @@ pub(crate) fn apply(body: Vec<u8>, extensions: &[&VendorExtension]) -> Bytes {
 fn with_settings(config: &[u8], settings: &str) -> Bytes {
     let mut merged: BTreeMap<String, &RawValue> = serde_json::from_slice(config).unwrap_or_default();
     merged.extend(members(settings).into_iter().map(|(name, value)| (camel_name(&name).into_owned(), value)));
+    // The 0 is the expected size, which is not known here.
     super::to_sized_json(&merged, 0).into()
 }
 

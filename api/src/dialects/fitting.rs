@@ -14,8 +14,11 @@ use crate::edit::{BodyEdits, Draft};
 
 /// A request body that is being fitted. Fields are named by their path. Those that the operator sets never change.
 pub(crate) struct Fitting<'a> {
+    /// The JSON body with its pending edits.
     pub(crate) draft: &'a mut Draft,
+    /// The fields that the operator's configuration sets or removes.
     pub(crate) edits: &'a BodyEdits,
+    /// The removed fields, which are reported to the client.
     pub(crate) dropped: &'a mut Dropped,
 }
 
@@ -49,7 +52,8 @@ impl Fitting<'_> {
         }
     }
 
-    /// Removes a field, and reports it as `hint`, which is its name in Chat Completions.
+    /// Removes a field, unless the operator sets it. The client is told under the name `hint`, which is the field's
+    /// name in Chat Completions.
     pub(super) fn remove(&mut self, path: &[&str], hint: &str) {
         if self.json(path).is_some() && !self.is_set_by_operator(path[0]) {
             write(self.draft, path, None);

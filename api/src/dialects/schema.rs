@@ -80,6 +80,7 @@ fn describes_object(schema: &Value) -> bool {
     kind == "object" || in_union || schema.get("properties").is_some()
 }
 
+/// Whether an object schema requires all its properties and also forbids others.
 fn requires_all(schema: &Value) -> bool {
     let required = schema["required"].as_array().into_iter().flatten();
     let required: BTreeSet<&str> = required.filter_map(Value::as_str).collect();
@@ -93,6 +94,7 @@ fn is_object(members: &Members<'_>) -> bool {
 
 /// Returns `None` if the schema is not an object, which is left for the upstream to validate.
 fn members(json: &str) -> Option<Members<'_>> {
+    // `abridged` shortens a long string, which the parser's error would otherwise quote in full.
     serde_json::from_str(abridged(json)).ok()
 }
 

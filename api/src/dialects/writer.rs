@@ -25,6 +25,7 @@ pub(super) fn to_sized_json(body: &impl Serialize, mut capacity: usize) -> Vec<u
     loop {
         let mut buffer = FixedBuffer { text: Vec::with_capacity(capacity), length: 0 };
         write(body, &mut buffer);
+        // The lengths are equal if everything fit. Otherwise `length` is the exact size for the second round.
         if buffer.length == buffer.text.len() {
             return buffer.text;
         }
@@ -97,6 +98,7 @@ impl Formatter for LongStringFormatter {
     fn write_byte_array<W: ?Sized + Write>(&mut self, writer: &mut W, text: &[u8]) -> io::Result<()> {
         writer.write_all(b"\"")?;
         let mut written = 0;
+        // `to_escape` yields the offsets of the bytes that JSON requires to be escaped.
         for at in to_escape(text) {
             writer.write_all(&text[written..at])?;
             self.write_char_escape(writer, escape(text[at]))?;

@@ -80,6 +80,7 @@ impl<'a> Splice<'a> {
         self.done = self.done.max(range.end);
     }
 
+    /// Appends to the output, which switches from slices to a single copy once it has `MAX_SLICES`.
     fn push(&mut self, part: Bytes) {
         if self.copy.is_none() && self.slices.parts().len() == MAX_SLICES {
             let mut copy = Vec::with_capacity(self.text.len() + Self::room(self.text));

@@ -16,6 +16,8 @@
 //! | tool calls and results in a request without tools | Bedrock's Converse |
 //!
 //! The client's tool names are restored in the response.
+//!
+//! A `Wire` is the format of one API's requests and responses.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -50,8 +52,8 @@ enum IdFormat {
     Unrestricted,
 }
 
-/// Adapts the request to a model and API. Records renamed tools in `request.retained` for the response.
-/// The module's table lists the restriction behind each step.
+/// Adapts the request to a model and API. `schema` is the kind of provider, not a JSON schema. Renamed tools are
+/// recorded in `request.retained` for the response. The module's table lists the restrictions behind most steps.
 pub(super) fn adapt(
     request: &mut Request,
     wire: Wire,
@@ -67,7 +69,9 @@ pub(super) fn adapt(
     let max_len = if wire == Wire::Messages { 2 * MAX_TOOL_NAME_BYTES } else { MAX_TOOL_NAME_BYTES };
     rename_tools(request, max_len);
 
+    // Claude Code's billing line would invalidate the prompt cache.
     billing_line::remove_from_turns(&mut request.turns);
+    // Only Gemini accepts images in assistant turns.
     image_history::relocate_images(&mut request.turns, wire, model);
     if wire == Wire::Responses {
         request.max_output = request.max_output.map(|max| max.max(MIN_RESPONSES_OUTPUT_TOKENS));
@@ -87,6 +91,7 @@ pub(super) fn adapt(
             }
         }
     }
+    // A text that must match a regex is generated as a JSON string, so its quotes are removed from the response.
     request.retained.is_text_quoted =
         request.constraint.as_ref().is_some_and(|constraint| matches!(constraint.rule, TextRule::Regex(_)));
     if wire == Wire::CohereChat && request.format.is_some() {
@@ -161,6 +166,7 @@ impl IdFormat {
         Cow::Owned(match self {
             Self::Exactly(length) => hash.chars().take(length).collect(),
             Self::Plain { .. } | Self::Short { .. } | Self::Unrestricted => {
+                // The 1 is for the underscore.
                 let prefix_len = max_len - hash.len() - 1;
                 let prefix: String = id.chars().filter(|ch| is_plain(*ch)).take(prefix_len).collect();
                 format!("{prefix}_{hash}")
@@ -177,6 +183,7 @@ fn is_plain(ch: char) -> bool {
 /// release, because providers' prompt caches depend on it.
 fn stable_hash(text: &str) -> String {
     const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+    // The two hex constants are FNV's 64-bit prime and offset basis. The hash is then written in base 36.
     let hash = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     let mut remaining = text.as_bytes().iter().fold(0xcbf2_9ce4_8422_2325, hash);
     let digits = (0..12).map(|_| {

@@ -69,7 +69,7 @@ impl Additions {
         }
     }
 
-    /// The fields of this set that an upstream's error response mentions.
+    /// The fields of this set that an upstream's error response rejects. Only a 400 or 422 that names the field counts.
     #[must_use]
     pub fn named_in(self, status: StatusCode, body: &[u8]) -> Self {
         // If the backend rejects only the value of the output cap, it does support the field.
@@ -89,7 +89,8 @@ impl Additions {
         }
     }
 
-    /// The fields to use in a chat request, given that the upstream rejects this set.
+    /// The fields to use in a chat request, given that the upstream rejects this set. `schema` is the kind of provider.
+    /// A *replay* says what is sent back of the model's thinking in earlier turns.
     pub(crate) fn chat_fields(self, schema: Schema, model: &str) -> ChatFields {
         let reasoning =
             if self.reasoning_content { ReasoningReplay::Never } else { ReasoningReplay::of(model) };

@@ -3,6 +3,9 @@
 //! The line has a hash that changes with each request, so it invalidates the prompt cache at every provider except
 //! Anthropic. Bedrock has also rejected the line: "x-anthropic-billing-header is a reserved keyword and may not be used
 //! in the system prompt".
+//!
+//! A `Draft` is a JSON object with pending edits to its members. A `Splice` edits parts of a JSON text, and keeps all
+//! other bytes.
 
 use bytes::Bytes;
 use memchr::memmem;
@@ -30,6 +33,7 @@ pub(super) fn remove_from_body(draft: &mut Draft) {
     let system = draft.value("system").filter(|system| memmem::find(system, PREFIX.as_bytes()).is_some());
     let Some(system) = system else { return };
     let mut splice = Splice::new(&system);
+    // `system` is a list of blocks or a string. It is kept if anything besides the line remains.
     let is_kept = if system.starts_with(b"[") {
         let keep = |splice: &mut Splice<'_>, block| {
             scan::member(block, "text").is_none_or(|text| strip(splice, text))
@@ -57,7 +61,8 @@ fn strip(splice: &mut Splice<'_>, json: &[u8]) -> bool {
     true
 }
 
-/// If a text of `length` bytes starts with the line, the length of the line and of the whitespace around it.
+/// If a text of `length` bytes starts with the line, the length of the line and of the whitespace around it. `chars`
+/// yields the text's characters with their byte offsets, so the text may be plain or JSON-escaped.
 fn line_length(chars: impl Iterator<Item = (usize, char)>, length: usize) -> Option<usize> {
     let mut chars = chars.skip_while(|(_, char)| char.is_whitespace());
     let has_prefix = chars.by_ref().take(PREFIX.len()).map(|(_, char)| char).eq(PREFIX.chars());

@@ -5,6 +5,10 @@
 //! client body ─ unwrap_chat ─▶ chat ─ translate ─▶ chat ─ wrap_chat ─▶ upstream body
 //! client body ◀─ write ─────── tokens ◀─ read ──────────────────────── upstream body
 //! ```
+//!
+//! A `Wire` is the format of one API's requests and responses. `Peek` holds the few fields of the client's request that
+//! the gateway has already read, and `Target` describes the upstream and its model. A `Draft` is a JSON object with
+//! pending edits to its members.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -23,7 +27,9 @@ use crate::wire::Wire;
 pub(super) struct Envelope {
     /// The format of the wrapped chat request.
     pub(super) inner: Wire,
+    /// Extracts the chat request from a client's counting request.
     pub(super) unwrap_chat: fn(&Bytes) -> Bytes,
+    /// Builds an upstream's counting request from a chat request.
     wrap_chat: fn(&Draft, &Target<'_>) -> Bytes,
     /// The response field that contains the token count.
     count_field: &'static str,
@@ -116,8 +122,8 @@ pub(super) fn openai_wire(wire: Wire, model: &str) -> Wire {
     if wire == Wire::Tokenize && tokenizer::is_openai_model(model) { Wire::InputTokens } else { wire }
 }
 
-/// Translates a counting request from the `client` format to `wire`. Returns `None` if either format cannot be
-/// translated.
+/// Translates a counting request from the `client` format to `wire`. Returns the body, and the data that is retained
+/// for the response, or `None` if either format cannot be translated.
 pub(super) fn translate_request(
     client: Wire,
     wire: Wire,

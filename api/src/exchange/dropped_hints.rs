@@ -23,7 +23,8 @@ pub(super) struct Hint {
 
 /// What shows that an encoded body has a setting.
 enum Sign {
-    /// One of these members, in the form of [`dropped::normalize`], at the top level or in one of [`SETTINGS`].
+    /// One of these members, at the top level or in one of [`SETTINGS`]. Names are in lower case and without
+    /// underscores, as [`dropped::normalize`] writes them.
     Member(&'static [&'static str]),
     /// One of these texts. Quotes inside a JSON string are escaped, so a prompt cannot match.
     Text(&'static [&'static str]),

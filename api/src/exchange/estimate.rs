@@ -1,5 +1,7 @@
 //! Estimates token counts locally when the upstream has no counting API. Only the provider knows its chat template,
 //! image costs and tokenizer, so the result is approximate.
+//!
+//! A `Wire` is the format of one API's requests and responses.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -30,15 +32,19 @@ pub fn estimate(
 ) -> Result<(ResponseProcessor, Bytes), Untranslatable> {
     let client = Wire::of(endpoint);
     let unsupported = || Untranslatable::new(format!("cannot estimate tokens for {}", endpoint.path()));
+    // The envelope extracts the chat request from a counting request, and writes the count in the client's format.
     let envelope = envelope(client).ok_or_else(unsupported)?;
     let response = if let Some(text) = bare_prompt(client, body) {
         let tokens = tokenizer::encode(model, &text);
+        // This is vLLM's format. The model's context length is not known here, hence the 0.
         json!({"count": tokens.len(), "max_model_len": 0, "tokens": tokens})
     } else {
         let codec = dialects::codec(envelope.inner).ok_or_else(unsupported)?;
         let request = (codec.decode_request)(&(envelope.unwrap_chat)(body))?;
         (envelope.write)(tokens(&request, model))
     };
+    // The caller expects a processor with each response. This one is already finished, and says that nothing is billed.
+    // `false` means that the client asked for no usage.
     let stats = ResponseStats { free: true, complete: true, ..ResponseStats::default() };
     let processor = ResponseContext::new(client, client, false).local_response(stats);
     Ok((processor, Bytes::from(response.to_string())))

@@ -1,6 +1,9 @@
 //! Repairs a Messages conversation that includes turns from other vendors' models. Claude rejects thinking blocks that
 //! it did not sign, and tool call IDs with unsupported characters. All other bytes are preserved, because the prompt
 //! cache depends on them.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
+//! A `Splice` edits parts of a JSON text, and keeps all other bytes.
 
 use bytes::Bytes;
 use memchr::memmem;
@@ -20,7 +23,8 @@ pub(super) fn sanitize(draft: &mut Draft, body: &[u8]) {
     let Some(messages) = draft.value("messages") else { return };
     let Some(Repaired { text, lost_last_thinking }) = repair(&messages) else { return };
     draft.set("messages", text);
-    // With a thinking budget, Claude requires the thinking block that preceded the pending tool call.
+    // With a thinking budget (the type `enabled`), Claude requires the thinking block that preceded the pending tool
+    // call. If that block was removed, thinking is turned off.
     let thinking = draft.value("thinking").unwrap_or_default();
     if lost_last_thinking && memmem::find(&thinking, b"\"enabled\"").is_some() {
         draft.remove("thinking");
@@ -29,6 +33,7 @@ pub(super) fn sanitize(draft: &mut Draft, body: &[u8]) {
 
 /// A fast check for foreign signatures and IDs, so that most bodies need no parsing.
 fn may_need_repair(body: &[u8]) -> bool {
+    // Tests the string after each occurrence of the member `name`, wherever it is in the body.
     let is_any = |name: &[u8], is_foreign: fn(&[u8]) -> bool| {
         let mut values = memmem::find_iter(body, name).filter_map(|at| {
             let start = skip_space(body, after(body, skip_space(body, at + name.len()), b':')?);
@@ -39,7 +44,8 @@ fn may_need_repair(body: &[u8]) -> bool {
     is_any(SIGNATURE, is_foreign_signature) || is_any(CALL_ID, |id| renamed(id).is_some())
 }
 
-/// Signatures that the gateway encodes contain a colon. Claude's signatures do not.
+/// Whether a quoted signature is empty or another vendor's. The gateway gives those a prefix such as `google:`, and
+/// Claude's own signatures contain no colon.
 fn is_foreign_signature(value: &[u8]) -> bool {
     value == b"\"\"" || value.contains(&b':')
 }
@@ -64,6 +70,7 @@ fn repair(text: &Bytes) -> Option<Repaired> {
     // Whether the last assistant message lost a thinking block, and whether the last message has tool results.
     let mut lost = false;
     let mut has_results = false;
+    // `retain` removes each element for which its closure returns false: here messages, and below their blocks.
     splice.retain(scan::elements(text), |splice, message| {
         let first = |name| scan::members(message).find(|member| member.is(name)).map(|member| member.value);
         let Some(content) = first("content").filter(|content| content.starts_with(b"[")) else { return true };

@@ -31,6 +31,7 @@ pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
             parse_markdown(&mut turn.parts, &mut short_images);
             for part in &mut turn.parts {
                 let Content::Image(source) = &part.content else { continue };
+                // The upstream has Gemini's API, so the image can stay in the assistant turn.
                 if wire == Wire::GenerateContent && !is_svg(source) {
                     continue;
                 }

@@ -1,4 +1,7 @@
 //! Writes an output token cap into a request body, in the field that the upstream's API takes.
+//!
+//! A `Wire` is the format of one API's requests and responses. A `Draft` is a JSON object with pending edits to its
+//! members.
 
 use bytes::Bytes;
 
@@ -15,7 +18,8 @@ pub(super) fn default_cap_field(wire: Wire, fields: ChatFields) -> Option<&'stat
     wire.endpoint().and_then(|endpoint| output_cap_fields(endpoint).first()).copied()
 }
 
-/// Lowers every output cap in the body to `cap`, or adds one if there is none.
+/// Lowers every output cap in the body to `cap`, or adds one if there is none. `fields` says which of the two cap
+/// fields a Chat Completions upstream accepts.
 pub(super) fn cap_output(draft: &mut Draft, wire: Wire, fields: ChatFields, cap: u64) {
     if wire == Wire::GenerateContent {
         return cap_generation(draft, cap);
@@ -23,6 +27,7 @@ pub(super) fn cap_output(draft: &mut Draft, wire: Wire, fields: ChatFields, cap:
     if wire == Wire::Converse {
         return cap_inference(draft, cap);
     }
+    // The cap fields are listed by endpoint, so a format that no endpoint uses has none.
     let Some(endpoint) = wire.endpoint() else { return };
     let is_given = |draft: &Draft, field: &str| draft.value(field).is_some_and(|value| *value != *b"null");
 
@@ -85,8 +90,8 @@ fn exceeds_cap(draft: &Draft, field: &str, cap: u64) -> bool {
     current.is_none_or(|current| current > cap)
 }
 
-/// Lowers the thinking budget below `max_tokens`, as Anthropic requires. Disables thinking if even the min budget does
-/// not fit.
+/// Lowers Anthropic's limit on thinking tokens, `budget_tokens`, below `max_tokens`, as Anthropic requires. Disables
+/// thinking if even the min budget does not fit.
 fn fit_thinking(draft: &mut Draft, max_tokens: u64) {
     const MIN_BUDGET: u64 = 1024;
     let Some(thinking) = draft.value("thinking") else {

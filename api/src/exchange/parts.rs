@@ -3,6 +3,8 @@
 //!
 //! Only the upstream knows the exact token count. The estimate of two bytes per token is too high for nearly all text,
 //! so a part is rarely too large. If it is, the upstream returns an error.
+//!
+//! A `Wire` is the format of one API's requests and responses.
 
 use std::fmt::Write as _;
 
@@ -38,6 +40,7 @@ pub fn parts(
     body: &Bytes,
     target: &Target<'_>,
 ) -> Result<Option<Vec<Bytes>>, Untranslatable> {
+    // The format in which this kind of provider serves embeddings. Requests to other endpoints are never split.
     let wire = (provider(target.schema).wire)(endpoint).filter(|_| endpoint == Endpoint::Embeddings);
     let Some(batch) = wire.and_then(|wire| batch_limits(wire, target)) else { return Ok(None) };
     // A body this short cannot exceed either limit, so it is not parsed.
@@ -91,6 +94,7 @@ fn batch_limits(wire: Wire, target: &Target<'_>) -> Option<BatchLimit> {
             let google = gcp_vertex_ai::api(target.project, target.prefix);
             Some((codec.max_batch)(&embeddings::Target { model: target.model, google }))
         }
+        // OpenAI's own format needs no translation, and so has no codec.
         None => (wire == Wire::Embeddings).then_some(embeddings::openai::MAX_BATCH),
     }
 }
@@ -161,6 +165,7 @@ pub fn join(parts: &[(ResponseProcessor, Bytes)]) -> Result<(ResponseProcessor, 
         .expect("writing to a string cannot fail");
     let response_model = parts.iter().find_map(|(processor, _)| processor.stats().response_model.clone());
     let stats = ResponseStats { usage, response_model, complete: true, ..ResponseStats::default() };
+    // A processor that is already finished, and only carries the summed usage. The `false` is `wants_usage`.
     let processor = ResponseContext::new(Wire::Embeddings, Wire::Embeddings, false).local_response(stats);
     Ok((processor, Bytes::from(out)))
 }

@@ -35,6 +35,7 @@ pub fn exceeds_context(error: &[u8]) -> bool {
 /// Whether an error says that the request's output cap is above what the model allows. The phrases are those of OpenAI,
 /// Anthropic, Google, Bedrock, DeepSeek, Groq and vLLM.
 pub fn is_cap_too_large(status: StatusCode, error: &[u8]) -> bool {
+    // Only the start of the body is searched. It must both name the cap and say that a limit was passed.
     let error = error[..error.len().min(4_096)].to_ascii_lowercase();
     let mentions =
         |phrases: &[&str]| phrases.iter().any(|phrase| memmem::find(&error, phrase.as_bytes()).is_some());
@@ -67,7 +68,8 @@ pub(super) struct DialectPair {
     pub(super) client: Dialect,
 }
 
-/// Builds the error body for the client. The upstream's body is kept if it is already in the client's format.
+/// Builds the error body for the client. The upstream's body is kept if it is already in the client's format, unless it
+/// reports an exceeded context window in words that the client would not recognize.
 pub(super) fn render(dialects: DialectPair, status: StatusCode, body: Bytes, request_id: &str) -> Bytes {
     let Ok(json) = serde_json::from_slice::<Value>(&body) else {
         return from_non_json(status, &body).render(dialects.client, request_id);
@@ -79,6 +81,7 @@ pub(super) fn render(dialects: DialectPair, status: StatusCode, body: Bytes, req
     ApiError::classify(&json, Some(status)).for_dialect(dialects.client).render(dialects.client, request_id)
 }
 
+/// Whether `json` has the shape of an error in `dialect`.
 fn matches_dialect(dialect: Dialect, json: &Value) -> bool {
     let has_message = json["error"]["message"].is_string();
     match dialect {

@@ -1,4 +1,6 @@
 //! Writes a client's stream event by event, and can end it early.
+//!
+//! A `Wire` is the format of one API's requests and responses.
 
 use bytes::Bytes;
 
@@ -28,6 +30,7 @@ pub struct StreamWriter {
 impl StreamWriter {
     /// Starts a stream.
     pub fn new(stream: ClientStream) -> Self {
+        // The events are already in the client's format, so that is given for both sides. The `false` is `wants_usage`.
         let observer = ResponseContext::new(stream.wire, stream.wire, false).observer(stream.wire);
         let list = stream.as_list.then(JsonList::new);
         Self { stream, observer, stats: ResponseStats::default(), has_started: false, list }
@@ -35,6 +38,7 @@ impl StreamWriter {
 
     /// Writes one event. `block` is its bytes, and `event` is its parsed form.
     pub fn write(&mut self, block: Bytes, event: &Event<'_>, out: &mut Vec<Bytes>) {
+        // A block without data, such as a heartbeat comment, is passed on as it is.
         if event.data.is_empty() {
             out.push(block);
             return;
@@ -53,6 +57,7 @@ impl StreamWriter {
             self.stream.wire,
             ChatCompletions | Completions | Responses | Messages | GenerateContent
         );
+        // Such an ending fits only between the first event and the stop reason. At other times the error is sent.
         let is_generating = self.has_started && !self.stats.stopped;
         match &self.observer {
             Some(observer) if has_ending && is_generating => {

@@ -1,4 +1,6 @@
 //! Translates a stream by decoding the upstream's events and encoding them in the client's format.
+//!
+//! A `Wire` is the format of one API's requests and responses.
 
 use std::sync::Arc;
 
@@ -31,6 +33,7 @@ pub(super) struct TranslatedStream {
     model: String,
     /// Request data needed to encode the response.
     retained: Arc<Retained>,
+    /// Removes the quotes and escapes of a text that the upstream had to generate as a JSON string.
     unquoter: Unquoter,
 }
 
@@ -83,6 +86,7 @@ impl TranslatedStream {
         if stats.complete || stats.failed {
             return Ok(());
         }
+        // A failure to parse matters only if the stream has not already ended.
         rest?;
         if self.stopped && self.is_end_optional() {
             out.push(self.write(&[Event::Ended]));
@@ -129,6 +133,8 @@ impl TranslatedStream {
             if event.data.is_empty() {
                 continue;
             }
+            // Billing details that the decoded events do not carry, such as searches and audio tokens, are read from
+            // the upstream's own event.
             searches::record(self.upstream, &event.data, &mut stats.searches);
             modalities::record(self.upstream, &event.data, &mut stats.modalities);
             usage_reader::record_if_present(self.upstream, &event.data, stats);
@@ -149,6 +155,7 @@ impl TranslatedStream {
                 {
                     self.unquoter.decode(text);
                 }
+                // A tool that was renamed for the upstream gets the client's name back.
                 if let Event::ToolCallStarted { name, .. } = &mut event {
                     self.retained.restore_tool_name(name);
                 }

@@ -27,6 +27,7 @@ pub(super) fn group_tool_results(turns: &mut Vec<Turn>) {
             // The results go first in their turn, and that turn goes directly after the calls.
             (Role::User, Some(at)) if turn.parts.iter().any(is_result) => {
                 turn.parts.sort_by_key(|part| !is_result(part));
+                // If an earlier turn of results already follows the calls, this one joins it.
                 match ordered.get_mut(at + 1).filter(|next| next.parts.first().is_some_and(is_result)) {
                     Some(results) => results.parts.append(&mut turn.parts),
                     None => ordered.insert(at + 1, turn),
@@ -66,6 +67,7 @@ pub(super) fn keep_one_system_message(turns: &mut Vec<Turn>) {
     demote_later_system(turns);
     for (at, turn) in std::mem::take(turns).into_iter().enumerate() {
         match turns.last_mut() {
+            // `at` is at least 1 here, because an earlier turn exists.
             Some(last) if last.role == turn.role && (was_system[at] || was_system[at - 1]) => {
                 join(&mut last.parts, turn.parts);
             }

@@ -1,4 +1,7 @@
 //! Selects the format in which a request goes upstream.
+//!
+//! A `Wire` is the format of one API's requests and responses. `Peek` holds the few fields of the client's request that
+//! the gateway has already read, and `Target` describes the upstream and its model.
 
 use std::borrow::Cow;
 
@@ -10,9 +13,10 @@ use crate::providers;
 use crate::wire::Wire;
 
 /// Whether [`prepare`](super::prepare) may decode the body, which takes up to
-/// [`parsed_bytes`](crate::json::parsed_bytes). Otherwise it needs at most about the body's size.
+/// [`parsed_bytes`](crate::json::parsed_bytes) of memory. Otherwise it needs at most about the body's size.
 pub fn needs_translation(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -> bool {
     let Some(wire) = default_wire(endpoint, target) else { return false };
+    // A multipart form is never translated.
     if peek.form.is_some() {
         return false;
     }
@@ -35,7 +39,8 @@ pub(super) fn upstream_wire(
 ) -> Option<Wire> {
     let client = Wire::of(endpoint);
     let wire = default_wire(endpoint, target)?;
-    // Gemini's `responseModalities` is nested, so `peek` does not see it. The search matches both of its spellings.
+    // A request asks for images through its modalities. Gemini's field is nested, so `peek` does not see it. The search
+    // omits the `m` in order to match both `responseModalities` and `response_modalities`.
     let has_modalities = || {
         peek.has_modalities
             || (client == Wire::GenerateContent && memchr::memmem::find(body, b"odalities\"").is_some())
@@ -50,6 +55,8 @@ pub(super) fn upstream_wire(
 /// The upstream's format, unless the body needs the Responses API.
 fn default_wire(endpoint: Endpoint, target: &Target<'_>) -> Option<Wire> {
     let wire = (providers::provider(target.schema).wire)(endpoint)?;
+    // A token count that must be translated picks its API by the model. A Responses request falls back to Chat
+    // Completions if the upstream has only that.
     Some(if endpoint.only_counts() && wire != Wire::of(endpoint) {
         counting::openai_wire(wire, target.model)
     } else if target.api_support == ApiSupport::ChatOnly && wire == Wire::Responses {
@@ -67,6 +74,7 @@ fn model_with_both_apis<'a>(wire: Wire, target: &Target<'a>) -> Option<Cow<'a, s
     if !has_both {
         return None;
     }
+    // At Azure the name is a deployment's, from which the model has to be derived.
     if target.schema == Schema::AzureOpenAi {
         return Some(openai_chat::deployed_model(target.model).into());
     }

@@ -47,6 +47,7 @@ impl<'a> FormDraft<'a> {
         }
         let mut out = Segments::default();
         let mut applied = vec![false; self.changes.len()];
+        // The body before `kept_from` has been written or replaced.
         let mut kept_from = 0;
         for part in &self.form.parts {
             let Some(at) = self.changes.iter().position(|(field, _)| *field == part.name) else { continue };

@@ -83,6 +83,7 @@ struct Lengths {
 
 /// Reads and validates the lengths in a prelude.
 fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<Lengths, Malformed> {
+    // The prelude's checksum has the same size as the one at the end of the frame.
     let (numbers, checksum) = prelude.split_at(PRELUDE_BYTES - TRAILER_BYTES);
     check("prelude", numbers, checksum)?;
     let (total, headers) = numbers.split_at(4);

@@ -65,6 +65,7 @@ fn rewrite(message: &Message<'_>, out: &mut Vec<u8>) -> Result<(), Malformed> {
     match message.kind {
         Kind::Event("chunk") => {
             let event = decode_chunk(message.payload)?;
+            // The event is named after its own `type`, as in Anthropic's streams. Without one it has no name.
             let name = serde_json::from_slice::<Typed<'_>>(&event).map(|read| read.r#type.into_string());
             write(&name.unwrap_or_default(), &event, out);
         }

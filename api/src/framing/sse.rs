@@ -109,6 +109,7 @@ impl Splitter {
         let start = *at;
         let is_complete = self.scan.block_end(chunk, at);
         let part = &chunk[start..*at];
+        // Only a block that spans chunks is copied.
         if !self.pending.is_empty() || !is_complete {
             self.buffer_partial(part)?;
         }
@@ -177,6 +178,7 @@ struct Scan {
     after_carriage_return: bool,
 }
 
+/// The kind of the current line, which its first byte decides. It is `Empty` until a byte of content is read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Line {
     #[default]
@@ -230,7 +232,7 @@ impl Scan {
 
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
-/// Parses a block of lines.
+/// Parses a block of lines. `first` says that it may be the stream's first block, which can have a byte order mark.
 fn block(mut lines: &[u8], first: bool) -> Event<'_> {
     if first {
         lines = lines.strip_prefix(BYTE_ORDER_MARK).unwrap_or(lines);

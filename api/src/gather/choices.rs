@@ -1,5 +1,8 @@
 //! Aggregates chat completion chunks as OpenAI's SDKs do: strings are concatenated, array elements are merged by
 //! `index`, and for other values the last one wins.
+//!
+//! Fields of a response that need no merging are kept in `members`. For those, `update` lets the newest value win,
+//! unless it is null.
 
 use std::collections::BTreeMap;
 
@@ -46,6 +49,7 @@ impl Completion {
         update(merged, choice);
     }
 
+    /// Returns the unstreamed completion, or `None` if no choice has arrived.
     pub(super) fn finish(mut self) -> Option<Value> {
         if self.choices.is_empty() {
             return None;

@@ -1,4 +1,7 @@
 //! Aggregates Cohere chat events. Content blocks and tool calls are built from their deltas.
+//!
+//! Fields of a response that need no merging are kept in `members`. For those, `update` lets the newest value win,
+//! unless it is null.
 
 use std::collections::BTreeMap;
 

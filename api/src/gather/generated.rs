@@ -1,5 +1,8 @@
 //! Aggregates Gemini chunks, each of which has the shape of a complete response. Parts are appended in order, and
 //! adjacent text parts are merged.
+//!
+//! Fields of a response that need no merging are kept in `members`. For those, `update` lets the newest value win,
+//! unless it is null.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Aggregates Anthropic Messages events. Content blocks are built from their deltas.
+//!
+//! Fields of a response that need no merging are kept in `members`. For those, `update` lets the newest value win,
+//! unless it is null.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +48,7 @@ impl Message {
         }
     }
 
+    /// Adds a `content_block_delta` to the block at `index`. A block that had no start event is taken to be text.
     fn apply_delta(&mut self, index: u64, delta: &Map<String, Value>) {
         let block =
             self.blocks.entry(index).or_insert_with(|| Map::from_iter([("type".to_owned(), json!("text"))]));

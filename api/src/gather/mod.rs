@@ -6,6 +6,8 @@
 //!
 //! A streamed response can be charged while it grows, and can be truncated. The aggregated response is in the
 //! upstream's format, so translation treats it like any other. Unknown members are preserved.
+//!
+//! A `Wire` is the format of one API's requests and responses.
 
 mod choices;
 mod cohere;
@@ -34,7 +36,8 @@ pub(crate) const fn can_gather(wire: Wire) -> bool {
     )
 }
 
-/// Meters a stream and aggregates its events.
+/// Meters a stream and aggregates its events. The observer records the usage and progress of the stream in
+/// `ResponseStats`, and can generate the events that end it early.
 pub(crate) struct Gather {
     splitter: Splitter,
     observer: Box<dyn StreamObserver + Send>,

@@ -10,7 +10,8 @@ use std::ops::Range;
 use wide::u8x32;
 
 const BLOCK_BYTES: usize = 32;
-/// The steps by which [`run_ends`] finds a run of 20 bytes, and a run of 5.
+/// The steps by which [`run_ends`] finds a run of 20 bytes, and a run of 5. Each step extends the run by its value, and
+/// can at most double it: the first list finds runs of 2, 4, 8, 16 and then 20.
 const RUN_OF_20: &[u32] = &[1, 2, 4, 8, 4];
 const RUN_OF_5: &[u32] = &[1, 2, 1];
 
@@ -86,6 +87,7 @@ fn shortly_after(mask: u64) -> u64 {
 /// Marks the bytes of `block` that are in `first..=last`.
 #[inline]
 fn within(block: u8x32, first: u8, last: u8) -> u8x32 {
+    // The subtraction wraps, so a byte below `first` also gets an offset above `last - first`.
     let offset = block - u8x32::splat(first);
     offset.min(u8x32::splat(last - first)).simd_eq(offset)
 }

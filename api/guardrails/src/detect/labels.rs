@@ -16,6 +16,7 @@ pub(super) const CARD: &[&str] = &[
     "amex", "payment", "paymentcard",
 ];
 pub(super) const SSN: &[&str] = &["ssn", "ssn id", "social", "social id", "socialsecurity"];
+/// Labels of dotted numbers that are not IP addresses, as in `version 1.2.3.4`.
 pub(super) const VERSION: &[&str] = &["version", "section"];
 
 /// These endings may be joined to a label, as in `phones` and `cardnumber`.
@@ -24,7 +25,8 @@ const ENDINGS: [&str; 9] = ["", "s", "number", "numbers", "num", "nbr", "no", "n
 const OTHER_VALUES: [&str; 9] =
     ["id", "ids", "count", "time", "timeout", "timestamp", "duration", "interval", "size"];
 
-/// Whether the text before a candidate has one of the labels, in any case.
+/// Whether `context` has one of the labels, in upper or lower case. `context` is up to `CONTEXT_BYTES` of the text
+/// before the number that is being checked.
 pub(super) fn is_any_in(labels: &[&str], context: &str) -> bool {
     // A context of full length may start within a word, such as `hotel`.
     let mut is_in_word = context.len() >= CONTEXT_BYTES;

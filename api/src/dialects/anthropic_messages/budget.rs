@@ -73,6 +73,7 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) 
     let (mode, effort) =
         if models::never_thinks(model) { (None, None) } else { adapt_to_model(thinking, reasoning) };
     let effort = effort.map(|effort| models::closest_effort(model, effort));
+    // A budget below Anthropic's minimum leaves thinking out of the request.
     let with_budget = |tokens: u64, effort| Budget {
         max_tokens,
         mode: (tokens >= MIN_THINKING_TOKENS).then_some(ReasoningMode::Budget(tokens)),
@@ -91,12 +92,14 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) 
             let max_budget = (max_tokens / 2).max(MIN_THINKING_TOKENS.min(max_tokens.saturating_sub(1)));
             with_budget(budget_for_effort(effort).min(max_budget), None)
         }
+        // Newer models take the effort itself, together with adaptive thinking.
         (None, Some(_)) => Budget { max_tokens, mode: Some(ReasoningMode::Adaptive), effort },
         (Some(ReasoningMode::Off | ReasoningMode::Adaptive) | None, _) => Budget { max_tokens, mode, effort },
     }
 }
 
-/// Converts a thinking mode that the model rejects to the closest effort.
+/// Returns the mode and the effort to use. A mode that the model rejects is replaced by `None` and the closest effort,
+/// from which [`fit`] then derives a mode that the model accepts.
 pub(super) fn adapt_to_model(
     thinking: ThinkingSupport,
     reasoning: &Reasoning,

@@ -1,4 +1,7 @@
 //! Decodes the messages and content blocks of an Anthropic Messages request.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `allow_only` refuses a
+//! field unless it is absent or has one of the listed JSON values.
 
 use std::borrow::Cow;
 
@@ -35,6 +38,7 @@ fn is_server_tool_block(kind: &str) -> bool {
     matches!(kind, "server_tool_use" | "mcp_tool_use") || kind.ends_with("_tool_result")
 }
 
+/// Decodes the field `name`, a string or a list of blocks. `decode_block` decides which types of block are allowed.
 fn parts(
     fields: &mut Fields<'_>,
     name: &str,

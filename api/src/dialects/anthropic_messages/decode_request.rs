@@ -1,4 +1,8 @@
 //! Decodes an Anthropic Messages request into the canonical model. `decode_message` handles the messages.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `allow_only` refuses a
+//! field unless it is absent or has one of the listed JSON values. `drop_hints` drops fields that only tune a request,
+//! and reports them to the client.
 
 use std::borrow::Cow;
 
@@ -70,6 +74,7 @@ fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
     Ok(turns)
 }
 
+/// Decodes a tool. Returns `None` for the tool search, which is dropped.
 fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
     let kind: Option<Cow<'_, str>> = fields.optional("type")?;
     if kind.as_ref().is_some_and(|kind| kind.starts_with(TOOL_SEARCH_PREFIX)) {

@@ -1,4 +1,6 @@
 //! Encodes turns for an Anthropic upstream: a separate system prompt, then alternating user and assistant messages.
+//!
+//! A *cache marker* (`cache_control`) asks the provider to cache the prompt up to the part that has it.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -168,6 +170,7 @@ fn block<'a>(part: &'a Part, cache_control: Option<&'a Json>) -> Result<Option<B
             Block::ToolUse { id, name, input: tool_input::validate(part, id, arguments)?, cache_control }
         }
         Content::ToolResult { call_id, parts, is_error } => {
+            // The inner parts get no cache marker, because `cache_marker` has moved theirs to the result.
             let content =
                 parts.iter().filter_map(|part| block(part, None).transpose()).collect::<Result<_, _>>()?;
             Block::ToolResult { tool_use_id: call_id, content, is_error: *is_error, cache_control }

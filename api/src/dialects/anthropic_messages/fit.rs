@@ -13,7 +13,7 @@ pub(crate) fn messages(body: &mut Fitting<'_>, model: &str) {
     if !model.contains(models::CLAUDE) {
         return;
     }
-    // The rules would take `claude-sonnet-4.5` for a later model.
+    // The rules expect dashes, and would take `claude-sonnet-4.5` for a later model.
     let model = model.replace('.', "-");
     fit_thinking(body, &model);
 
@@ -33,6 +33,7 @@ fn fit_thinking(body: &mut Fitting<'_>, model: &str) {
         display: body.read(&["thinking", "display"]),
     };
     let adapted = budget::adapt_to_model(models::thinking_support(model), &requested);
+    // The model accepts the request as it is. One that cannot think at all still needs `thinking` removed.
     if adapted == (requested.mode, requested.effort) && !models::never_thinks(model) {
         return;
     }
@@ -40,6 +41,7 @@ fn fit_thinking(body: &mut Fitting<'_>, model: &str) {
     let fitted = budget::fit(&requested, limits);
     match encode_request::thinking(&fitted, &requested) {
         Some(thinking) => body.set(&["thinking"], &thinking),
+        // The second argument is the name under which the client is told of the dropped field.
         None => body.remove(&["thinking"], "reasoning_effort"),
     }
     body.set_effort(EFFORT, fitted.effort);

@@ -16,6 +16,7 @@ use crate::provider_usage::AnthropicTokens;
 
 #[derive(Default)]
 pub(super) struct Decoder {
+    /// The usage so far. `message_start` and `message_delta` each report a part of it.
     usage: AnthropicTokens,
     started: bool,
     tools_started: usize,
@@ -134,7 +135,8 @@ impl Decoder {
         }
     }
 
-    /// Ends a block. Chat clients expect JSON arguments even for a call that has none.
+    /// Ends a block. A tool call that got no delta emits the input of its start event, or `{}`, because chat clients
+    /// expect JSON arguments even for a call that has none.
     fn close(&mut self, block: u64, out: &mut Vec<Event>) {
         let is_open_tool = self.open_tool.as_ref().is_some_and(|tool| tool.block == block);
         if is_open_tool

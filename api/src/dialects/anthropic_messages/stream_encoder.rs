@@ -8,6 +8,8 @@
 //! out:  open 0 {"a":   (queued)   1} close 0 · open 1 {  }                         close 1 · message_delta(usage) ·
 //!                                                                                  message_stop
 //! ```
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use serde::Serialize;
 
@@ -28,6 +30,7 @@ pub(super) struct Encoder {
     open: OpenBlock,
     /// Whether the response has called a tool, which affects the stop reason.
     tools: ToolsCalled,
+    /// Queues other content until the arguments of the open tool call are complete.
     sequencer: CallSequencer,
     stop: Option<Stop>,
     usage: Usage,

@@ -1,5 +1,7 @@
 //! Wire types shared by streaming and non-streaming Anthropic Messages responses. Types named `…Read` are deserialized,
 //! and types named `…Written` are serialized.
+//!
+//! The upstream's strings are read as `Text`, which treats a value of another JSON type as empty instead of failing.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,6 @@
 //! Decodes the messages and content blocks of a Converse request. Each block is an object whose only key is its type.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left.
 
 use std::borrow::Cow;
 
@@ -22,7 +24,8 @@ pub(super) fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
     Ok(Turn { role, parts })
 }
 
-/// Decodes a list of blocks. A cache point applies to the block before it.
+/// Decodes a list of blocks. A cache point asks the provider to cache the prompt so far, and becomes a marker on the
+/// block before it.
 pub(super) fn parts(blocks: Objects<'_>) -> Result<Vec<Part>, Untranslatable> {
     let mut parts: Vec<Part> = Vec::new();
     for block in blocks {
@@ -106,6 +109,7 @@ fn leaf_block(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     }
     match block.optional("text")? {
         Some(text) => Ok(Content::Text(text)),
+        // The block is of an unknown type, which the error names, or else it is empty.
         None => Err(block.refuse_first().unwrap_or_else(|| block.missing("text"))),
     }
 }
@@ -127,6 +131,7 @@ fn file(document: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     Ok(Content::Document(Document { source, title }))
 }
 
+/// The base64 text of an image's or a document's `source`.
 fn bytes(file: &mut Fields<'_>) -> Result<String, Untranslatable> {
     let mut source = file.required_object("source")?;
     let data = source.required("bytes")?;

@@ -1,5 +1,9 @@
 //! Decodes a Converse request into the canonical model. `decode_message` handles the messages. The model and the
 //! streaming mode are in the URL path, so they are not set here.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `finish_strictly`
+//! refuses them all. `allow_only` refuses a field unless it is absent or has one of the listed JSON values.
+//! `drop_hints` drops fields that only tune a request and reports them to the client, while `ignore` drops silently.
 
 use serde_json::value::RawValue;
 
@@ -72,6 +76,7 @@ fn tools(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untranslat
         }
         entry.finish_strictly()?;
     }
+    // The choice is an object whose only key is `tool`, `any` or `auto`.
     if let Some(mut choice) = config.object("toolChoice")? {
         let named = choice.object("tool")?.map(|mut tool| tool.required("name")).transpose()?;
         let any = choice.object("any")?;
@@ -107,6 +112,7 @@ fn model_fields(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Unt
     let (effort, format) = anthropic_messages::output_config(&mut fields)?;
     request.reasoning.effort = effort.or(thinking::decode_effort(&mut fields, "reasoning_effort")?);
     request.format = format;
+    // This object and the next are Amazon Nova's. The fields above take precedence over them.
     if let Some(mut config) = fields.object("reasoningConfig")? {
         let effort = thinking::decode_effort(&mut config, "maxReasoningEffort")?;
         let is_disabled = config.optional::<String>("type")?.is_some_and(|kind| kind == "disabled");

@@ -1,5 +1,7 @@
 //! Encodes turns for a Converse upstream: a separate system prompt, then alternating user and assistant messages. Cache
 //! markers become separate blocks.
+//!
+//! A *cache marker* (`cache_control`) asks the provider to cache the prompt up to the part that has it.
 
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
@@ -155,6 +157,7 @@ impl BlockEncoder {
         for part in parts {
             let Some(block) = self.block(part)? else { continue };
             blocks.push(block);
+            // Only some families of models accept cache points. For the others the marker is dropped.
             if let Some(marker) = part.cache_marker()
                 && self.family.accepts_cache_points()
             {

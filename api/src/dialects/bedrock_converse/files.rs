@@ -52,6 +52,7 @@ impl DocumentNames {
             number += 1;
             name = format!("{base} ({number})");
         }
+        // The new name is now taken, and has no repeats of its own. The next repeat of `base` continues after `number`.
         self.0.insert(name.clone(), 1);
         self.0.insert(base, number);
         name

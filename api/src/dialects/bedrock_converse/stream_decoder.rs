@@ -17,6 +17,7 @@ pub(super) struct Decoder {
     started: bool,
     /// A failure reported in `messageStop`. It is emitted after the usage arrives.
     failure: Option<ApiError>,
+    /// The tool calls that have started and not ended, by block index.
     calls: OpenCalls,
 }
 
@@ -50,6 +51,7 @@ impl EventDecoder for Decoder {
                 }
             }
             "contentBlockDelta" => self.delta(block, read.delta, out),
+            // Ending a call that had no arguments yields the arguments `{}`.
             "contentBlockStop" => out.extend(self.calls.end(block)),
             "messageStop" => match stop_reason(&read.stop_reason.unwrap_or_default()) {
                 Ok(reason) => out.push(Event::Stopped(Stop { reason, sequence: None })),

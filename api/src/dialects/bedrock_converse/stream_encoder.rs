@@ -1,4 +1,6 @@
 //! Encodes a ConverseStream as server-sent events, one for each frame.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use std::collections::BTreeMap;
 
@@ -133,6 +135,7 @@ impl Encoder {
             write_event("contentBlockStop", &json!({"contentBlockIndex": block}), out);
         }
         let tool_use = if self.calls.is_empty() { ToolsCalled::None } else { ToolsCalled::Some };
+        // A normal end of turn is reported as `tool_use` if the response called a tool.
         let reason = self.stop.take().unwrap_or_default().reason.or_tool_use(tool_use);
         write_event("messageStop", &json!({"stopReason": stop_reason_name(reason)}), out);
         let metadata = MetadataEvent { usage: UsageWritten::from(self.usage), metrics: Metrics::UNKNOWN };

@@ -1,5 +1,8 @@
 //! Wire types shared by streaming and non-streaming Converse responses. Types named `…Read` are deserialized, and types
 //! named `…Written` are serialized.
+//!
+//! The upstream's strings and numbers are read as `Text` and `Count`, which treat a value of another JSON type as empty
+//! instead of failing.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

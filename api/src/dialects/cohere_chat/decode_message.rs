@@ -1,4 +1,6 @@
 //! Decodes the messages of a Cohere chat request.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left.
 
 use std::borrow::Cow;
 
@@ -85,6 +87,7 @@ pub(super) fn documents(fields: &mut Fields<'_>, turns: &mut Vec<Turn>) -> Resul
         return Ok(());
     }
 
+    // Tool results also have the user's role, but a turn with nothing else is not a query.
     let is_query = |turn: &&mut Turn| {
         let is_result = |part: &Part| matches!(part.content, Content::ToolResult { .. });
         turn.role == Role::User && !turn.parts.iter().all(is_result)
@@ -110,6 +113,7 @@ fn document_data(mut document: Fields<'_>) -> Result<DocumentData, Untranslatabl
     let decoded = if json.starts_with('"') {
         DocumentData { text: document.required("data")?, title: None }
     } else {
+        // The JSON text of the whole object becomes the document's text. A `title` in it also names the document.
         let mut members = document.object("data")?.ok_or_else(|| document.missing("data"))?;
         let has_text_title = members.peek("title").is_some_and(|title| title.starts_with('"'));
         let title = if has_text_title { Some(members.required("title")?) } else { None };

@@ -1,4 +1,8 @@
 //! Decodes a Cohere chat request into the canonical model. `decode_message` handles the messages.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `allow_only` refuses a
+//! field unless it is absent or has one of the listed JSON values. `drop_hints` drops fields that only tune a request,
+//! and reports them to the client.
 
 use std::borrow::Cow;
 
@@ -41,6 +45,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         tool_choice,
         reasoning,
         format: format(&mut fields)?,
+        // `top_count` is the number of alternatives per token, which Cohere's API does not offer.
         logprobs: fields
             .optional("logprobs")?
             .unwrap_or(false)
@@ -84,7 +89,8 @@ fn allows_thinking_budget(turns: &[Turn], choice: Option<&ToolChoice>) -> bool {
     choice != Some(&ToolChoice::Required) && !last.is_some_and(has_call)
 }
 
-/// Decodes `thinking`. Cohere's examples omit `type` when they set a budget.
+/// Decodes `thinking`. Cohere's examples omit `type` when they set a budget, which here means a limit on thinking
+/// tokens. Unless `allows_budget`, the budget is converted to an effort level.
 fn reasoning(fields: &mut Fields<'_>, allows_budget: bool) -> Result<Reasoning, Untranslatable> {
     let Some(mut thinking) = fields.object("thinking")? else { return Ok(Reasoning::default()) };
     let kind: Option<Cow<'_, str>> = thinking.optional("type")?;

@@ -30,6 +30,7 @@ pub(super) fn messages(turns: &[Turn]) -> Result<Vec<Message<'_>>, Untranslatabl
     for turn in turns {
         check_supported(turn.role, &turn.parts)?;
     }
+    // The messages keep their thinking, for `tool_plan`, but not its signatures, for which Cohere has no field.
     let messages =
         openai_chat::messages(turns, ReasoningReplay::IfPresent, openai_chat::SignatureReplay::NONE)?;
     Ok(messages.into_iter().map(message).collect())

@@ -12,7 +12,7 @@ use crate::dialects::{EncodeTarget, image_output, max_output, rare_features, sch
 use crate::error::Untranslatable;
 use crate::wire::Wire;
 
-/// Cohere's ranges for sampling parameters. The parameters are hints, so values outside a range are clamped.
+/// Cohere's ranges for sampling parameters. They only tune the output, so values outside a range are clamped.
 const MAX_TEMPERATURE: f64 = 1.0;
 const MAX_K: u64 = 500;
 const MIN_P: f64 = 0.01;
@@ -88,6 +88,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         let reason = "log probabilities are available only for the chosen tokens.";
         return Err(Untranslatable::unsupported(&logprobs.path, reason));
     }
+    // The lower of the client's limit and the gateway's cap.
     let limit = max_output(request.max_output, target.output_cap);
     let Sampling { temperature, top_p, top_k, frequency_penalty, presence_penalty, seed } = request.sampling;
     let penalty = |penalty: f64| penalty.clamp(0.0, 1.0);

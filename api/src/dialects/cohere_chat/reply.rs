@@ -38,6 +38,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         let message = "Invalid Cohere chat response: `message` is missing.";
         return Err(Malformed::at("message", message));
     };
+    // Missing call IDs are generated from the response's ID and creation time. Cohere reports no time, hence the 0.
     let blocks = blocks(message, &mut CallIds::of(&response.id, 0));
     let tool_use = ToolsCalled::of(&blocks);
     Ok(Reply {

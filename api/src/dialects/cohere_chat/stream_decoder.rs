@@ -15,7 +15,9 @@ use crate::error::Malformed;
 #[derive(Default)]
 pub(super) struct Decoder {
     started: bool,
+    /// Generates an ID for a tool call that has none, or a repeated one.
     ids: CallIds,
+    /// The tool calls that have started and not ended, by the `index` of their events.
     calls: OpenCalls,
 }
 

@@ -16,7 +16,9 @@ pub(super) struct Encoder {
     open: Option<OpenBlock>,
     /// The index of the next content block. Tool calls are indexed separately.
     next: usize,
+    /// Queues other content until the arguments of the open tool call are complete.
     sequencer: CallSequencer,
+    /// Whether the response has called a tool, which affects the finish reason.
     tools: ToolsCalled,
     stop: Option<Stop>,
     usage: Usage,
@@ -172,6 +174,7 @@ impl Encoder {
         logprobs: Option<LogprobsWritten<'_>>,
         out: &mut Vec<u8>,
     ) {
+        // `name` is both the block's `type` and the key of its text, as in `{"type": "text", "text": ""}`.
         let name = if kind == BlockKind::Thinking { "thinking" } else { "text" };
         if self.open.is_none_or(|open| open.kind != kind) {
             let index = self.next;

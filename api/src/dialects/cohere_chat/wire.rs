@@ -1,5 +1,8 @@
 //! Wire types shared by streaming and non-streaming Cohere chat responses. Types named `…Read` are deserialized, and
 //! types named `…Written` are serialized.
+//!
+//! The upstream's strings and numbers are read as `Text` and `Count`, which treat a value of another JSON type as empty
+//! instead of failing.
 
 use serde::{Deserialize, Serialize};
 
@@ -73,6 +76,7 @@ pub(super) struct LogprobsRead<'a> {
 
 impl From<LogprobsRead<'_>> for ChosenToken {
     fn from(read: LogprobsRead<'_>) -> Self {
+        // The chunk is treated as one token. Adding logarithms multiplies the probabilities.
         let logprob = read.logprobs.iter().flatten().sum();
         Self { token: TokenLogprob { text: read.text.into_string(), logprob }, alternatives: Vec::new() }
     }

@@ -57,6 +57,7 @@ impl EmbedMethod {
     }
 }
 
+/// Google's limits for one request. `BatchLimit::of` limits only the number of texts.
 fn max_batch(target: &Target<'_>) -> BatchLimit {
     match EmbedMethod::of(target.google, target.model) {
         EmbedMethod::Predict if target.model.starts_with("gemini-") => BatchLimit::of(1),
@@ -78,6 +79,7 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
         with_optional(item, "content", Some(content))
     };
 
+    // `Labels` are a text's task type and title. A request always has at least one group of them.
     let (_, first_labels) = &request.groups[0];
 
     // A request without texts has `messages` instead.
@@ -116,7 +118,8 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
 
 /// The `content` for a request's `messages`, which can mix text and images.
 fn messages_content(request: &Request) -> Result<Value, Untranslatable> {
-    // Only `to_sized_json` serializes the content's text fields as strings. `serde_json` would write byte arrays.
+    // Only `to_sized_json` serializes the content's text fields as strings. `serde_json` would write byte arrays. The 0
+    // is the expected size, which is not known here.
     let written = to_sized_json(&gemini::single_content(&request.messages)?, 0);
     Ok(serde_json::from_slice(&written).expect("the writer's output is JSON"))
 }
@@ -137,7 +140,8 @@ struct Predict<'a> {
     parameters: Value,
 }
 
-/// A list with an object for each text. Only one exists at a time, because it is far larger than a short text.
+/// A list with an object for each text. Each object is built only while it is serialized, because it is far larger than
+/// a short text.
 struct PerText<'a> {
     request: &'a Request,
     to_object: &'a dyn Fn(&String, &Labels) -> Value,
@@ -200,6 +204,7 @@ struct UsageMetadata {
 fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
     let response: ResponseRead<'_> =
         serde_json::from_slice(body).map_err(|error| super::invalid_response(&error))?;
+    // Each method fills one of `predictions`, `embedding` and `embeddings`.
     let predicted = response.predictions.into_iter().flatten().map(|prediction| prediction.embeddings);
     let vectors: Vec<Vector<'_>> =
         predicted.chain(response.embedding).chain(response.embeddings.into_iter().flatten()).collect();

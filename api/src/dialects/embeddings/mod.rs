@@ -72,7 +72,8 @@ pub(crate) struct Target<'a> {
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) texts: Vec<String>,
-    /// The labels of consecutive texts, with the index after the last text of each group.
+    /// Groups of consecutive texts that have the same labels. Each entry is the index after the group's last text, and
+    /// its labels. A request without texts has one empty group.
     groups: Vec<(usize, Labels)>,
     /// What is embedded as one vector if there are no texts.
     messages: Vec<Turn>,
@@ -142,7 +143,7 @@ pub(crate) enum Encoding {
     Floats,
     /// Little-endian `f32` values in base64.
     Base64,
-    /// A list of numbers that is not normalized.
+    /// A list of numbers that the gateway does not normalize, for clients of Google's own API.
     Unscaled,
 }
 

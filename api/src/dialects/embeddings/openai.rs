@@ -1,4 +1,7 @@
 //! The client format for embeddings: OpenAI's `POST /v1/embeddings`.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `drop_hints` drops
+//! fields that only tune a request and reports them to the client, while `ignore` drops silently.
 
 use std::fmt::Write as _;
 
@@ -27,6 +30,7 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
     fields.drop_hints(&["user"]);
     let labels = labels(&mut fields)?;
     let mut texts = Vec::new();
+    // Each group is the index after a run of texts, and the labels (input type and title) that those texts share.
     let mut groups = Vec::new();
     let mut messages = Vec::new();
     match fields.peek("input") {

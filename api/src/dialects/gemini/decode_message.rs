@@ -2,6 +2,10 @@
 //!
 //! Function calls and responses can omit IDs. A response without an ID belongs to the first unanswered call of the same
 //! function.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `finish_strictly`
+//! refuses them all. `drop_hints` drops fields that only tune a request, and reports them to the client. A *signature*
+//! is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -124,6 +128,7 @@ impl ContentDecoder {
         let (text, is_error) = function_result(&mut response)?;
         let path = response.path_of("response");
         let id = id.filter(|id| !id.is_empty());
+        // If no earlier call matches, the response keeps its own ID.
         let call_id = self
             .match_call(id.as_deref(), &name)
             .or(id)
@@ -135,8 +140,8 @@ impl ContentDecoder {
         Ok(Content::ToolResult { call_id, parts, is_error })
     }
 
-    /// Matches a response to its call by ID, or else by name. A client can set an ID on the response to a call that had
-    /// none.
+    /// Returns the ID of the call that a response answers, and marks that call as answered. It matches by ID, or else
+    /// by name, because a client can set an ID on the response to a call that had none.
     fn match_call(&mut self, id: Option<&str>, name: &str) -> Option<String> {
         let index = match id.and_then(|id| self.by_id.get(id)) {
             Some(index) => *index,
@@ -174,6 +179,7 @@ impl PartsBuilder {
     }
 
     fn push_signature(&mut self, raw_signature: &str, path: &JsonPath) {
+        // Gemini has no field for another vendor's redacted thinking, so that travels in the signature field too.
         match signature::decode(raw_signature) {
             SignatureData::Signature(signature) => {
                 let (text, path) =

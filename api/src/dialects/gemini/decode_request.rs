@@ -1,4 +1,8 @@
 //! Decodes a Gemini request into the canonical model. `decode_message` handles the contents.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `finish_strictly`
+//! refuses them all. `allow_only` refuses a field unless it is absent or has one of the listed JSON values.
+//! `drop_hints` drops fields that only tune a request and reports them to the client, while `ignore` drops silently.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +36,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         read_config(config, &mut request)?;
     }
     fields.allow_only("cachedContent", &[r#""""#], "cached content is available only at Google.")?;
+    // The model comes from the URL path.
     fields.ignore(&["model"]);
     fields.drop_hints(HINTS);
     request.retained.dropped = fields.finish_body()?;
@@ -69,6 +74,7 @@ fn tools(fields: &mut Fields<'_>) -> Result<Vec<Tool>, Untranslatable> {
 }
 
 fn tool(mut function: Fields<'_>) -> Result<Tool, Untranslatable> {
+    // The schema can be in Google's OpenAPI subset (`parameters`) or in JSON Schema, which takes precedence.
     let openapi = function.json_as("parameters", openapi::json_schema)?;
     function.allow_only("behavior", &[r#""BLOCKING""#], "only blocking function calls are supported.")?;
     let tool = Tool {

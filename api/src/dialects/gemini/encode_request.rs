@@ -142,10 +142,12 @@ fn tool_config(choice: &ToolChoice) -> ToolConfig<'_> {
 fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> GenerationConfig<'a> {
     let sampling = &request.sampling;
     let accepts_penalties = models::accepts_penalties(target.model);
+    // The lower of the client's limit and the gateway's cap.
     let max_output_tokens = max_output(request.max_output, target.output_cap);
     let logprobs = request.logprobs.as_ref();
     let image_output = request.image_output.as_ref();
     let aspect_ratio = image_output.and_then(|output| output.aspect_ratio);
+    // A constraint limits the text to a list of choices or to a regular expression.
     let (constrained_type, response_schema) =
         request.constraint.as_ref().map(|constraint| text_schema(&constraint.rule)).unzip();
     GenerationConfig {

@@ -36,6 +36,7 @@ fn matches_camel_case(name: &str, camel: &str) -> bool {
     let mut begins_word = false;
     for byte in name.bytes() {
         if byte == b'_' {
+            // An underscore capitalizes the next letter, unless it comes before the first word.
             begins_word = !is_first_word;
             continue;
         }

@@ -2,6 +2,8 @@
 //!
 //! Up to Gemini 2.5, thinking has a token budget. From Gemini 3, it has a level. Each generation rejects or misreads
 //! the other generation's setting. All text models with levels accept `LOW` and `HIGH`.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 /// The thinking settings that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +22,7 @@ pub(super) enum ThinkingSupport {
     Any,
 }
 
-/// The range of thinking budgets that a model accepts.
+/// The range of thinking budgets, in tokens, that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BudgetRange {
     pub(super) min: u64,

@@ -54,6 +54,7 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
         }
         write_name(&name, out);
         match (&*name, text) {
+            // Google writes types in upper case. A nullable `"STRING"` becomes `["string","null"]`.
             ("type", Some(kind)) if is_nullable && !is_wrapped && !kind.eq_ignore_ascii_case("null") => {
                 out.extend(["[", &value.json.to_ascii_lowercase(), r#","null"]"#]);
             }
@@ -90,6 +91,7 @@ fn keyword(name: &str) -> Cow<'_, str> {
 
 /// Converts a list of strings to the numbers that they spell.
 fn numbers(list: &str) -> Option<String> {
+    // `abridged` shortens a long string, which the parser's error would otherwise quote in full.
     let texts: Vec<String> = serde_json::from_str(crate::json::abridged(list)).ok()?;
     let numbers: Option<Vec<serde_json::Number>> = texts.iter().map(|text| text.parse().ok()).collect();
     serde_json::to_string(&numbers?).ok()

@@ -1,4 +1,6 @@
 //! Decodes and encodes non-streaming Gemini responses.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use serde_json::value::RawValue;
 
@@ -82,7 +84,9 @@ fn decode_part(
             let text = pending_thinking.take().unwrap_or_default();
             blocks.push(Block::Thinking { text, signature: Some(signature) });
         }
+        // The signature field can also carry another vendor's redacted thinking.
         Some(SignatureData::Redacted(data)) => blocks.push(Block::RedactedThinking { data }),
+        // The thinking stays pending, because a later part may still sign it.
         None if is_thought => return,
         None => blocks.extend(pending_thinking.take().map(|text| Block::Thinking { text, signature: None })),
     }

@@ -1,5 +1,7 @@
 //! Decodes a Gemini stream. Each chunk has the shape of a full response, tool calls arrive complete, and usage is
 //! cumulative. Only the last chunk's `finishReason` marks the end of the stream.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use serde_json::value::RawValue;
 
@@ -33,6 +35,7 @@ impl EventDecoder for Decoder {
         let usage = response.usage_metadata.and_then(|usage| usage.usage());
         if !self.started {
             self.started = true;
+            // Missing call IDs are generated from the response's ID and creation time. No time is read from Gemini.
             self.ids = CallIds::of(&response.response_id, 0);
             out.push(Event::Started {
                 id: response.response_id.into_string(),
@@ -49,6 +52,7 @@ impl EventDecoder for Decoder {
             self.stop(StopReason::Refusal, out);
         }
 
+        // A failure is emitted last, so that the usage of this chunk is still recorded.
         let mut result = Ok(());
         for candidate in candidates {
             // The gateway requests only one candidate.

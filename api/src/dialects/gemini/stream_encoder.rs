@@ -1,5 +1,7 @@
 //! Encodes a Gemini stream: a chunk for each text delta, a chunk for each complete tool call, and a final chunk with
 //! the finish reason and usage.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use super::logprobs::LogprobsWritten;
 use super::usage::UsageWritten;
@@ -40,6 +42,7 @@ impl EventEncoder for Encoder {
             Event::Signature(signature_text) => {
                 self.part(PartWritten::signature(signature::encode(signature_text)), out);
             }
+            // Gemini has no part for redacted thinking, so it is wrapped in a signature, which the client sends back.
             Event::RedactedThinking { data } => {
                 self.part(PartWritten::signature(signature_envelope::wrap_redacted(data)), out);
             }

@@ -42,7 +42,9 @@ pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>
             let level = |effort| if effort < Effort::Medium { "MINIMAL" } else { "HIGH" };
             (None, reasoning.effort_level().map(level))
         }
+        // The model thinks, but has no setting for it.
         ThinkingSupport::Fixed => (None, None),
+        // The model is unknown, so the client's settings are passed on in the form in which they came.
         ThinkingSupport::Any => match (mode, effort) {
             (Some(ReasoningMode::Off), _) => (Some(0), None),
             (Some(ReasoningMode::Budget(tokens)), _) => (Some(to_i64(*tokens)), None),
@@ -55,6 +57,7 @@ pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>
     Some(ThinkingConfig { include_thoughts, thinking_budget, thinking_level })
 }
 
+/// The `thinkingBudget`, a limit on thinking tokens, for a model that accepts the budgets in `range`.
 fn budget(
     mode: Option<ReasoningMode>,
     effort: Option<Effort>,
@@ -100,6 +103,7 @@ fn to_i64(tokens: u64) -> i64 {
 
 /// Decodes a client's `thinkingConfig`. `includeThoughts` does not affect the amount of thinking and is ignored.
 pub(super) fn decode(mut config: Fields<'_>) -> Result<Reasoning, Untranslatable> {
+    // Reading the field checks its type, and keeps `finish` from reporting it as unknown.
     let _include_thoughts: Option<bool> = config.optional("includeThoughts")?;
     let mode = match config.optional::<i64>("thinkingBudget")? {
         None => None,

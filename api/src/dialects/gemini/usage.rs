@@ -31,7 +31,8 @@ impl UsageRead {
             (None, None) => return None,
         };
 
-        // Some models include their thinking only in the total.
+        // Some models include their thinking only in the total, so what the total has beyond input and output is
+        // thinking. Without an input count, that remainder could be input instead.
         let unlisted = if input > 0 {
             self.total_token_count.or_zero().saturating_sub(input.saturating_add(output))
         } else {

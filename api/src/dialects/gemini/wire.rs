@@ -1,5 +1,8 @@
 //! Gemini wire types. Each chunk of a stream has the same shape as a non-streaming response. Types named `…Read` are
 //! deserialized, and types named `…Written` are serialized.
+//!
+//! The upstream's strings and numbers are read as `Text` and `Count`, which treat a value of another JSON type as empty
+//! instead of failing.
 
 use std::borrow::Cow;
 

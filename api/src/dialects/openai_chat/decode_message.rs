@@ -1,4 +1,8 @@
 //! Decodes the messages of a chat completions request.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `allow_only` refuses a
+//! field unless it is absent or has one of the listed JSON values. `drop_hints` drops fields that only tune a request
+//! and reports them to the client, while `ignore` drops silently.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -49,6 +53,7 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
 fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     message.allow_only("audio", &[], "audio responses are not supported.")?;
     message.allow_only("function_call", &[], "it is deprecated; use `tool_calls`.")?;
+    // `content` can also be a single part that is not in a list.
     let content = if message.peek("content").is_some_and(|json| json.starts_with('{')) {
         vec![assistant_part(message.required_object("content")?)?]
     } else {
@@ -64,6 +69,7 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     }
     parts.extend(content);
 
+    // `images` is OpenRouter's field for the images that the model generated.
     let generated = message.objects("images")?.map(|image| {
         let mut image = image?;
         image.ignore(&["index"]);
@@ -76,6 +82,8 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
 
     for call in message.objects("tool_calls")? {
         let mut call = call?;
+        // Gemini's OpenAI-compatible API attaches the opaque signature of the model's thinking to a tool call. The
+        // canonical model keeps it as a thinking part without text, before the call.
         let extra_content = call.raw("extra_content").and_then(|extra| serde_json::from_str(extra.json).ok());
         if let Some(signature) = extra_content.as_ref().and_then(signatures::of_extra_content) {
             parts.push(Part::new(
@@ -185,6 +193,7 @@ pub(in crate::dialects) fn image_source(
     let url: String = fields.required(name)?;
     match data_url(&url) {
         Some(source) => Ok(source),
+        // `BUCKET_SCHEME` is `gs://`, for a file in Google Cloud Storage.
         None if is_http_url(&url) || url.starts_with(BUCKET_SCHEME) => Ok(Source::Url(url)),
         None => Err(fields.refuse(name, "it must be an http(s) URL or a base64 data URL.")),
     }
@@ -268,6 +277,7 @@ pub(in crate::dialects) fn arguments_object(arguments: String) -> String {
         return arguments;
     }
     let wrapped = BTreeMap::from([("raw_arguments", arguments)]);
+    // The 0 is the expected size, which is not known here.
     String::from_utf8(crate::dialects::to_sized_json(&wrapped, 0)).expect("JSON is UTF-8")
 }
 

@@ -1,4 +1,8 @@
 //! Decodes a chat completions request into the canonical model. `decode_message` handles the messages.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `finish_strictly`
+//! refuses them all. `allow_only` refuses a field unless it is absent or has one of the listed JSON values.
+//! `drop_hints` drops fields that only tune a request and reports them to the client, while `ignore` drops silently.
 
 use std::borrow::Cow;
 
@@ -23,15 +27,17 @@ const HINTS: &[&str] = &[
     "verbosity",
 ];
 
-/// `ServiceTierType` in Bedrock's API, apart from `default`.
+/// The service tiers that have their own prices: `ServiceTierType` in Bedrock's API, apart from `default`.
 const PRICED_TIERS: [&str; 3] = ["flex", "priority", "reserved"];
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
     refuse_unsupported(&mut fields)?;
     let user = user(&mut fields)?;
+    // Extensions are fields of other vendors' APIs, which are passed on if the backend is that vendor.
     let extensions = extensions::take(&mut fields)?;
     let stream = fields.optional("stream")?.unwrap_or(false);
+    // `None` stands for the default of one choice.
     let choices = fields.optional("n")?.filter(|choices| *choices != 1);
     if stream && choices.is_some() {
         return Err(fields.refuse("n", "only one choice is supported in a stream."));
@@ -57,6 +63,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         extensions,
         retained: Retained::default(),
     };
+    // These are vLLM's constraints on the output, such as `guided_regex`.
     guided::decode(&mut fields, &mut request)?;
     for entry in fields.objects("tools")? {
         tool(entry?, &mut request)?;
@@ -74,6 +81,7 @@ fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
     fields.allow_only("function_call", &[], "it is deprecated; use `tool_choice`.")
 }
 
+/// The ID of the end user, from `user` or else from `safety_identifier`.
 pub(in crate::dialects) fn user(fields: &mut Fields<'_>) -> Result<Option<String>, Untranslatable> {
     match fields.optional("user")? {
         Some(user) => Ok(Some(user)),
@@ -197,6 +205,7 @@ fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
         effort = effort.or(level).or(budget).or(switch);
         settings.finish()?;
     }
+    // The effort `none` turns thinking off, unless `thinking` has set a mode.
     if effort == Some(Effort::None) {
         reasoning.mode = reasoning.mode.or(Some(ReasoningMode::Off));
     } else {

@@ -136,6 +136,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     // A model that is reasoning also rejects sampling parameters.
     let sampling = if is_reasoning { &Sampling::default() } else { &request.sampling };
     let limit = max_output(request.max_output, target.output_cap);
+    // The limit goes into only the one of the two fields that this server accepts.
     let limit_in = |field| if target.fields.max_tokens_field == Some(field) { limit } else { None };
     let logprobs = request.logprobs.as_ref();
 
@@ -195,6 +196,7 @@ pub(super) fn effort(needs: EffortNeeds, model: &str) -> Option<Effort> {
     if effort == Some(Effort::Max) && models::has_max_effort(model) {
         return Some(Effort::Xhigh);
     }
+    // Stop sequences need reasoning to be off. It is turned off only if no effort would be sent anyway.
     let disable_for_stop = needs.has_stop && effort.is_none() && models::can_disable_reasoning(model);
     if disable_for_stop { Some(Effort::None) } else { effort }
 }

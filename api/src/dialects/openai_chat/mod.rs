@@ -75,6 +75,7 @@ pub(crate) struct ChatFields {
     pub(crate) include_usage: bool,
     /// Whether thinking from earlier turns is sent.
     pub(crate) reasoning_replay: ReasoningReplay,
+    /// Which signatures, the opaque data that providers return with thinking, are sent back.
     pub(crate) signatures: SignatureReplay,
 }
 
@@ -106,7 +107,8 @@ impl ReasoningReplay {
 }
 
 impl ChatFields {
-    /// Adds the fields that keep all thinking, for a request that the gateway decodes again.
+    /// The fields for a request that the gateway converts from Converse and later decodes again. All thinking goes into
+    /// `thinking_blocks` with its signatures, so `reasoning_content` is not needed.
     pub(crate) const fn for_gateway(self) -> Self {
         Self { reasoning_replay: ReasoningReplay::Never, signatures: SignatureReplay::ALL, ..self }
     }

@@ -32,7 +32,8 @@ pub(super) fn tools_exclude_reasoning(model: &str) -> bool {
     generation(model) >= TOOLS_EXCLUDE_REASONING_SINCE
 }
 
-/// The closest effort that the model supports, or `None` if the model rejects the field.
+/// The closest effort that the model supports. Returns `None` if none was requested or the model rejects the field. For
+/// an unknown model, the requested effort is returned unchanged.
 pub(in crate::dialects) fn closest_effort(model: &str, requested: Option<Effort>) -> Option<Effort> {
     let (requested, Some(efforts)) = (requested?, efforts(model).or_else(|| other_vendors_efforts(model)))
     else {
@@ -67,7 +68,8 @@ pub(in crate::dialects) fn never_reasons(model: &str) -> bool {
     efforts(model).is_some_and(<[Effort]>::is_empty)
 }
 
-/// The efforts that an OpenAI model supports, lowest first. `None` if the name is unknown.
+/// The efforts that an OpenAI model supports, lowest first. `Off` is the effort `none`. The list is empty if the model
+/// rejects the field, and the result is `None` if the name is unknown.
 fn efforts(model: &str) -> Option<&'static [Effort]> {
     let generation = generation(model);
     let model = base_name(model);

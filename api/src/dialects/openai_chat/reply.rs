@@ -1,4 +1,6 @@
 //! Decodes and encodes non-streaming chat completions.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use serde::Serialize;
 
@@ -23,6 +25,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let message = choice.message.ok_or_else(no_message)?;
 
     let refused = message.refusal.as_ref().is_some_and(|refusal| !refusal.is_empty());
+    // `ids` generates an ID for each tool call that has none, or a repeated one.
     let mut ids = CallIds::of(&response.id, response.created.or_zero());
     let blocks = blocks(message, &mut ids);
     let reason = stop_reason(&choice.finish_reason.unwrap_or_default())?;
@@ -42,6 +45,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
 /// Decodes a message into blocks in this order: thinking, text, images, a refusal, tool calls.
 fn blocks(message: MessageRead<'_>, ids: &mut CallIds) -> Vec<Block> {
     let ContentRead { text, thinking: inline_thinking } = message.content.unwrap_or_default();
+    // Servers put plain thinking in one of three places.
     let unsigned = non_empty(message.reasoning_content)
         .or(non_empty(message.reasoning))
         .or(non_empty(Some(inline_thinking)));
@@ -49,6 +53,7 @@ fn blocks(message: MessageRead<'_>, ids: &mut CallIds) -> Vec<Block> {
     let mut blocks: Vec<Block> = signed.collect();
     // The blocks contain the same thinking, so the plain text is used only if no block is readable.
     if !blocks.iter().any(|block| matches!(block, Block::Thinking { .. })) {
+        // OpenRouter's `reasoning_details` must come back in the next request, so they are packed as a signature.
         let mut details = ReasoningDetails::default();
         details.extend(message.reasoning_details);
         let signature = details.take_signature();
@@ -112,6 +117,7 @@ struct ChoiceWritten<'a> {
 struct MessageWritten<'a> {
     role: &'static str,
     content: Option<String>,
+    /// Always `null`, because a refusal's text goes into `content`.
     refusal: Option<()>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reasoning_content: Option<String>,

@@ -31,12 +31,14 @@ pub(crate) struct SignatureReplay {
     details: bool,
     /// Google's signatures go into the `extra_content` of tool calls.
     google: bool,
-    /// The model rejects a tool call without a signature.
+    /// The model rejects a tool call without a signature, so such a call gets Google's placeholder, a fixed signature
+    /// that skips validation.
     placeholder: bool,
 }
 
 impl SignatureReplay {
     pub(crate) const NONE: Self = Self { blocks: false, details: false, google: false, placeholder: false };
+    /// Keeps every signature. `details` is not needed, because `thinking_blocks` carries those signatures too.
     pub(super) const ALL: Self = Self { blocks: true, google: true, ..Self::NONE };
 
     /// The signatures that a model expects, judging by its name. At OpenRouter, a name starts with the vendor and a
@@ -85,6 +87,7 @@ impl SignatureReplay {
     }
 
     /// The `extra_content` of each tool call of an assistant turn. A signature belongs to the call that follows it.
+    /// `has_details` says that the turn is sent with `reasoning_details`, and then it gets no placeholder.
     pub(super) fn extra_contents(self, turn: &[Part], has_details: bool) -> Vec<Option<Value>> {
         if !self.google {
             return Vec::new();
@@ -128,7 +131,8 @@ pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> b
     let messages = draft.value("messages").unwrap_or_default();
     let placeholder = Bytes::from(extra_content(SKIP_SIGNATURE_VALIDATION).to_string());
     let mut splice = Splice::new(&messages);
-    // A real call and its result are longer than two placeholders, so this only limits the growth of empty calls.
+    // The edits may add only `Splice::room` bytes, about half the size of the messages. A real call and its result are
+    // longer than two placeholders, so only a request full of empty calls reaches this limit.
     let max_calls = Splice::room(&messages) / (placeholder.len() + r#","extra_content":"#.len());
     for call in scan::elements(&messages).filter_map(unsigned_call).take(max_calls) {
         // An existing `extra_content` has no signature, and is removed first.
@@ -213,7 +217,8 @@ fn merge_fragment(detail: &mut Map<String, Value>, fragment: Map<String, Value>)
     }
 }
 
-/// Whether `fragment` is more of the unfinished text in `last`.
+/// Whether `fragment` is more of the unfinished text in `last`. A detail is finished once it has a signature or
+/// encrypted `data`.
 fn continues(last: &Value, fragment: &Value) -> bool {
     let is_same = |name: &str| fragment[name].is_null() || fragment[name] == last[name];
     let is_signed = last["signature"].as_str().is_some_and(|signature| !signature.is_empty());

@@ -2,6 +2,8 @@
 //!
 //! These deviations are tolerated: a first chunk without an ID or choices (Azure), `content: null`, calls without an
 //! ID, two calls with the same index or ID, usage in any chunk, and an error object instead of a chunk.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use super::signatures::{self, ReasoningDetails};
 use super::wire::{CallRead, Choice, ContentRead, LogprobsRead, MessageRead, ResponseRead, ThinkingRead};
@@ -18,8 +20,10 @@ pub(super) struct Decoder {
     phase: Phase,
     /// Whether unsigned thinking has arrived as plain text since the last signature.
     thinking: bool,
+    /// OpenRouter's `reasoning_details` so far. They are emitted together, as one signature.
     details: ReasoningDetails,
     calls: Vec<StartedCall>,
+    /// Generates an ID for a tool call that has none, or a repeated one.
     ids: CallIds,
 }
 
@@ -39,6 +43,7 @@ struct StartedCall {
     upstream_index: u64,
     upstream_id: Option<String>,
     name: String,
+    /// Follows the nesting of the arguments, which are complete once their outer bracket closes.
     arguments: JsonDepth,
     has_arguments: bool,
 }
@@ -68,6 +73,7 @@ impl EventDecoder for Decoder {
 
         let chunk: ResponseRead<'_> = parse(data, "Chat Completions stream event")?;
         let choices = chunk.choices.unwrap_or_default();
+        // Groq reports usage in its own field.
         let usage = chunk.usage.or_else(|| chunk.x_groq?.usage).map(|usage| Event::Usage(usage.usage()));
         let has_error = chunk.error.is_set
             || is_error_type(&chunk.object)
@@ -90,6 +96,7 @@ impl EventDecoder for Decoder {
             });
         }
 
+        // A failure is emitted last, so that the usage of this chunk is still recorded.
         let mut result = Ok(());
         for choice in choices {
             // The gateway requests only one choice.
@@ -213,6 +220,7 @@ impl Decoder {
         let index = known.unwrap_or(self.calls.len());
         if known.is_none() {
             self.sign(out);
+            // Gemini attaches the signature to the tool call.
             out.extend(signatures::of_extra_content(&read.extra_content).map(Event::Signature));
             out.push(Event::ToolCallStarted { index, id: self.ids.next(id.clone()), name: name.clone() });
             let arguments = JsonDepth::default();

@@ -1,4 +1,6 @@
 //! Encodes a chat completions stream: content chunks, a chunk with the finish reason, usage if requested, and `[DONE]`.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use serde::{Serialize, Serializer};
 
@@ -236,6 +238,7 @@ impl Encoder {
     }
 
     fn end(&mut self, out: &mut Vec<u8>) {
+        // This sends a default finish reason, unless one has been sent already.
         self.stop(&Stop::default(), out);
         if let Some(usage) = self.usage
             && self.show_usage

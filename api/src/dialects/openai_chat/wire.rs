@@ -1,5 +1,8 @@
 //! Wire types shared by streaming and non-streaming chat completions. Types named `…Read` are deserialized, and types
 //! named `…Written` are serialized.
+//!
+//! The upstream's strings and numbers are read as `Text` and `Count`, which treat a value of another JSON type as empty
+//! instead of failing.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -25,10 +28,12 @@ pub(super) struct ResponseRead<'a> {
     pub(super) created: Count,
     pub(super) choices: Option<Vec<Choice<'a>>>,
     pub(super) usage: Option<OpenAiTokens>,
+    /// Groq reports a stream's usage here.
     pub(super) x_groq: Option<GroqMetadata>,
     /// Some upstreams send an error instead of a chunk.
     #[serde(default)]
     pub(super) error: HasError,
+    /// Some servers mark an error only by setting this to `error`.
     #[serde(default)]
     pub(super) object: Text<'a>,
 }
@@ -62,6 +67,7 @@ impl LogprobsRead<'_> {
 #[derive(Serialize)]
 pub(super) struct LogprobsWritten<'a> {
     content: Vec<TokenWritten<'a>>,
+    /// Always `null`.
     refusal: Option<()>,
 }
 
@@ -85,6 +91,7 @@ pub(super) struct MessageRead<'a> {
     pub(super) tool_calls: Option<Vec<CallRead<'a>>>,
     #[serde(default)]
     pub(super) images: serde_json::Value,
+    /// OpenRouter's record of the thinking, which it expects back in the next request.
     #[serde(default)]
     pub(super) reasoning_details: serde_json::Value,
 }
@@ -153,6 +160,7 @@ pub(in crate::dialects) struct CallRead<'a> {
     #[serde(borrow)]
     pub(in crate::dialects) id: Option<Text<'a>>,
     pub(in crate::dialects) function: Option<FunctionRead<'a>>,
+    /// Gemini puts the signature of the model's thinking here.
     #[serde(default)]
     pub(super) extra_content: serde_json::Value,
 }

@@ -1,4 +1,8 @@
 //! Decodes the input items of a Responses request. Consecutive assistant messages, reasoning and calls form one turn.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `allow_only` refuses a
+//! field unless it is absent or has one of the listed JSON values. `drop_hints` drops fields that only tune a request
+//! and reports them to the client, while `ignore` drops silently.
 
 use std::borrow::Cow;
 
@@ -58,6 +62,7 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
             (Role::Assistant, vec![call(&mut item, tools, arguments)?])
         }
         Some("custom_tool_call") => {
+            // A custom tool takes free text. Other models see it as a function with the arguments `{"input": text}`.
             let input: String = item.required("input")?;
             (Role::Assistant, vec![call(&mut item, tools, tools::arguments(&input))?])
         }
@@ -188,6 +193,8 @@ fn reasoning(item: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     let full_text = texts(item, "content")?;
     let text = if summary.is_empty() { full_text } else { summary };
     let encrypted: Option<String> = item.optional("encrypted_content")?;
+    // `encrypted_content` is OpenAI's own data, or another vendor's signature or redacted thinking that the gateway
+    // wrapped in an earlier response.
     let content = match encrypted.map(|encrypted| signature::decode(&id, &encrypted)) {
         Some(SignatureData::Redacted(data)) => Content::RedactedThinking { data },
         Some(SignatureData::Signature(signature)) => Content::Thinking { text, signature: Some(signature) },

@@ -1,4 +1,8 @@
 //! Decodes a Responses request into the canonical model. `decode_message` handles the input.
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `allow_only` refuses a
+//! field unless it is absent or has one of the listed JSON values. `drop_hints` drops fields that only tune a request
+//! and reports them to the client, while `ignore` drops silently.
 
 use std::borrow::Cow;
 
@@ -32,11 +36,13 @@ pub(super) const LOGPROBS: &str = "message.output_text.logprobs";
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
+    // The response must repeat the request's settings, so they are copied before decoding consumes them.
     let members = settings::of_request(&fields)?;
     refuse_unsupported(&mut fields)?;
     let user = user(&mut fields)?;
     let mut tools = ToolSet::default();
     tools.add(fields.objects("tools")?)?;
+    // Extensions are fields and tools of one vendor's API, which are passed on if the backend is that vendor.
     let mut extensions = extensions::take(&mut fields)?;
     extensions.append(&mut tools.server_tools);
     let reasoning = reasoning(&mut fields)?;
@@ -137,6 +143,7 @@ fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
     // Each provider has its own rule for reusing earlier thinking.
     config.drop_hints(&["context"]);
     config.finish()?;
+    // `summarized` is Anthropic's word for visible thinking, which the canonical model uses too.
     let display = summary.map(|_| "summarized".to_owned());
     Ok(match effort {
         Some(Effort::None) => Reasoning { mode: Some(ReasoningMode::Off), ..Reasoning::default() },

@@ -85,6 +85,8 @@ pub(super) fn items(turns: &[Turn]) -> Result<Vec<Item<'_>>, Untranslatable> {
     Ok(items)
 }
 
+/// Appends `part` to `items`, as a new item or as more content of the last message. Empty text and thinking that did
+/// not come from OpenAI are dropped.
 fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Result<(), Untranslatable> {
     let item = match &part.content {
         Content::Text(text) if text.is_empty() => return Ok(()),
@@ -108,6 +110,7 @@ fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Re
         Content::RedactedThinking { .. } => return Ok(()),
         Content::ToolCall { id, name, arguments } => Item::FunctionCall { call_id: id, name, arguments },
         Content::ToolResult { call_id, parts, is_error } => {
+            // A tool's output can have the same kinds of part as a user message.
             let parts = parts.iter().map(|part| wire_part("user", part)).collect::<Result<Vec<_>, _>>()?;
             let parts = if *is_error { mark_as_error(parts) } else { parts };
             Item::FunctionCallOutput { call_id, output: Output { parts } }

@@ -117,6 +117,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let body = Body {
         model: target.model,
         input: encode_message::items(&request.turns)?,
+        // The lower of the client's limit and the gateway's cap.
         max_output_tokens: max_output(request.max_output, target.output_cap),
         stream: request.stream.then_some(true),
         store: false,

@@ -1,4 +1,7 @@
 //! Decodes and encodes non-streaming responses of the Responses API.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
+//! `Retained` is what the gateway kept from the request in order to build the response, such as the client's tools.
 
 use super::signature;
 use super::wire::{ItemRead, ItemWritten, ResponseRead, ResponseWritten, Status, item_id};
@@ -20,9 +23,11 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     };
 
     let created_s = response.created_at.or_zero();
+    // `ids` generates an ID for each tool call that has none, or a repeated one.
     let mut ids = CallIds::of(&response.id, created_s);
     let refused = output.iter().any(is_refusal);
     let parts = output.iter_mut().flat_map(|item| item.content.iter_mut().flatten());
+    // The generated tokens with their log probabilities, from all parts.
     let chosen =
         parts.flat_map(|part| part.logprobs.take().unwrap_or_default()).map(ChosenToken::from).collect();
     let blocks: Vec<Block> = output.into_iter().flat_map(|item| blocks(item, &mut ids)).collect();

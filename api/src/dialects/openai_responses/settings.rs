@@ -1,5 +1,7 @@
 //! The request settings that a response of the Responses API repeats. The Open Responses specification
 //! (`ResponseResource`) requires all of them, and most of their members, even if the request omits them.
+//!
+//! A `Draft` is a JSON object with pending edits to its members.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,8 @@
 //!
 //! OpenAI sends all content twice: as deltas, and complete when the item is done. Compatible servers can omit either,
 //! so the complete item is used if no delta arrived.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use serde::Deserialize;
 
@@ -19,7 +21,9 @@ use crate::error::{ApiError, Malformed};
 #[derive(Default)]
 pub(super) struct Decoder {
     started: bool,
+    /// Whether the model sent refusal text, which changes the stop reason.
     refused: bool,
+    /// Generates an ID for a tool call that has none, or a repeated one.
     ids: CallIds,
     /// The output indexes of items that have received a delta.
     streamed: Vec<u64>,
@@ -68,6 +72,7 @@ impl EventDecoder for Decoder {
             "response.reasoning_summary_text.delta" | "response.reasoning_text.delta" => {
                 out.extend(self.record_delta(output_index, read.delta).map(Event::Thinking));
             }
+            // The parts of a summary become one text, so each after the first is preceded by a separator.
             "response.reasoning_summary_part.added" if read.summary_index.or_zero() > 0 => {
                 out.push(Event::Thinking(super::SUMMARY_SEPARATOR.to_owned()));
             }
@@ -162,6 +167,7 @@ impl Decoder {
             }
             "function_call" => {
                 let arguments = non_empty(item.arguments.take()).unwrap_or_else(|| "{}".to_owned());
+                // This starts the call if the server sent no `added` event for it.
                 self.added(output_index, Some(item), out);
                 let index = self.calls.iter().position(|call| *call == output_index);
                 if !was_streamed && let Some(index) = index {

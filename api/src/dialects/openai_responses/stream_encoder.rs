@@ -10,6 +10,8 @@
 //!
 //! In the diagram, `msg` is a message and `fc` is a function call. `+` adds an item, `…` is a delta, and `!` finishes
 //! it.
+//!
+//! `Retained` is what the gateway kept from the request in order to build the response, such as the client's tools.
 
 use std::sync::Arc;
 
@@ -161,7 +163,8 @@ impl Encoder {
         }
     }
 
-    /// Starts an item. This finishes the open item and all tool calls with complete arguments.
+    /// Starts an item, and returns its index in `items`. This first finishes the open item and all tool calls with
+    /// complete arguments.
     fn begin(&mut self, block: Block, out: &mut Vec<u8>) -> usize {
         self.start(out);
         for position in self.open.into_iter().chain(self.calls.clone()) {
@@ -195,6 +198,7 @@ impl Encoder {
     fn end(&mut self, out: &mut Vec<u8>) {
         self.start(out);
         let status = Status::Finished(self.stop.reason);
+        // Items that are already finished keep their status.
         for position in 0..self.items.len() {
             self.finish(position, status.name(), out);
         }

@@ -1,4 +1,6 @@
 //! One output item of a streamed response, and the events that report its progress.
+//!
+//! `Retained` is what the gateway kept from the request in order to build the response, such as the client's tools.
 
 use serde::Serialize;
 
@@ -31,6 +33,7 @@ impl EventWriter {
     }
 }
 
+/// One output item, such as a message or a tool call, with its content so far in `block`.
 pub(super) struct Item {
     id: String,
     /// The item's index in the response's output.
@@ -148,7 +151,8 @@ impl Item {
             }
             Block::ToolCall { name, .. } => match kind(name, sink.retained) {
                 ToolKind::Function => ("", "response.function_call_arguments.delta"),
-                // Their input can be extracted only from the complete arguments.
+                // The model calls the client's custom (free text) and search tools as functions. Their input can be
+                // extracted only from the complete arguments, so no delta is written.
                 ToolKind::Custom | ToolKind::Search => return,
             },
             Block::Image(_) | Block::RedactedThinking { .. } => return,
@@ -210,6 +214,8 @@ impl Item {
     fn write_call_done(&self, name: &str, arguments: &str, sink: &mut EventSink<'_>) {
         match kind(name, sink.retained) {
             ToolKind::Function => {
+                // The client gets its own name for the tool, which can differ from the function name that the model
+                // saw.
                 let client_tool = sink.retained.tools.get(name).map_or(name, |client_tool| &client_tool.name);
                 let done = ContentEvent {
                     name: Some(client_tool),
@@ -252,6 +258,7 @@ impl Item {
         }
     }
 
+    /// The item's only part, with this text. `chosen` is the text's tokens with their logprobs.
     fn part<'a>(&self, text: &'a str, chosen: &'a [ChosenToken]) -> Option<Part<'a>> {
         match &self.block {
             Block::Text(_) => Some(Part::Text(PartWritten::text(text, chosen))),

@@ -10,6 +10,10 @@
 //! | `tool_search` run by the client | a function; the tools that it finds are added to the request |
 //! | `tool_search` run by OpenAI | dropped: deferred tools are sent up front |
 //! | `web_search` without web access | dropped: only OpenAI has the page cache that it searches. Codex always sends it |
+//!
+//! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `finish_strictly`
+//! refuses them all. `allow_only` refuses a field unless it is absent or has one of the listed JSON values.
+//! `drop_hints` drops fields that only tune a request, and reports them to the client.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -161,7 +165,8 @@ impl ToolSet {
         self.register(client_tool, function, tool)
     }
 
-    /// Registers a tool. A repeated definition, for example from a tool search, is ignored.
+    /// Registers a tool. `client_tool` is its identity for the client, `function` is what the model sees, and `rest` is
+    /// the unread fields of its definition. A repeated definition, for example from a tool search, is ignored.
     fn register(
         &mut self,
         client_tool: ClientTool,
@@ -224,6 +229,7 @@ struct CustomToolArguments<'a> {
 /// Wraps a custom tool's input as the arguments of its function.
 pub(super) fn arguments(input: &str) -> String {
     let text = CustomToolArguments { input: Cow::Borrowed(input) };
+    // The 0 is the expected size, which is not known here.
     String::from_utf8(crate::dialects::to_sized_json(&text, 0)).expect("JSON is UTF-8")
 }
 

@@ -29,6 +29,7 @@ struct Titan {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Gemini {
+    /// Read only so that it does not count as unknown. The model comes from the URL path.
     #[serde(rename = "model")]
     _model: Option<String>,
     content: Content,
@@ -72,7 +73,8 @@ pub(super) fn from_gemini_batch(body: &[u8], dropped: &mut Dropped) -> Result<By
     from_gemini(&requests, "requests[].", dropped)
 }
 
-/// `prefix` is the path of each request in the client's body.
+/// Converts Gemini's requests to one OpenAI request with a text for each. `prefix` is the path of each request in the
+/// client's body, and is empty if the body is the only request.
 pub(super) fn from_gemini(
     requests: &[&[u8]],
     prefix: &str,
@@ -91,6 +93,7 @@ pub(super) fn from_gemini(
     for request in &requests {
         drop_unknown(prefix, &request.unknown, dropped)?;
         for Part { text, unknown } in &request.content.parts {
+            // In a part without text, the unknown field is the content, such as an image, so it cannot be dropped.
             if let (None, Some(name)) = (text, unknown.keys().next()) {
                 return Err(dropped::no_such_field(format_args!("{part_prefix}{name}")));
             }
@@ -107,6 +110,8 @@ pub(super) fn from_gemini(
     ))
 }
 
+/// Reports each unknown field as dropped, or fails if its name shows that it carries content or a constraint. `prefix`
+/// is the path of the object that has the fields.
 fn drop_unknown(prefix: &str, unknown: &Unknown, dropped: &mut Dropped) -> Result<(), Untranslatable> {
     unknown.iter().try_for_each(|(name, value)| {
         dropped.unknown(format_args!("{prefix}{name}"), name, &value.to_string())

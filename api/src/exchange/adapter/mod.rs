@@ -69,6 +69,8 @@ const DEPLOYED: [Endpoint; 8] = [
 impl Adapter {
     /// Returns `None` if no cloud SDK uses the path.
     pub fn of_path(path: &str) -> Option<Self> {
+        // The three forms are Azure's `/openai/deployments/{name}/…`, Bedrock's `/model/{id}/{operation}`, and Google's
+        // `…/models/{id}:{verb}`.
         let (model, client, endpoint, stream) = if let Some(rest) = path.strip_prefix("/openai/deployments/")
         {
             let (deployment, rest) = rest.split_at(rest.find('/')?);
@@ -138,6 +140,7 @@ impl Adapter {
         if matches!(self.client, Client::Vertex | Client::Invoke) {
             move_to_headers(&mut draft, headers)?;
         }
+        // For a token count, the path has `count-tokens` in place of a model, so the body's own model stays.
         if self.endpoint != Endpoint::CountTokens {
             draft.set("model", Value::from(self.model.as_str()).to_string().into());
         }
@@ -149,9 +152,12 @@ impl Adapter {
         Ok(draft.finish().concat())
     }
 
-    /// Records how the converted request differs from one that a client sent to `endpoint`.
+    /// Records how the converted request differs from one that a client sent to `endpoint`. `peek` is the gateway's
+    /// summary of the request.
     pub fn mark(&self, peek: &mut Peek) {
+        // Google's clients expect vectors that the gateway has not normalized.
         peek.keeps_vectors = matches!(self.client, Client::GeminiEmbedding | Client::GeminiEmbeddings);
+        // A body that was translated from Converse may lack an output cap, or have fields that only the gateway knows.
         peek.is_adapted = self.client == Client::Converse;
     }
 
@@ -178,6 +184,7 @@ impl Adapter {
             gathers: false,
         };
         let translated = prepare::translate(Wire::Converse, Wire::of(self.endpoint), body, &peek, &target);
+        // `retained` is what a translation keeps for later, of which only the dropped fields are needed here.
         let (translated, retained) = translated.expect("all three formats have a codec")?;
         *dropped = retained.dropped;
         let mut translated = Draft::read(translated);
@@ -187,7 +194,8 @@ impl Adapter {
         {
             move_to_headers(&mut Draft::read(additional), headers)?;
         }
-        // A default cap depends on the backend, and budgets must not take it for the client's.
+        // If the client set no output cap, the translation may have added a default. It is removed, because the right
+        // default depends on the backend, and budgets must not take it for the client's cap.
         let config = original.value("inferenceConfig").unwrap_or_default();
         if Draft::read(config).value("maxTokens").is_none_or(|cap| cap == "null") {
             translated.remove("max_tokens");

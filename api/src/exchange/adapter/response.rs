@@ -50,6 +50,7 @@ impl Adapter {
         } else if matches!(self.client, Client::Azure | Client::Vertex | Client::Invoke) {
             return None;
         }
+        // The arguments are the client's format, the format to translate from, and that the client wants usage.
         let processor = (self.client == Client::Converse && status.is_success())
             .then(|| ResponseContext::new(Wire::Converse, Wire::of(self.endpoint), true).begin(is_stream));
         Some(ResponseAdapter {
@@ -78,6 +79,7 @@ impl ResponseAdapter {
             }
             None => body,
         };
+        // A stream continues below, where each server-sent event becomes a frame of Bedrock's binary stream.
         let Some(events) = &mut self.events else { return self.whole(body) };
         let mut frames = Vec::new();
         let mut at = 0;
@@ -109,6 +111,7 @@ impl ResponseAdapter {
         if matches!(self.client, Client::GeminiEmbedding | Client::GeminiEmbeddings) {
             let is_google =
                 serde_json::from_slice::<Value>(body).is_ok_and(|body| body["error"]["status"].is_string());
+            // The empty argument is the request ID, which Gemini's errors do not have.
             return if is_google { Bytes::copy_from_slice(body) } else { error.render(Dialect::Gemini, "") };
         }
         json!({"message": error.message}).to_string().into()

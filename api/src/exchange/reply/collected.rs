@@ -1,4 +1,6 @@
 //! Translates a buffered response after its whole body has arrived.
+//!
+//! A `Wire` is the format of one API's requests and responses.
 
 use bytes::Bytes;
 
@@ -18,6 +20,7 @@ impl ResponseContext {
         if let Some(codec) = dialects::embeddings_codec(self.upstream) {
             return self.translate_embeddings(codec, body, stats);
         }
+        // Only the token counting APIs have an envelope, which reads and writes the count.
         if let (Some(from), Some(to)) = (envelope(self.upstream), envelope(self.client)) {
             let message = "the upstream's token counting response contains no token count";
             let tokens = from.read(body).ok_or_else(|| Malformed::new(message))?;
@@ -28,6 +31,7 @@ impl ResponseContext {
             return Err(Malformed::new("the upstream's response format cannot be translated"));
         };
 
+        // This records the usage in `stats`, and any failure that the body reports.
         unstreamed::record(self.upstream, body, stats)?;
         if stats.failed {
             return Ok(Bytes::new()); // The client gets `stats.failure` instead.
@@ -48,6 +52,8 @@ impl ResponseContext {
             reply.model.clone_from(&self.model);
         }
 
+        // Two adaptations of the request are undone: tools that were renamed for the upstream get their names back, and
+        // a text that had to be generated as a JSON string loses its quotes.
         let others = reply.other_choices.iter_mut().flat_map(|choice| &mut choice.blocks);
         for block in reply.blocks.iter_mut().chain(others) {
             if let Block::ToolCall { name, .. } = block {
@@ -61,7 +67,7 @@ impl ResponseContext {
         Ok(Bytes::from((to.encode_reply)(&reply, &self.retained)))
     }
 
-    /// Converts an aggregated response to the client's format.
+    /// Converts a response that was aggregated from the upstream's stream to the client's format.
     pub(super) fn translate_gathered(&self, body: Bytes) -> Result<Bytes, Malformed> {
         // The stream has already been metered, so these stats are discarded.
         if self.client == self.upstream || body.is_empty() {
@@ -79,6 +85,7 @@ impl ResponseContext {
         stats: &mut ResponseStats,
     ) -> Result<Bytes, Malformed> {
         let mut reply = (codec.decode_reply)(body)?;
+        // Google does not scale all vectors to unit length. `Unscaled` means that the client wants them as they are.
         if self.upstream == Wire::GoogleEmbeddings && self.encoding != embeddings::Encoding::Unscaled {
             reply.vectors.iter_mut().for_each(embeddings::google::normalize);
         }
