@@ -84,6 +84,7 @@ impl<T> HostMap<T> {
         &'a self,
         host: &'h str,
     ) -> impl Iterator<Item = (usize, &'a T)> + use<'a, 'h, T> {
+        // Each dot starts a suffix to look up, longest first: `a.b.com` tries `.b.com` and then `.com`.
         let dots = host.bytes().enumerate().filter(|(index, byte)| *byte == b'.' && *index > 0);
         let wildcards =
             dots.filter_map(|(dot, _)| Some((host.len() - dot, self.wildcard.get(&host[dot..])?)));

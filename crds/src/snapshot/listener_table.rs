@@ -36,7 +36,9 @@ pub enum ListenerAddress {
 /// An index of the listeners by port and host.
 #[derive(Debug, Default)]
 pub struct ListenerTable {
+    /// The listeners on each port that a node opens. If several have the same hostname, the first one is kept.
     by_port: HashMap<(u16, Protocol), HostMap<Option<ListenerId>>, RandomState>,
+    /// The listeners that the node's own listen address serves, whatever their port.
     node_address: HashMap<Protocol, HostMap<Option<ListenerId>>, RandomState>,
 }
 
@@ -44,7 +46,8 @@ pub struct ListenerTable {
 pub(super) struct ListenerIds<'a>(pub(super) &'a [ListenerId]);
 
 impl ListenerTable {
-    /// Indexes the listeners. Those from `first_tenant` on belong to tenants.
+    /// Indexes the listeners. Those from `first_tenant` on belong to tenants, which are the Kubernetes namespaces that
+    /// are not part of the platform.
     pub(crate) fn new(listeners: &[Listener], first_tenant: ListenerId) -> Self {
         let mut table = Self::default();
         for (listener_id, listener @ Listener { protocol, hostname, .. }) in listeners.iter().enumerate() {
@@ -98,7 +101,9 @@ impl Listener {
         Some(InboundPort { port: self.node_port()?, protocol: self.protocol, is_node_address: false })
     }
 
-    /// Whether this listener, on the same port, would take requests from `earlier` in another namespace.
+    /// Whether this listener, on the same port, would take requests from `earlier` in another namespace. It does if
+    /// `earlier` accepts any host, or if its hostname covers this listener's, as `*.example.com` covers
+    /// `a.example.com`.
     pub(crate) fn would_shadow(&self, earlier: &Self) -> bool {
         let is_covered =
             |pattern: &HostPattern| self.hostname.as_ref().is_some_and(|own| pattern.covers(own));

@@ -53,6 +53,7 @@ impl ValueMatch {
     /// Compiles a regular expression, anchored at both ends.
     pub(crate) fn anchored(text: &str) -> Result<Regex, String> {
         // Validate the pattern on its own first: `a)(b` would become valid inside the group.
+        // A regex error has several lines that repeat the pattern. Only the last line, with the reason, is kept.
         let build = |text: &str| {
             regex::RegexBuilder::new(text)
                 .size_limit(MAX_REGEX_BYTES)

@@ -69,6 +69,7 @@ impl ModelOverride {
             Some(ValueMatch::Pattern(pattern)) => pattern.captures(requested),
             Some(ValueMatch::Exact(_)) | None => None,
         };
+        // The text that each wildcard matched, from the groups `star1`, `star2` and so on. See `with_groups`.
         let groups = captures
             .iter()
             .flat_map(|all| (0..all.len()).filter_map(|index| all.name(&format!("star{index}"))));

@@ -62,13 +62,15 @@ impl Backend {
         key_identity(secret)
     }
 
+    /// The Azure resource in the first endpoint's host: `acme` for `acme.openai.azure.com`.
     fn azure_resource(&self) -> Option<&str> {
         let Endpoint::Host { host, .. } = self.endpoints.first()? else { return None };
         host.strip_suffix(".azure.com")?.split('.').next()
     }
 }
 
-/// The identity of a key, or of the masked form in which a provider lists it.
+/// The identity of a key, or of the masked form in which a provider lists it: `key-` and its last four characters.
+/// `None` if the key is shorter, or if those include anything but letters, digits, `-` and `_`.
 pub fn key_identity(key: &str) -> Option<String> {
     let end = key.get(key.len().checked_sub(SHOWN_CHARS)?..)?;
     end.bytes()

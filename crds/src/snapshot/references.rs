@@ -82,6 +82,7 @@ impl ReferenceSet {
 
     /// Whether `object` is referenced.
     pub fn contains(&self, object: &Loaded) -> bool {
+        // Pods are referenced by their labels, EndpointSlices by their Service, and all other kinds by name.
         if object.kind == "Pod" {
             let is_selected = |(namespace, selector): &(String, BTreeMap<String, String>)| {
                 *namespace == object.name.namespace && labels_match(selector, &object.metadata().labels)

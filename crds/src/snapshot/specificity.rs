@@ -27,7 +27,7 @@ pub(super) struct Specificity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
     Exact,
-    /// The numbers of literal characters and of wildcards.
+    /// The numbers of literal characters and of wildcards. More literals are more specific, and then fewer wildcards.
     Wildcard(usize, Reverse<usize>),
     /// Any other regular expression. It is only known to be narrower than `*`.
     Regex,
@@ -45,6 +45,7 @@ impl Specificity {
         match shape(value) {
             Shape::Exact => usize::MAX,
             Shape::Wildcard(literals, _) => literals,
+            // Just above `*`, which has no literal characters.
             Shape::Regex => 1,
         }
     }
@@ -70,6 +71,7 @@ impl Specificity {
             }
             _ => false,
         };
+        // Between two header matches, Gateway API's order stands.
         is_narrower && [self.syntax, earlier.syntax].contains(&MatchSyntax::Models)
     }
 }
@@ -89,6 +91,7 @@ fn wildcard_shape(anchored: &str) -> Option<Shape> {
     while let Some(character) = characters.next() {
         match character {
             '.' if matches!(characters.next(), Some('*' | '+')) => stars += 1,
+            // An escaped symbol such as `\.` is a literal. A class such as `\d` is not.
             '\\' if !characters.next()?.is_alphanumeric() => literals += 1,
             _ if r"\.*+?()[]{}|^$".contains(character) => return None,
             _ => literals += 1,

@@ -79,10 +79,12 @@ impl TenantTable {
         !self.has_issuer(issuer) || is_same_tenant()
     }
 
+    /// The request's route, if it belongs to a tenant.
     fn tenant_route<'a>(&self, scope: RequestScope<'a>) -> Option<&'a ResourceName> {
         scope.route.filter(|route| self.has_route(route))
     }
 
+    /// The tenants with Consumers that the request's listener accepts.
     fn admitted_at(&self, scope: RequestScope<'_>) -> Option<&HashSet<String>> {
         self.admitted.get(scope.listener?)
     }

@@ -48,6 +48,8 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
             is_quiescent(&state.world)
                 && truth.spent.iter().zip(&truth.highest).any(|(spent, limit)| spent >= limit)
         }),
+        // The scope bounds how often each event may occur. Some state must have reached the last clock value and used
+        // up all crashes, forgotten nodes and limit changes. If there are several windows, each must have spend.
         Property::sometimes("every event in the scope has occurred", |model: &QuotaModel, state: &State| {
             let scope = &model.scope;
             let world = &state.world;
@@ -62,6 +64,7 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
     ]
 }
 
+/// The state of each node's running process. A node that is down has none.
 fn runs(world: &World) -> impl Iterator<Item = &Run> {
     world.nodes.iter().filter_map(|node| node.run.as_ref())
 }
@@ -73,19 +76,24 @@ fn within_limits(world: &World) -> bool {
     for (window, reserved) in runs(world).flat_map(Run::open_reservations) {
         used[window.min(WINDOWS - 1)] += reserved;
     }
+    // A window may use the highest limit that it ever had, plus the spend that no lease covered.
     let bounds = world.truth.highest.iter().zip(&world.truth.overran).map(|(limit, overran)| limit + overran);
     used.iter().zip(bounds).all(|(used, bound)| *used <= bound)
 }
 
+/// The part of a lease that its holder has neither spent nor returned, as far as the quota state knows.
 fn outstanding(lease: &LeaseView) -> i128 {
     i128::from(lease.record.granted) - i128::from(lease.record.settled) - i128::from(lease.record.returned)
 }
 
+/// Whether each bucket's spent, leased and free amounts add up to its limit plus its adjustments.
 fn conserved(world: &World) -> bool {
     world.quota_state.buckets().all(|bucket| {
         let out: i128 =
             world.quota_state.leases(&bucket.name, bucket.window.start).iter().map(outstanding).sum();
         let overran: Amount = world.truth.overran.iter().sum();
+        // The only adjustment in this model is debt carried over from spend beyond a lease, so it is never positive and
+        // never exceeds that spend.
         let carried = bucket.adjusted <= 0 && bucket.adjusted.unsigned_abs() <= overran;
         let allowed = i128::from(world.truth.limit) + i128::from(bucket.adjusted);
         carried && i128::from(bucket.spent) + out + bucket.free == allowed
@@ -96,6 +104,7 @@ fn all_leases(quota_state: &QuotaState) -> impl Iterator<Item = LeaseView> {
     quota_state.buckets().flat_map(|bucket| quota_state.leases(&bucket.name, bucket.window.start))
 }
 
+/// The holder's own copy of a lease, if the holder is running and knows of it.
 fn local_lease<'a>(world: &'a World, lease: &LeaseView) -> Option<&'a LocalLease> {
     let run = runs(world).find(|run| run.session == lease.session)?;
     run.leases.iter().find(|local| local.id == lease.record.lease)
@@ -107,6 +116,7 @@ fn records_only_actual(world: &World) -> bool {
     let buckets = world.quota_state.buckets().all(|bucket| {
         let window = usize::try_from(bucket.window.start.0 / WINDOW_MS).unwrap_or(usize::MAX);
         let spent = world.truth.spent.get(window).copied().unwrap_or_default();
+        // Forfeited leases count as spent in full, whether or not they were used.
         bucket.spent - bucket.forfeited <= spent
     });
     let leases = all_leases(&world.quota_state).all(|lease| {
@@ -121,6 +131,7 @@ fn records_only_actual(world: &World) -> bool {
     buckets && leases && recorded.requests <= truth.requests && recorded.cost <= truth.cost
 }
 
+/// The requests and cost in all usage rows of the quota state. The model's cost is a number of tokens.
 fn recorded_total(world: &World) -> Tally {
     let mut sum = Tally::default();
     for (_, row) in world.quota_state.rows().rows() {
@@ -136,6 +147,8 @@ pub(super) fn is_quiescent(world: &World) -> bool {
     world.nodes.iter().all(is_idle)
 }
 
+/// Whether the quota state has counted exactly the actual spend of the model's only budget. It may count more if a
+/// session ended without a final batch, because that session's leases count as spent in full.
 fn matches_ground_truth(world: &World) -> bool {
     let spent: Amount = world.truth.spent.iter().sum();
     let counted = world.quota_state.total_spent(BudgetId(1));

@@ -66,6 +66,7 @@ pub(crate) struct Before {
     resized: Vec<BucketView>,
 }
 
+/// Captures the state that [`after_command`] compares with.
 pub(crate) fn before_command(quota_state: &QuotaState, command: &Command, timestamp: Timestamp) -> Before {
     Before {
         now: quota_state.now(),
@@ -85,6 +86,7 @@ pub(crate) fn after_command(
     time_is_monotonic::check(before.now, quota_state)?;
     current_window::check(command, outcome)?;
     totals_are_valid::check(command, outcome)?;
+    // The remaining checks scan the whole quota state, which is too slow for runs with many requests.
     if world.config.detail == Detail::Light {
         return Ok(());
     }
@@ -100,6 +102,7 @@ pub(crate) fn after_command(
 
 /// Checks the properties that must hold after each event.
 pub(crate) fn after_event(world: &mut World) -> Result<(), Violation> {
+    // `touched` lists the buckets in which the event has spent something.
     while let Some(bucket) = world.truth.touched.pop() {
         let now = world.global().now();
         world.truth.record_use(&bucket, now);

@@ -25,6 +25,7 @@ pub(super) struct BudgetWindow {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Recorded {
     spent: u64,
+    /// The part of `spent` that comes from leases whose holders never reported on them. They count as spent in full.
     pub(super) forfeited: u64,
 }
 
@@ -55,6 +56,8 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
     for (window, comparison) in comparisons(world) {
         let min = min_recorded(window.budget, &comparison, &world.truth);
         let Comparison { recorded, attributed, unattributed, .. } = comparison;
+        // At most, the quota state counts all actual spend, every amount that a crash has left in doubt, and the
+        // forfeited leases.
         let max = certain(attributed)
             + certain(unattributed)
             + attributed.uncertain()
@@ -76,8 +79,10 @@ const fn certain(spent: Spent) -> u64 {
 fn min_recorded(budget: BudgetId, comparison: &Comparison, truth: &GroundTruth) -> u64 {
     if comparison.has_losses {
         return match truth.budgets[&budget].enforcement {
-            // A refill and the spend that it pays for cancel out, so the bucket's balance is right without either.
+            // A node refills its share by itself. If the share is forfeited, the quota state learns neither of the last
+            // refills nor of the spend that they paid for. The two cancel out in the bucket's balance.
             Enforcement::Strict => comparison.attributed.leased - truth.unreported_refills(budget),
+            // These budgets allow spend without a lease, which a lost journal leaves no trace of.
             Enforcement::Bounded { .. } | Enforcement::Shadow => 0,
         };
     }
@@ -111,6 +116,7 @@ pub(super) fn recorded_totals(world: &World) -> BTreeMap<BudgetWindow, Recorded>
     totals
 }
 
+/// Whether nodes journal their spend from a budget. They do for all budgets except those of a Capacity.
 fn is_journaled(budget: BudgetId, truth: &GroundTruth) -> bool {
     !truth.budgets[&budget].per.contains(&Dimension::Capacity)
 }
@@ -139,6 +145,8 @@ fn comparisons(world: &World) -> BTreeMap<BudgetWindow, Comparison> {
         let comparison = windows.entry(key(bucket.name.budget, bucket.start)).or_default();
         comparison.attributed.add(*spent);
         if let Some(spenders) = truth.spenders.get(bucket) {
+            // A session is fenced when the quota state declares it inactive. It then forfeits its leases on rolling
+            // buckets.
             let was_fenced =
                 truth.may_forfeit_when_fenced(bucket.name.budget) && !spenders.is_disjoint(&truth.fenced);
             comparison.has_losses |= was_fenced || !spenders.is_disjoint(&truth.lost);

@@ -13,7 +13,8 @@ use crate::world::sent::ExpectedRecord;
 
 const PROPERTY: &str = "rows are complete";
 
-/// The sums of the rows with one key, over all hours.
+/// The sums of the usage rows with one key, over all hours. To merge the hours, this file sets each key's hour to 0. A
+/// request is unknown if its node died before it learned the cost.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sums {
     known_requests: i64,
@@ -36,6 +37,7 @@ pub(super) fn check_accepted(world: &World) -> Result<(), Violation> {
     let recorded: u64 = rows.iter().map(|entry| entry.row.requests).sum();
     let accepted = world.truth.reported_requests + world.truth.jobs_settled(world.global());
     let all_can_report = world.logs.keys().all(|id| world.leader_time(*id).is_some());
+    // A regional group without a leader cannot report its rows, so fewer may be recorded in that case.
     if recorded > accepted || (recorded < accepted && all_can_report) {
         return Err(Violation::new(PROPERTY, format!("{recorded} of {accepted} requests are recorded")));
     }
@@ -60,10 +62,12 @@ pub(super) fn check_sent(world: &World) -> Result<(), Violation> {
         };
         let comparison = by_key.entry(row_key(request.user)).or_default();
         comparison.max.add(sums);
+        // The requests of a forgotten session may be missing, because no quota state accepts its batches any more.
         if !world.truth.forgotten.contains(&request.session) {
             comparison.min.add(sums);
         }
     }
+    // These rows are known to be lost, so they are expected in neither bound.
     for (key, row) in &world.truth.unreported_rows {
         let comparison = by_key.entry(RowKey { hour: 0, ..key.clone() }).or_default();
         comparison.min.subtract(Sums::of(row));
@@ -81,6 +85,7 @@ pub(super) fn check_sent(world: &World) -> Result<(), Violation> {
     check_corrections(world)
 }
 
+/// Checks that the corrections in the rows are exactly those that operators made.
 fn check_corrections(world: &World) -> Result<(), Violation> {
     let group_by = vec![GroupBy::Consumer, GroupBy::Model, GroupBy::Backend];
     let mut recorded: BTreeMap<RowKey, Change> = BTreeMap::new();

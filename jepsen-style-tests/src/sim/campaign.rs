@@ -65,7 +65,7 @@ pub struct Campaign {
     pub seeds: Range<u64>,
     /// The number of events per run before the faults end.
     pub events: u64,
-    /// The planted fault, if any.
+    /// A deliberate bug to enable in the code under test, which shows that the simulator detects it.
     pub fault: Option<PlantedFault>,
     /// The number of worker threads.
     pub threads: u64,
@@ -108,6 +108,7 @@ impl Campaign {
 /// Runs the campaign that `options` describes and prints the results.
 pub fn run_and_print(options: &Options) -> ExitCode {
     let campaign = &options.campaign;
+    // Stop after 10 failures. Only the first one is minimised and traced.
     let result = campaign.run(10);
     println!("{} seeds, {} events: {:?}", result.seeds, result.events, result.stats);
     for FailedSeed { seed, violation } in &result.failed {

@@ -17,7 +17,7 @@ use crate::world::rng::Rng;
 
 /// The duration of the load.
 const LENGTH_MS: u64 = 60_000;
-/// The region that always has enough nodes for a group, and that the storm hits.
+/// The region that always has enough nodes for a group. The overlapping faults of [`storm`] hit it.
 const STORM_REGION: usize = 1;
 /// The provider's limits. Clients send twice as many requests.
 const REQUESTS_PER_MINUTE: u64 = 300;
@@ -25,6 +25,7 @@ const TOKENS_PER_MINUTE: u64 = 300_000;
 
 /// Spreads the cluster over three regions, and gives it regional groups and a Capacity.
 pub(super) fn widen(rng: &mut Rng, parameters: &mut Parameters) {
+    // A region needs three nodes for a group. A value that is listed twice is twice as likely.
     let nodes_per_region = [rng.pick(&[1, 3]), rng.pick(&[3, 4]), rng.pick(&[1, 1, 3])];
     let remote_ms = rng.pick(&[20, 75]);
 
@@ -34,6 +35,7 @@ pub(super) fn widen(rng: &mut Rng, parameters: &mut Parameters) {
         config.node_regions.extend(vec![region; nodes]);
     }
     config.network.remote_ms = remote_ms;
+    // A global commit needs a round trip to another region.
     config.commit.global_ms = 2 * remote_ms;
     config.groups = Some(Groups { relay_interval_ms: 50, has_standby: true });
     config.capacity = Some(capacity(rng));
@@ -44,10 +46,12 @@ pub(super) fn widen(rng: &mut Rng, parameters: &mut Parameters) {
     parameters.loses_data = rng.chance(1, 2);
 }
 
+/// Draws a Capacity that declares exactly the provider's limits, and has two classes with different priorities.
 fn capacity(rng: &mut Rng) -> CapacityConfig {
     let class = |priority| Class { name: "".into(), priority, weight: 1, min_share: 0.0 };
     let counting = Counting::OpenAi;
     let settings = Settings {
+        // The last two entries would limit input and output tokens separately.
         per_minute: [Some(REQUESTS_PER_MINUTE), Some(TOKENS_PER_MINUTE), None, None],
         concurrency: rng.pick(&[None, None, Some(16)]),
         burst_ms: counting.default_burst_ms(),
@@ -73,6 +77,8 @@ pub(super) fn actions(rng: &mut Rng, parameters: &Parameters) -> Vec<Planned> {
     actions
 }
 
+/// Draws a request in one of the two classes. A token has 4 characters, and a response takes 200 ms plus 10 ms for each
+/// output token.
 fn provider_request(rng: &mut Rng, parameters: &Parameters) -> Planned {
     let input = rng.between(50, 1_000);
     let output = rng.between(1, 200);
@@ -111,6 +117,7 @@ fn storm(rng: &mut Rng, parameters: &Parameters) -> Vec<Planned> {
 
 /// A fault outside the global leader's region, and its repair if it has one.
 fn region_fault(rng: &mut Rng) -> Vec<Planned> {
+    // The global leader is in region 0.
     let region = 1 + rng.index(2);
     let in_region = |fault| Fault::Region(region, fault);
     let (fault, repair) = match rng.below(8) {

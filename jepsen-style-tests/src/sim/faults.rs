@@ -12,6 +12,7 @@ const SKEWS_MS: [i64; 9] = [-4_000, -1_000, -100, 0, 0, 0, 100, 900, 3_000];
 
 /// Draws up to 30 faults. A budget that is removed is reapplied later.
 pub(super) fn draw(rng: &mut Rng, parameters: &Parameters) -> Vec<Planned> {
+    // 9 selects a separate random stream of the seed, so that drawing a gap does not change the other choices.
     let mut gaps = Rng::new(parameters.config.seed, 9);
     let mut faults = Vec::new();
     for _ in 0..rng.between(0, 30) {
@@ -26,7 +27,7 @@ pub(super) fn draw(rng: &mut Rng, parameters: &Parameters) -> Vec<Planned> {
     faults
 }
 
-/// `gaps` draws the time until something that stopped by choice returns.
+/// Draws one fault. `gaps` draws how long a node stays down after a graceful stop.
 fn draw_one(rng: &mut Rng, gaps: &mut Rng, parameters: &Parameters) -> Fault {
     let Parameters { config, load, loses_data, .. } = parameters;
     let node = parameters.node(rng);
@@ -37,6 +38,9 @@ fn draw_one(rng: &mut Rng, gaps: &mut Rng, parameters: &Parameters) -> Fault {
         Fault::Budget(budget, change)
     };
 
+    // The width of a range is the fault's weight. The ranges overlap on purpose: if an arm's guard fails, the next arm
+    // that contains the number is taken. The numbers in the faults are milliseconds, except for `SetLimit`, which takes
+    // a percentage.
     match rng.below(26) {
         0..4 => Fault::Node(node, NodeFault::Kill(downtime(rng))),
         4..6 if *loses_data => Fault::Node(node, NodeFault::PowerLoss(downtime(rng))),

@@ -54,7 +54,8 @@ pub enum Tracing {
     Off,
 }
 
-/// Runs a plan to completion or to the first violation. A panic counts as a violation.
+/// Runs a plan to completion or to the first violation. A panic counts as a violation. `planted` is a deliberate bug to
+/// enable in the code under test. It is enabled only after the world is set up.
 pub fn run(plan: &Plan, planted: Option<PlantedFault>, tracing: Tracing) -> Report {
     crate::planted::plant(None);
     let mut world = World::new(plan.config.clone());
@@ -80,6 +81,7 @@ pub fn run(plan: &Plan, planted: Option<PlantedFault>, tracing: Tracing) -> Repo
     }
 }
 
+/// Runs three phases: load with faults, a quiet time without either, and shutdown. Then checks the final properties.
 fn drive(world: &mut World, plan: &Plan) -> Result<(), Violation> {
     let advance = |world: &mut World, by_ms: u64| world.run_until(world.now_ms + by_ms, |_, _| Ok(()));
     while world.events_handled < plan.max_events && world.now_ms < plan.length_ms {

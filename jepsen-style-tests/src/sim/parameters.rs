@@ -129,6 +129,8 @@ impl Parameters {
                 None => 1,
             };
             let per_request = amount(&budget.unit, MEAN_TOKENS);
+            // The expected spend of one bucket in one window. The limit is 10% to 150% of it, but at least enough for a
+            // few requests.
             let demand = requests * per_request * window_ms / length_ms / keys;
             budget.limit = (demand * rng.between(10, 150) / 100).max(per_request * rng.between(3, 8));
             if let Enforcement::Bounded { per_node } = &mut budget.enforcement {
@@ -141,6 +143,8 @@ impl Parameters {
     }
 }
 
+/// Draws the budget at `index`. A later one has narrower buckets. Each amount of 1, here and in the window, is a
+/// placeholder that `fit_limits` replaces.
 fn budget(rng: &mut Rng, index: u64, boundary: Boundary) -> Budget {
     let per = match index {
         0 => vec![],
@@ -185,7 +189,7 @@ fn window(rng: &mut Rng, Boundary { at_ms, zone, periods }: Boundary) -> Window 
         3..7 => fixed(Period::Minute, vec![]),
         7..12 => {
             let every = rng.pick(periods);
-            // Some calendars run out during the run.
+            // A calendar is the list of a budget's upcoming window boundaries. A short one runs out during the run.
             let known = rng.pick(&[2, 3, 12]);
             let boundaries = upcoming(every, zone, Timestamp(at_ms - LEAD_MS), known);
             fixed(every, boundaries.expect("every time zone database has these zones"))
@@ -208,7 +212,8 @@ impl Load {
     pub(super) fn user(&self, rng: &mut Rng) -> u64 {
         match self.pattern {
             Pattern::Uniform => rng.below(self.users),
-            // Each range from 2^n to 2^(n+1) gets the same share of requests.
+            // Pick a power of two, `low`, and then one of the `low` users from `low - 1` on. Thus user 0 gets as many
+            // requests as users 1 and 2 together, and as users 3 to 6 together.
             Pattern::Zipf => {
                 let octaves = u64::from(u64::BITS - self.users.leading_zeros());
                 let low = 1 << rng.below(octaves);
@@ -232,6 +237,7 @@ impl Load {
         }
         let period_ms = rng.pick(&[1_000, 10_000]);
         let boundary = at_ms / period_ms * period_ms;
+        // Within 30 ms before or after the boundary.
         (boundary + rng.below(60)).saturating_sub(30).min(length_ms)
     }
 }

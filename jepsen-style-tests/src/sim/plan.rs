@@ -51,6 +51,8 @@ impl Planned {
 impl Plan {
     /// Generates the plan for a seed. `events` determines the size of the run.
     pub fn new(cluster: Cluster, seed: u64, events: u64) -> Self {
+        // The second argument of `Rng::new` selects an independent random stream of the seed. Each optional part of the
+        // plan has its own, so that it does not change what the other parts draw.
         let mut rng = Rng::new(seed, 1);
         let mut parameters = Parameters::new(&mut rng, seed, events);
         if cluster == Cluster::Combined {
@@ -77,6 +79,7 @@ impl Plan {
     }
 }
 
+/// Draws a request. Most take about 600 ms, and one in 30 takes 5 to 40 seconds.
 fn request(rng: &mut Rng, parameters: &Parameters) -> Planned {
     let at_ms = parameters.load.arrival_ms(rng, parameters.length_ms);
     let max_tokens = rng.between(20, 200);
@@ -114,6 +117,7 @@ fn add_streams(rng: &mut Rng, actions: &mut [Planned]) {
             && rng.chance(1, 2)
         {
             let chunk_tokens = rng.pick(&[1, 4, 12, 40]);
+            // In tokens per second.
             let rate = rng.pick(&[20, 60, 100, 100, 1_000]);
             let output_limit = if rng.chance(1, 6) { OutputLimit::Ignored } else { OutputLimit::Unset };
             let interval_ms = chunk_tokens * 1_000 / rate;
@@ -122,7 +126,7 @@ fn add_streams(rng: &mut Rng, actions: &mut [Planned]) {
     }
 }
 
-/// A third of all plans have batches.
+/// Draws the jobs, which are batches that run at a provider. A third of all plans have some.
 fn jobs(rng: &mut Rng, parameters: &Parameters) -> Vec<Planned> {
     let count = if rng.chance(1, 3) { rng.between(1, 30) } else { 0 };
     let mut jobs = Vec::new();

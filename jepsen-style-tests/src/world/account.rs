@@ -18,7 +18,8 @@ use super::rng::Rng;
 use super::settlement::Settling;
 use super::spend::Session;
 
-/// A node's state for one log.
+/// A node's state for one log. A log is a Raft log with its quota state. A batch is the wallet's message to that log's
+/// leader, with usage reports and lease requests.
 #[derive(Default)]
 pub struct Account {
     /// The index of the node.
@@ -38,7 +39,7 @@ pub struct Account {
     /// Earlier sessions that are not settled yet.
     pub(super) recoveries: VecDeque<Recovery>,
 
-    /// The batch that awaits a response.
+    /// The batch that awaits a response. There is at most one.
     pub(super) in_flight: Option<Batch>,
     /// When the wallet first produced that batch.
     pub(super) batch_created_ms: u64,
@@ -48,6 +49,7 @@ pub struct Account {
     pub(super) send_count: u64,
     /// The sequence number of the last batch in the journal.
     pub(super) last_sequence: u64,
+    /// Whether an early poll of the wallet is already in the event queue.
     pub(super) is_poll_scheduled: bool,
 
     /// Whatever waits for a lease.
@@ -142,7 +144,8 @@ impl Account {
         Session { log: self.log, id }
     }
 
-    /// Closes the account and clears its memory. Its files remain.
+    /// Closes the account and clears its memory. Its files remain, and `rng` decides whether a partly written one is
+    /// among them.
     pub(super) fn reset(&mut self, rng: &mut Rng) {
         self.disk.close(rng);
         *self = Self {

@@ -18,6 +18,8 @@ const EXTEND_AHEAD_MS: u64 = 20_000;
 const EXTENSION_WINDOWS: usize = 3;
 
 impl World {
+    /// Adds `percent` of the initial limit to the bucket of `user` in the budget at `index`. A negative percentage is a
+    /// debit. Does nothing if the budget or the window does not exist.
     pub(super) fn credit(&mut self, index: usize, user: u64, percent: i64, target: CreditedWindow) {
         let planned = &self.config.budgets[index].budget;
         let Some((id, budget)) = self.global().budget(&planned.name) else { return };
@@ -25,6 +27,7 @@ impl World {
         let window = match target {
             CreditedWindow::Current => None,
             CreditedWindow::Previous => {
+                // Rolling and lifetime windows start at 0, and have no previous window.
                 let Some(Span { start: Timestamp(start_ms @ 1..), .. }) = current else { return };
                 let Some(previous) = budget.window.span_at(Timestamp(start_ms - 1)) else { return };
                 Some(previous.start)
@@ -35,6 +38,7 @@ impl World {
         self.adjust(vec![change], Vec::new());
     }
 
+    /// Adds `tokens` output tokens, and their cost, to the user's usage row of the current hour.
     pub(super) fn correct(&mut self, user: u64, tokens: i64) {
         let price = i64::try_from(PRICE).expect("a small price");
         let change =
@@ -57,6 +61,7 @@ impl World {
 
     fn adjust(&mut self, buckets: Vec<BucketAdjustment>, rows: Vec<(RowKey, Change)>) {
         let adjustment = Adjustment {
+            // The time and the number of events scheduled so far serve as an id.
             id: format!("entry-{}-{}", self.now_ms, self.events.pushed()),
             by: "operator".to_owned(),
             reason: "to see what happens".to_owned(),

@@ -1,4 +1,9 @@
-//! The budgets as an operator configures them, and the terms that nodes derive from the global quota state.
+//! The budgets as an operator configures them, and the terms that nodes derive from the global quota state. A budget's
+//! terms are the settings that a wallet needs, such as its unit and limit.
+//!
+//! `Config::budgets` has each budget as it was at the start of the run, and `World::budgets` has it with the operator's
+//! changes, at the same index. An override is a separate limit for one bucket. The simulator only overrides the bucket
+//! with the empty key, `Key::default()`, which is the only bucket of a budget without `per`.
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::overrides::Definition;
@@ -21,6 +26,7 @@ pub(crate) const TEAM_USERS: u64 = 5;
 /// A budget in the operator's configuration.
 #[derive(Clone, Debug)]
 pub(super) struct ConfiguredBudget {
+    /// The budget and its overrides.
     definition: Definition,
     /// Whether the budget is currently missing from the configuration.
     is_removed: bool,
@@ -40,7 +46,7 @@ impl ConfiguredBudget {
         Self { definition, is_removed: false }
     }
 
-    /// The command that creates or updates the budget.
+    /// The command that creates or updates the budget. Only `Define` can carry overrides.
     pub(super) fn command(&self) -> Command {
         if self.definition.overrides.is_empty() {
             Command::SetBudget(Box::new(self.definition.budget.clone()))
@@ -67,17 +73,20 @@ impl World {
         let mut all = Vec::new();
         for (index, definition) in self.config.budgets.iter().enumerate() {
             let Some((id, budget)) = self.global().budget(&definition.budget.name) else { continue };
+            // A retired budget was removed from the configuration. It covers no requests, and only keeps its spend.
             if budget.is_retired() {
                 continue;
             }
             let mut terms = Terms::of(&self.with_override(id, budget));
+            // A wallet derives the size of its first lease from the limit. The factor is 1 unless a scenario wants
+            // larger leases. The limit that the quota state enforces stays the same.
             terms.limit *= self.config.first_lease_factor;
             all.push(BudgetTerms { index, id, terms });
         }
         all
     }
 
-    /// A budget with the limit that applies to its bucket without a key.
+    /// A copy of `budget` whose limit is replaced by its override in the global quota state, if it has one.
     pub(super) fn with_override(&self, id: BudgetId, budget: &Budget) -> Budget {
         let mut budget = budget.clone();
         if let Some(limit) = self.global().bucket_limit(&BucketName { budget: id, key: Key::default() }) {
@@ -86,7 +95,8 @@ impl World {
         budget
     }
 
-    /// The bucket that pays for `user` in the budget at `index`.
+    /// The bucket that pays for `user` in the budget at `index`. Each user has one agent session, and any other
+    /// dimension stands for the user's team.
     pub(super) fn bucket_of(&self, index: usize, id: BudgetId, user: u64) -> BucketName {
         let key = match self.config.budgets[index].budget.per.first() {
             Some(Dimension::User | Dimension::Session { .. }) => Key(format!("u{user}").into()),
@@ -108,6 +118,7 @@ impl World {
             }
             BudgetChange::Recreate(gap_ms) => {
                 if let Some((id, _)) = self.global().budget(&name) {
+                    // The ground truth, which the properties check against, notes that this deletion is deliberate.
                     self.truth.recreated.insert(id);
                 }
                 self.propose(GLOBAL, Command::DeleteBudget { name });
@@ -122,6 +133,7 @@ impl World {
                 self.propose(GLOBAL, self.budgets[index].command());
             }
             BudgetChange::Reserve(region) => {
+                // The fault reserves a third of the limit for the region. A region's name is its index.
                 let reserved = [(region.to_string(), self.configured_limit(index) / 3)].into();
                 self.propose(GLOBAL, RegionCommand::Reserve { name, reserved }.into());
             }
@@ -145,6 +157,8 @@ impl World {
         }
     }
 
+    /// The next command that removes the budget `name`: it is first retired, and deleted once its spend no longer
+    /// matters. `None` if the budget is gone or has to stay for now.
     fn removal_step(&self, name: &str) -> Option<Command> {
         let global = self.global();
         let (_, budget) = global.budget(name)?;
@@ -153,6 +167,7 @@ impl World {
         {
             return Some(Command::DeleteBudget { name: name.to_owned() });
         }
+        // The second argument counts the budgets that must be deleted early to make room. Here there are none.
         global.reconcile_obsolete(name, &mut 0)
     }
 }
@@ -163,6 +178,7 @@ fn scaled(initial: &Definition, percent: u64) -> Definition {
     let mut definition = initial.clone();
     if let Some(own) = definition.overrides.get_mut(&Key::default()) {
         scale(&mut own.limit);
+        // The capacity is what the full bucket holds. It differs from the limit only for a rolling window.
         scale(&mut own.capacity);
         return definition;
     }

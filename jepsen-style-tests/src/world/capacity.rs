@@ -1,5 +1,8 @@
 //! A node's real capacity queue, and what the gateway does to connect it to the wallet and to the other nodes. As in
 //! the gateway, what the queue draws from a wallet is not journaled.
+//!
+//! A Capacity describes a provider's rate and concurrency limits, which are enforced as budgets. A draw is the queue's
+//! request to the wallet for an amount from one of them. A slot is one unit of the concurrency limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +49,7 @@ pub(super) struct CapacityQueue {
     waiting: BTreeMap<Ticket, ProviderCall>,
     /// Slots that the wallet has granted since the queue was last polled.
     slots: Vec<WalletReservation>,
+    /// Whether the wallet has been asked for a slot and has not decided yet.
     is_drawing_slot: bool,
     next_report_ms: u64,
 }
@@ -53,6 +57,7 @@ pub(super) struct CapacityQueue {
 /// What a request holds while it runs.
 pub(super) struct Turn {
     pub(super) admission: Admission,
+    /// Dropping this frees the slot.
     _slot: Option<WalletReservation>,
 }
 
@@ -113,9 +118,11 @@ impl World {
         };
 
         let request = Request {
+            // All simulated requests have the same owner, so only their class separates them in the queue.
             flow: Flow { class, owner: "team".into() },
             priority: settings.classes[class].priority,
             counting: config.counting,
+            // The input is estimated at four characters per token.
             size: Size { input: demand.characters / 4, max_output: demand.max_tokens },
             bytes: 1,
         };
@@ -150,6 +157,7 @@ impl World {
                 QueueEvent::Draw(draw) => draws.push(Supplied::Metered(draw)),
             }
         }
+        // Dropping the slots that no request took returns them to the wallet.
         capacity.slots.clear();
         if capacity.queue.wants_slot() && !capacity.is_drawing_slot {
             capacity.is_drawing_slot = true;
@@ -177,6 +185,7 @@ impl World {
         2 * one_way_ms + commit_ms + self.config.poll_interval_ms
     }
 
+    /// Asks the wallet for what the queue needs. The result goes to `end_draw`, at once or when a lease arrives.
     fn draw(&mut self, account: usize, supplied: Supplied) {
         let now = self.account_clock(account);
         let deadline = now.plus(Draw::timeout_ms(self.lease_latency_ms(account)));
@@ -196,6 +205,8 @@ impl World {
         }
     }
 
+    /// The local bucket with this key in the Capacity's budget for `source`. The key is the name of a meter, such as
+    /// requests or tokens, and is empty for slots.
     fn capacity_bucket(&mut self, account: usize, source: Source, key: &'static str) -> Arc<LocalBucket> {
         if let Some(known) = self.accounts[account].capacity_buckets.get(key) {
             return Arc::clone(known);
@@ -232,6 +243,7 @@ impl World {
         };
         capacity.queue.end_draw(draw, outcome, now);
         let Ok(reservation) = result else { return };
+        // Without actual costs, each part is spent in full. The queue now owns the amount.
         for part in reservation.spend(&[]).parts() {
             if let Some(id) = part.lease {
                 let spent = Spent { leased: part.paid.leased, ..Spent::default() };
@@ -267,6 +279,7 @@ impl World {
         }
     }
 
+    /// Gives another node's report to this node's queue. The report is dropped if the nodes are now disconnected.
     pub(super) fn receive_report(&mut self, node: usize, from: usize, report: Report) {
         let now = self.clock(node);
         let Some(one_way_ms) = self.latency_ms(Endpoint::Node(from), Endpoint::Node(node)) else { return };

@@ -5,7 +5,7 @@ use tollgate_ratelimit::time::{DAY_MS, Timestamp};
 
 use super::provider::CapacityConfig;
 
-/// The default start of a run, which is at midnight UTC.
+/// The default start of a run: midnight UTC on an arbitrary day, counted from 1970.
 const MIDNIGHT: Timestamp = Timestamp(20_700 * DAY_MS);
 
 /// The parameters that are constant during a run.
@@ -66,7 +66,8 @@ pub enum Detail {
 /// How regional groups work.
 #[derive(Clone, Copy, Debug)]
 pub struct Groups {
-    /// The interval at which a group's leader forwards reports and notices.
+    /// The interval at which a group's leader forwards its usage reports to the global quota state, and fetches that
+    /// state's messages for the group, called notices.
     pub relay_interval_ms: u64,
     /// Whether a node that leases from its group also keeps a session with the global quota state, to fail over to.
     pub has_standby: bool,

@@ -150,6 +150,7 @@ impl World {
     }
 
     fn execute(&mut self, action: &Action) -> Result<(), Violation> {
+        // Once all faults have ended, the remaining requests and faults are dropped, so that the cluster comes to rest.
         if self.is_healed {
             return Ok(());
         }

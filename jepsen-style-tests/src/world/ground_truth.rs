@@ -18,7 +18,8 @@ use super::log::{GLOBAL, LogId};
 use super::sent::{FinishedStream, SentRequest};
 use super::spend::{Bucket, Lease, LeaseOrigin, RollingLease, Session, SpendSource, Spent};
 
-/// When the bucket of an agent session may expire, and what it may have forgotten.
+/// The quota state drops the bucket of an agent session after an idle timeout, and forgets its spend. This tracks when
+/// that may happen to a bucket, and how much it may have forgotten.
 #[derive(Clone, Copy, Debug)]
 pub struct Expiry {
     /// Its latest spend plus the idle timeout.
@@ -81,6 +82,7 @@ pub struct GroundTruth {
     unleased: BTreeMap<(Session, BucketName), Spent>,
     /// Spend that no lease ever absorbed, per budget. The quota state decides which window pays for it.
     pub unattributed: BTreeMap<BudgetId, Spent>,
+    /// Where the journals record first leases. If such a record is lost, the spend that it absorbed is unattributed.
     first_leases: Vec<FirstLease>,
     /// The sessions that spent from each bucket.
     pub spenders: BTreeMap<Bucket, BTreeSet<Session>>,
@@ -109,7 +111,8 @@ pub struct GroundTruth {
 
     /// Sessions that lost their journal or were forgotten.
     pub lost: BTreeSet<Session>,
-    /// Sessions that were fenced under rules that make them forfeit their leases on rolling buckets.
+    /// Sessions that the quota state has declared inactive (fenced), if its rules then make them forfeit their leases
+    /// on rolling buckets. A forfeited lease counts as spent in full.
     pub fenced: BTreeSet<Session>,
     /// The lost sessions whose batches no quota state accepts any more.
     pub forgotten: BTreeSet<Session>,
@@ -237,6 +240,8 @@ impl GroundTruth {
             }
             excesses.append(&mut request.excess);
             for (source, unspent) in request.unspent.drain(..) {
+                // The recovery counts the whole reservation. That is certain for a request that never ended. If it did
+                // end, its lease may have been closed with the true cost first.
                 let remainder = if request.is_spent {
                     Spent { unjournaled: unspent, ..Spent::default() }
                 } else {
@@ -249,6 +254,7 @@ impl GroundTruth {
         // Without the lease's record, earlier spend is reported by bucket name, in whichever window is then current.
         for lost in self.first_leases.extract_if(.., |first| first.session == session && first.offset > kept)
         {
+            // The entry may be empty. Its presence makes the properties compare the budget's windows as one.
             self.unattributed.entry(lost.budget).or_default();
         }
         for (source, excess) in excesses {
@@ -297,6 +303,7 @@ impl GroundTruth {
     /// The number of jobs that the provider ran and the global quota state has settled. Each has a row with one
     /// request.
     pub(crate) fn jobs_settled(&self, global: &QuotaState) -> u64 {
+        // A job has an end time once it is reserved, and stays open in the quota state until it is settled.
         let started = self.jobs.values().filter(|created| created.ends_at_ms.is_some()).count();
         (started - global.jobs().open.len()) as u64
     }
@@ -306,6 +313,7 @@ impl GroundTruth {
         let Some(idle_ms) = self.budgets.get(&bucket.name.budget).and_then(Budget::idle_ms) else { return };
         let unused = Expiry { at: Timestamp::NEVER, count: 0, leased: 0, forgotten: 0 };
         let expiry = self.expiries.entry(bucket.clone()).or_insert(unused);
+        // The bucket was idle for long enough to expire, so it may have forgotten all spend before this one.
         if now >= expiry.at {
             expiry.count += 1;
             expiry.forgotten = expiry.leased;

@@ -1,5 +1,6 @@
 //! Regional groups. The real code decides when a group is created and closed. This file carries those decisions out,
-//! and forwards each group's reports and notices.
+//! and forwards each group's reports and notices. A report goes from a group to the global quota state, with the
+//! group's usage. Notices are the numbered messages in the other direction.
 
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::quota_state::command::NodeId;
@@ -79,6 +80,7 @@ impl World {
         }
     }
 
+    /// Whether a node could vote in its region's group now, later (`Away`), or never.
     fn state_as_voter(&self, node: usize) -> NodeState {
         if self.nodes[node].is_leaving {
             NodeState::Ineligible
@@ -103,11 +105,13 @@ impl World {
             let voters = self.running_in(region).take(VOTERS).collect();
             self.logs.insert(id, Log::new(region, voters, self.config.detail));
             self.truth.had_groups = true;
+            // The first list of notices, although empty, turns the new quota state into a regional one.
             self.apply_now(id, &RegionCommand::ApplyNotices(Notices::none(0)).into())?;
         }
         Ok(())
     }
 
+    /// Advances a group's time, gives up the sessions of forgotten nodes, and replaces a voter if necessary.
     fn tick_group_leader(&mut self, id: LogId) {
         let Some(now) = self.leader_time(id) else { return };
         self.propose(id, Command::Tick);
@@ -119,6 +123,8 @@ impl World {
         for node in forgotten {
             self.propose(id, Command::ForgetNode { node });
         }
+        // The group's time is ahead of its leader's clock, as after a leader with a wrong clock. Time cannot run
+        // backwards in a quota state, so the group asks to be closed.
         if is_ahead && self.config.version == Version::Current {
             self.send_command(Endpoint::Leader(id), GLOBAL, RegionCommand::Close { group: id }.into());
         }
@@ -139,6 +145,7 @@ impl World {
     /// Removes the log of a group that has ended. A surviving voter first submits the rows that it never reported.
     fn remove_group(&mut self, id: LogId) -> Result<(), Violation> {
         let Log { quota_state, voters, .. } = &self.logs[&id];
+        // `None` if the global quota state expects no more rows from this group.
         let ended = self.global().ended_group(id);
         let rows = match (ended, quota_state.group_state()) {
             (Some(ended), Some(group)) => group.unreported_rows(ended.reports).unwrap_or_default(),
@@ -161,6 +168,7 @@ impl World {
         }
 
         let log = self.logs.remove(&id).expect("the group exists");
+        // The group ended without an orderly close, so its sessions can never report again.
         if !has_closed {
             self.truth.lose_group(id, log.holders.keys().copied());
         }
@@ -192,6 +200,8 @@ impl World {
         let group = quota_state.group_state().expect("a group's quota state is regional");
         let applied = group.notices_applied;
         let is_overdue = now_ms >= relay.notices_sent_ms + RESEND_MS;
+        // Normally, continue after the notices that were sent. If those went unanswered, start again after the last one
+        // that the group has applied.
         let first = if is_overdue { applied } else { relay.notices_sent.max(applied) };
 
         let pending = self.global().groups().get(&id).and_then(|group| group.notices(first));
@@ -205,6 +215,7 @@ impl World {
             }
             self.send_command(Endpoint::Leader(GLOBAL), id, RegionCommand::ApplyNotices(pending).into());
         } else if group.is_due(now.max(quota_state.now())) {
+            // A group drafts its report when it applies notices, so an empty list triggers one.
             self.propose(id, RegionCommand::ApplyNotices(Notices::none(applied)).into());
         }
     }
@@ -223,6 +234,7 @@ impl World {
         let voters = log.voter_ids();
         let by = voters[0];
         let mut commands = vec![RegionCommand::Report { group: id, voters, report: report.clone() }];
+        // A closed group also tells the global quota state the last batch that it applied of each session.
         if group.has_closed() && self.config.version == Version::Current {
             let sessions = log.quota_state.last_sequences();
             commands.push(RegionCommand::ListSessions { group: id, by, sessions });

@@ -52,6 +52,7 @@ impl World {
         }
     }
 
+    /// Tells the global quota state to give up a node's sessions, unless the node is running and reachable.
     fn forget_if_silent(&mut self, node: usize) {
         if !self.nodes[node].is_up() || self.is_cut_off(node) {
             self.propose(GLOBAL, Command::ForgetNode { node: self.nodes[node].id });
@@ -114,6 +115,7 @@ impl World {
             self.stats.wrong_clocks_in_groups += 1;
         }
 
+        // A reading has a node's system clock (`wall`) and the corrected time that the node uses (`cluster`).
         let now = self.true_time();
         let mut peers = Vec::new();
         for (index, peer) in self.nodes.iter().enumerate() {
@@ -123,6 +125,7 @@ impl World {
             }
         }
         let mut own = Reading { wall: now.plus(ahead_ms), cluster: now.plus(ahead_ms), is_verified: false };
+        // Only the current version compares its clock with its peers'. All other nodes count as asked.
         if self.config.version == Version::Current {
             own = compare(own, &peers, self.nodes.len() - 1);
         }
@@ -155,6 +158,7 @@ impl World {
             host.suspended_until = 0;
             host.cut_off_until = 0;
             host.flush_ms = 0;
+            // A node that is still stopping restarts right after it has stopped.
             if let Life::Stopping { downtime, .. } = &mut host.life {
                 *downtime = Downtime::For(1);
             }

@@ -13,7 +13,8 @@ use super::log::GLOBAL;
 use super::sent::{ExpectedRecord, SentRequest};
 use super::spend::{Bucket, Session, Spent};
 
-/// When a reservation is proposed. A later copy is a retry, or arrives after the job has been settled.
+/// The delays after which a job's reservation is proposed, three times in all. A later copy is a retry, or arrives
+/// after the job has been settled.
 const PROPOSALS_MS: [u64; 3] = [0, 400, 3_000];
 /// The ground truth files jobs under this session, which no node has.
 const NO_SESSION: Session = Session { log: GLOBAL, id: SessionId(0) };
@@ -29,6 +30,7 @@ impl World {
             parts.push((bucket, amount(&budget.terms.unit, job.max_tokens)));
         }
 
+        // The number of events scheduled so far is unique, because each job schedules more.
         let id = JobId(u128::from(self.events.pushed()).to_le_bytes());
         self.truth.jobs.insert(id, CreatedJob { job, ends_at_ms: None });
         let command = Command::Job(Box::new(JobCommand::Reserve { id, parts, task: String::new() }));
@@ -50,7 +52,8 @@ impl World {
         for part in &self.logs[&GLOBAL].quota_state.jobs().open[id].parts {
             let budget = &self.truth.budgets[&part.bucket.budget];
             let leased = amount(&budget.unit, job.actual);
-            // A rolling bucket is not refunded what it has refilled.
+            // At settlement, a rolling bucket may have refilled already, and then gets no refund of the unused part.
+            // `unjournaled` records that part as an amount that the quota state may or may not count.
             let unjournaled =
                 if matches!(budget.window, Window::Rolling(_)) { part.amount - leased } else { 0 };
             let bucket = Bucket { name: part.bucket.clone(), start: part.start };
@@ -59,6 +62,7 @@ impl World {
             self.truth.touched.push(bucket);
         }
 
+        // A job is in no journal, so its journal offset is 0.
         let mut sent = SentRequest::new(NO_SESSION, job.user, job.max_tokens, 0);
         sent.expected = ExpectedRecord::Cost(job.actual);
         self.truth.requests.push(sent);
@@ -77,6 +81,7 @@ impl World {
                 id: *id,
                 actual: units.map(|unit| amount(unit, job.actual)).collect(),
                 rows: vec![(self.row_key(job.user), row(job.actual))],
+                // The text of the receipt, which the simulator does not need, and its lifetime.
                 receipt: (String::new(), RECEIPT_MS),
             });
         }

@@ -55,7 +55,8 @@ impl Disk {
         self.flush();
     }
 
-    /// Appends a record to the current journal. Returns the offset at which the record ends.
+    /// Appends a record to the current journal. Returns the offset at which the record ends, or 0 if no journal is
+    /// open.
     pub(super) fn append(&mut self, record: &Record<'_>) -> usize {
         let Some(ActiveJournal { session, writer, state }) = &mut self.current else { return 0 };
         let Some(file) = self.files.get_mut(session).and_then(|files| files.last_mut()) else { return 0 };
@@ -96,11 +97,13 @@ impl Disk {
         self.files.remove(&old);
     }
 
+    /// Writes the header of the next file to `bytes`.
     fn begin(&mut self, bytes: &mut Vec<u8>) -> Writer {
         self.next_file += 1;
         Writer::begin(self.next_file, bytes)
     }
 
+    /// Creates the contents of a new file that starts with a copy of `state`, and the writer that continues it.
     fn checkpoint(&mut self, state: &JournalState) -> (Writer, Vec<u8>) {
         let mut bytes = Vec::new();
         let mut writer = self.begin(&mut bytes);
@@ -127,6 +130,8 @@ impl Disk {
         for (session, files) in &mut self.files {
             for file in files {
                 let intact = file.lose_power(rng);
+                // The newest readable file determines the length. Only readability matters here, so any boot id will
+                // do.
                 if replay(&file.bytes, BootId::default()).is_ok() {
                     kept.insert(*session, file.base + intact);
                 }
@@ -157,6 +162,7 @@ impl File {
         let mut intact = self.flushed + rng.index(unflushed + 1);
         self.bytes.truncate(intact);
         if intact > self.flushed && rng.chance(1, 3) {
+            // Flip one bit in the unflushed part that survived.
             intact = self.flushed + rng.index(intact - self.flushed);
             self.bytes[intact] ^= 1 << rng.below(8);
         }

@@ -51,7 +51,8 @@ impl World {
         Ok(())
     }
 
-    /// Handles a command that has reached a leader.
+    /// Handles a command that has reached a leader. `sender` awaits the response. A batch, which is a wallet's usage
+    /// reports and lease requests, is collected with others. Any other command is proposed at once.
     pub(super) fn receive_at_leader(&mut self, id: LogId, command: Command, sender: Option<AccountRun>) {
         let Some(now) = self.leader_time(id) else { return };
         let Some(sender) = sender else { return self.propose(id, command) };
@@ -63,6 +64,7 @@ impl World {
         };
 
         let log = self.log_mut(id);
+        // A regional group may renew leases only for a limited time after it last heard from the global quota state.
         if log.quota_state.group_state().is_some_and(|group| group.is_grant_permit_expired(now)) {
             return;
         }
@@ -92,6 +94,7 @@ impl World {
         self.propose_for(id, command, Vec::new());
     }
 
+    /// Proposes a command and schedules its commit. `senders` get the responses.
     fn propose_for(&mut self, id: LogId, command: Command, senders: Vec<AccountRun>) {
         let Some(timestamp) = self.leader_time(id) else { return };
         let commit = self.config.commit;
@@ -144,7 +147,8 @@ impl World {
         Ok(applied)
     }
 
-    /// Removes a leader. The proposals that survive in the next leader's log are committed without responses.
+    /// Removes a leader. The proposals that survive in the next leader's log are committed without responses. The next
+    /// leader is elected after `gap_ms`, and its clock is off by `skew_ms`.
     pub(super) fn depose(&mut self, id: LogId, gap_ms: u64, skew_ms: i64) -> Result<(), Violation> {
         let Some(log) = self.logs.get_mut(&id) else { return Ok(()) };
         let surviving = log.depose(&mut self.rng);
@@ -154,6 +158,7 @@ impl World {
         for proposal in surviving {
             self.apply(id, &proposal.command, proposal.timestamp)?;
         }
+        // Half of the time, the follower's replica becomes the leader's.
         if self.rng.chance(1, 2) {
             self.log_mut(id).swap_replicas();
         }

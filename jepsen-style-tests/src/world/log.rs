@@ -75,6 +75,7 @@ pub(super) struct Proposal {
 impl Log {
     /// An empty log that has a leader.
     pub(super) fn new(region: usize, voters: Vec<usize>, detail: Detail) -> Self {
+        // The argument of `QuotaState::new` only seeds a hash index. The replicas must agree although it differs.
         let follower = match detail {
             Detail::Full => Some(Follower { quota_state: QuotaState::new(2), backlog: VecDeque::new() }),
             Detail::Light => None,
@@ -192,6 +193,7 @@ impl Log {
 /// Reads a quota state from a snapshot that was just written.
 pub(crate) fn restore(bytes: &[u8]) -> Result<QuotaState, Violation> {
     let mut reader = Reader::begin(bytes).expect("the header was just written");
+    // 3 seeds the hash index, differently from both original replicas.
     QuotaState::read(&mut reader, 3)
         .map_err(|error| Violation::new("snapshots restore", format!("{error:?}")))
 }

@@ -129,6 +129,7 @@ impl World {
             events_handled: 0,
             trace: None,
             events: Queue::default(),
+            // 2 selects a random stream that is independent of the scenario's.
             rng: Rng::new(config.seed, 2),
             observations: Vec::new(),
             budgets: config.budgets.iter().cloned().map(ConfiguredBudget::new).collect(),
@@ -162,6 +163,7 @@ impl World {
             commands.extend(capacity.budgets().map(|budget| Command::SetBudget(Box::new(budget))));
         }
         if self.config.version == Version::Current {
+            // Until it gets this command, a quota state follows the rules of data format 3.
             commands.push(RegionCommand::Configure(Rules::default()).into());
         }
         commands
@@ -187,6 +189,7 @@ impl World {
             for observation in observations.drain(..) {
                 observer(self, observation)?;
             }
+            // The list is empty now. Putting it back reuses its allocation.
             self.observations = observations;
         }
         self.now_ms = end_ms;
@@ -208,7 +211,8 @@ impl World {
         self.is_shutting_down = true;
     }
 
-    /// Whether all nodes have stopped and all their sessions are closed.
+    /// Whether all nodes have stopped and all their sessions are closed. The session of a lost regional group may
+    /// remain.
     pub fn is_settled(&self) -> bool {
         let global = self.global();
         let is_lost_group =

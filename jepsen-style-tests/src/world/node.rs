@@ -46,7 +46,9 @@ pub struct Node {
     pub(super) wall_ahead_ms: u64,
     /// How far the time that the node uses is ahead. The node corrects its system clock if its peers disagree with it.
     pub(super) cluster_ahead_ms: u64,
+    /// The simulated time in milliseconds until which the node's events are postponed.
     pub(super) suspended_until: u64,
+    /// The simulated time in milliseconds until which the node reaches no other node.
     pub(super) cut_off_until: u64,
     /// The duration of a journal flush.
     pub(super) flush_ms: u64,
@@ -93,7 +95,7 @@ impl Node {
         matches!(self.life, Life::Running | Life::Stopping { .. })
     }
 
-    /// The id of the machine's current boot.
+    /// The id of the machine's current boot. It differs between nodes, and changes with each power loss.
     pub(super) fn boot(&self) -> BootId {
         let NodeId(number) = self.id;
         let mut id = [0; 16];
@@ -124,6 +126,7 @@ impl World {
 
     /// A node's monotonic clock. Each node's starts at another value.
     pub(super) fn clock(&self, node: usize) -> NodeTime {
+        // The numbers are arbitrary. They only keep the clocks of different nodes apart.
         let start_ms = 1_000 + node as u64 * 7_919;
         let drift_ms = self.now_ms.cast_signed() * self.nodes[node].drift_ppm / 1_000_000;
         NodeTime(start_ms + self.now_ms.saturating_add_signed(drift_ms))
@@ -153,6 +156,7 @@ impl World {
         self.nodes.push(Node { id: NodeId(node as u64), region, drift_ppm, ..Node::default() });
         self.start(node);
 
+        // The offset keeps nodes from all polling at the same moment.
         let first_poll_ms = self.now_ms + node as u64 % self.config.poll_interval_ms;
         self.events.push(first_poll_ms, Event::PeriodicPoll(node));
     }
@@ -220,6 +224,7 @@ impl World {
     /// Kills a node's process, which loses everything in its memory.
     pub(super) fn kill(&mut self, node: usize, downtime: Downtime) {
         for session in self.crash_process(node, downtime) {
+            // The files survive, so the journal keeps all of its bytes.
             self.truth.truncate_journal(session, usize::MAX);
             self.truth.abandon_unleased(session);
         }

@@ -91,9 +91,9 @@ pub struct RunStats {
     pub extensions: u64,
     /// Streams truncated because no more could be reserved.
     pub truncated: u64,
-    /// Batches applied.
+    /// Batches applied. A batch is a wallet's message to the leader.
     pub batches: u64,
-    /// Items in those batches.
+    /// Items in those batches. Each requests or reports on one lease.
     pub items: u64,
     /// Processes that died.
     pub deaths: u64,

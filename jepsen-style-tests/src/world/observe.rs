@@ -47,12 +47,15 @@ impl World {
         }
     }
 
+    /// Records the rows and leases of a wallet's batch. Each item of the batch requests or reports on one lease, and
+    /// has one entry in the response.
     fn observe_batch(&mut self, log: LogId, batch: &Batch, response: &BatchResponse) {
         self.stats.batches += 1;
         self.stats.items += batch.items.len() as u64;
         let session = Session { log, id: batch.session };
         if response.verdict == BatchVerdict::Applied {
             let previous = self.truth.applied.insert(session, batch.sequence);
+            // A resent batch is also answered with `Applied`, but its rows count only once.
             if previous != Some(batch.sequence) {
                 self.truth.reported_requests += batch.rows.iter().map(|(_, row)| row.requests).sum::<u64>();
             }
@@ -71,15 +74,19 @@ impl World {
         }
     }
 
+    /// Tracks, for each lease on a rolling bucket, whether it is a share and how much the quota state would count as
+    /// spent if the lease were forfeited.
     fn observe_rolling_lease(&mut self, log: LogId, item: &Item, response: &ItemResponse) {
         let leases = &mut self.truth.rolling_leases;
         match (&item.target, response) {
+            // A request for a lease in the current window. Tracking starts here.
             (Target::Current(name), ItemResponse::Lease(state)) => {
                 let budget = self.truth.budgets.get(&name.budget);
                 if budget.is_some_and(|budget| matches!(budget.window, Window::Rolling(_))) {
                     leases.entry(Lease { log, id: state.lease }).or_default().counted = state.granted;
                 }
             }
+            // Any other item. `wanted` is the size of the share that it asks for, or 0 for an ordinary lease.
             (target, ItemResponse::Lease(state)) => {
                 if let Some(lease) = leases.get_mut(&Lease { log, id: state.lease }) {
                     lease.is_share |= target.wanted() > 0;
@@ -93,6 +100,8 @@ impl World {
         }
     }
 
+    /// Records the sessions that the quota state has declared inactive. Without rules, as in data format 3, such a
+    /// session forfeits nothing, so none is recorded.
     fn observe_fenced(&mut self, log: LogId) {
         let quota_state = &self.logs[&log].quota_state;
         if quota_state.rules().is_none() {
@@ -113,6 +122,7 @@ impl World {
         }
     }
 
+    /// Records a budget's new limit, and whether the budget is retired, which means removed from the configuration.
     fn observe_budget(&mut self, id: BudgetId) {
         let budget = self.global().budget_by_id(id).expect("the budget was just set");
         let budget = self.with_override(id, budget);
@@ -143,10 +153,12 @@ impl World {
             let current = budget.and_then(|(_, budget)| budget.window.span_at(global.now()));
             let Some(start) = window.or(current.map(|span| span.start)) else { continue };
             let bucket = Bucket { name: name.clone(), start };
+            // `credits` ignores debits, which are negative. `adjusted` includes them.
             *self.truth.credits.entry(bucket.clone()).or_default() += u64::try_from(*amount).unwrap_or(0);
             *self.truth.adjusted.entry(bucket).or_default() += amount;
         }
         for (key, change) in &adjustment.rows {
+            // Setting the hour to 0 sums the corrections of all hours.
             let sum = self.truth.corrections.entry(RowKey { hour: 0, ..key.clone() }).or_default();
             sum.output += change.output;
             sum.total += change.total;

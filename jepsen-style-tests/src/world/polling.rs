@@ -1,5 +1,6 @@
 //! Drives an account's wallet: advances its time, sends batches and handles responses. The journal records for these
-//! steps are written here, in the required order.
+//! steps are written here, in the required order. A batch is the wallet's message to the leader, with usage rows and
+//! with items that each request or report on one lease. An account is a node's wallet and journal for one log.
 
 use std::borrow::Cow;
 
@@ -32,6 +33,7 @@ impl World {
     /// Flushes and rotates the journal, at random.
     fn maintain_journal(&mut self, account: usize) {
         let own = &mut self.accounts[account];
+        // These flushes take no time, so they are skipped on a slow disk.
         if self.rng.chance(1, 3) && self.nodes[own.node].flush_ms == 0 {
             own.disk.flush();
         }
@@ -49,6 +51,7 @@ impl World {
 
         let own = &mut self.accounts[account];
         let flush_ms = self.nodes[own.node].flush_ms;
+        // The wallet returns the same batch again when it is time to resend it.
         let is_new = batch.sequence > own.last_sequence;
         if is_new {
             own.disk.append(&Record::Sent { sequence: batch.sequence, rows: Cow::Borrowed(&batch.rows) });
@@ -86,6 +89,7 @@ impl World {
         }
 
         let command = Command::Batches(vec![batch.clone()]);
+        // The flush time has passed, so the journal is now durable.
         if own.send_count == 0 {
             own.disk.flush();
         }
@@ -111,6 +115,8 @@ impl World {
         match message {
             LeaderMessage::Response(response) => self.on_response(account, &response),
             LeaderMessage::Opened { incarnation, outcome } => {
+                // Each request for a new session has a higher incarnation, so this ignores late responses to earlier
+                // ones.
                 if self.accounts[account].incarnation == incarnation {
                     self.on_opened(account, *outcome);
                 }
@@ -125,6 +131,8 @@ impl World {
         self.poll_soon(account);
     }
 
+    /// Handles the response to a batch, either of the current session or of an earlier one that is being settled from
+    /// its journal.
     fn on_response(&mut self, account: usize, response: &BatchResponse) {
         let own = &self.accounts[account];
         if own.recoveries.front().is_some_and(|recovery| recovery.session == response.session) {
@@ -151,6 +159,7 @@ impl World {
             return;
         }
         let Some(batch) = own.in_flight.take() else { return };
+        // This level of detail has no journals.
         if self.config.detail == Detail::Light {
             return;
         }

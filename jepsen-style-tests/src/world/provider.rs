@@ -77,9 +77,11 @@ impl World {
         }
     }
 
-    /// Sends a request to the provider. It has a turn if it came through a capacity queue.
+    /// Sends a request to the provider. `turn` is its admission by a capacity queue, and is `None` if the gateway has
+    /// no Capacity. Then no queue waits for the response, and a 429 is final.
     pub(super) fn call_provider(&mut self, call: ProviderCall, turn: Option<Turn>) {
         let Some(provider) = &mut self.provider else { return };
+        // `Ok` has the tokens that the provider counted. `Err` has the milliseconds to wait after a 429.
         let result = provider.limiter.arrive(call.request.demand, self.now_ms);
         let duration_ms = if result.is_ok() { call.request.demand.duration_ms } else { REFUSAL_MS };
         self.observations.push(Observation::ReachedProvider { call, tokens: result.ok(), duration_ms });
@@ -117,6 +119,7 @@ impl World {
             queue.finish(turn.admission, Ending::Used(Usage { input, output, ..Usage::default() }), now);
             return;
         }
+        // The request can never fit into the provider's limit, so a retry would be useless.
         if queue.is_too_large(&turn.admission) {
             queue.finish(turn.admission, Ending::NotSent, now);
             self.observations.push(Observation::NoCapacity(call));

@@ -85,6 +85,7 @@ impl World {
             })
             .collect();
 
+        // Try the leases that the wallet has. If it lacks one, the request waits in the wallet's queue.
         let enqueued = match wallet.reserve(&parts, now) {
             Err(refused) if refused.reason.needs_lease() => {
                 self.stats.waited += 1;
@@ -131,6 +132,7 @@ impl World {
     fn initial_tokens(&self, request: &Request) -> u64 {
         match request.behavior {
             Behavior::Streams(profile) if profile.output_limit == OutputLimit::Unset => {
+                // The 90th percentile of earlier response lengths. Without enough samples, a quarter of the maximum.
                 let usual = self.nodes[request.node].model_profile.length_quantile(900);
                 usual.unwrap_or(request.max_tokens / 4).clamp(1, request.max_tokens)
             }
@@ -228,6 +230,7 @@ impl World {
             key: self.row_key(running.request.user).into(),
             usage: usage(running.reserved),
             cost_nano_usd: running.reserved * PRICE,
+            // The version of the price list. The simulator has only one.
             prices: 1,
         };
         let parts = running.reservation.reserved_parts().map(|part| journal_part(&part, &running.payers));
@@ -286,7 +289,7 @@ impl World {
         self.journal_extension(account, number, &before, to);
     }
 
-    /// Journals the extension of a reservation to `to` tokens.
+    /// Journals the extension of a reservation to `to` tokens. `before` has the reservation's parts before it grew.
     pub(super) fn journal_extension(
         &mut self,
         account: usize,
@@ -323,6 +326,8 @@ impl Running {
     }
 }
 
+/// Converts one part of a reservation to its form in the journal. `allowance` is the amount that a bounded or shadow
+/// budget lets a node reserve without a lease. The journal calls it `overrun`.
 fn journal_part(reserved: &ReservedPart, payers: &[Payer]) -> JournalPart {
     let source = match reserved.lease {
         Some(lease) => FundingSource::Lease(lease),

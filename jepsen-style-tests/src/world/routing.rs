@@ -1,5 +1,5 @@
 //! How a node follows the global state: which budgets it enforces, which accounts it keeps open, and which of them
-//! pays.
+//! pays. An account is a node's wallet and journal for one log, which is either the global log or a regional group's.
 
 use tollgate_ratelimit::budget::{BucketName, Key};
 
@@ -108,6 +108,8 @@ impl World {
         }
     }
 
+    /// The logs with which a node should have an account: its region's group, or else the global log. With
+    /// `has_standby`, it keeps both, so that it can fail over at once.
     fn wanted_logs(&self, node: usize) -> Vec<LogId> {
         let host = &self.nodes[node];
         if host.life != Life::Running {
@@ -115,6 +117,7 @@ impl World {
         }
         let has_standby = self.config.groups.is_some_and(|groups| groups.has_standby);
         match host.view.group {
+            // The node's view is out of date, and the group has ended.
             Some(group) if !self.logs.contains_key(&group) => vec![GLOBAL],
             Some(group) if has_standby => vec![group, GLOBAL],
             Some(group) => vec![group],
@@ -140,10 +143,12 @@ impl World {
         match state {
             // A closing group opens no sessions, so the account would wait forever.
             AccountState::Opening if is_regional => self.abandon_account(account),
+            // The same holds for an account that has lost its session and would need a new one.
             AccountState::Serving(serving) if is_regional && serving.lost.is_some() => {
                 self.abandon_account(account);
             }
             AccountState::Serving(serving) => {
+                // A running node keeps the account for as long as it pays for requests.
                 let is_unused = host.view.preferred != *log && !serving.wallet.is_in_use();
                 if is_unused || host.life != Life::Running {
                     self.drain(account);

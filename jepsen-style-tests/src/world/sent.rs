@@ -87,7 +87,8 @@ impl SentRequest {
         }
     }
 
-    /// Records the difference between what one source paid and what was reserved from it.
+    /// Records the difference between what one source paid and what was reserved from it. It paid `leased` from its
+    /// lease and `overrun` without one. `reserved.allowance` is the amount that was reserved without a lease.
     pub(super) fn record_difference(
         &mut self,
         source: SpendSource,
@@ -121,6 +122,7 @@ impl SentRequest {
     /// Moves the request to a new session, whose journal starts with a checkpoint that has all its records.
     pub(super) fn move_to(&mut self, new: Session) {
         let old = std::mem::replace(&mut self.session, new);
+        // The checkpoint is durable, so its records get offset 0, which no truncation can lose.
         self.reserved_at = 0;
         if let Some(offset) = &mut self.ended_at {
             *offset = 0;
@@ -141,6 +143,8 @@ impl SentRequest {
     /// track of the request: it lacks the request's end, or even its reservation.
     pub(super) fn truncate(&mut self, kept: usize) -> bool {
         let has_reservation = self.reserved_at <= kept;
+        // A journal can be truncated twice, by a crash and then by a power loss. A request that is already `Unknown` is
+        // lost again only if its reservation is now gone too.
         let is_lost = match (self.ended_at, self.expected) {
             (Some(offset), _) => offset > kept,
             (None, ExpectedRecord::Open) => true,

@@ -1,5 +1,8 @@
 //! The sessions of an account: it opens one, settles earlier ones from their journals, replaces one that the quota
 //! state has closed, and eventually drains and closes its own.
+//!
+//! An account is a node's wallet and journal for one log. Its incarnation is a counter that increases with each session
+//! that it requests, which lets the quota state tell a new request from a repeated one.
 
 use std::collections::VecDeque;
 
@@ -55,7 +58,7 @@ impl World {
         }
     }
 
-    /// Handles the response to `OpenSession`.
+    /// Handles the response to `OpenSession`, which also lists the node's earlier sessions that are not settled yet.
     pub(super) fn on_opened(&mut self, account: usize, outcome: Outcome) {
         let Outcome::SessionOpened { session, earlier } = outcome else {
             if matches!(outcome, Outcome::Rejected(Rejected::OldIncarnation { .. })) {
@@ -88,6 +91,7 @@ impl World {
         }
     }
 
+    /// Starts a journal and an empty wallet for a new session.
     fn serve(&mut self, account: usize, session: SessionId) {
         let opened = self.opened_record(account, session);
         let own = &mut self.accounts[account];
@@ -117,6 +121,8 @@ impl World {
         if serving.lost.is_some() {
             return;
         }
+        // A batch that was sent only once was certainly refused. If it was resent, an earlier copy may have been
+        // applied, so its rows must not be reported again.
         let last = if own.send_count == 1 { LastBatch::Refused } else { LastBatch::Unknown };
         serving.lost = Some(last);
         if let Some(batch) = own.in_flight.take()
@@ -210,6 +216,7 @@ impl World {
         } else if response.verdict == BatchVerdict::NoSession {
             recoveries.pop_front();
         } else {
+            // The response is unexpected. Repeating `OpenSession` fetches the earlier sessions again, to start over.
             recoveries.clear();
             self.send_open(account);
         }
@@ -239,6 +246,7 @@ impl World {
         }
 
         let session = serving.session;
+        // This record marks an orderly end, with nothing left to recover.
         own.disk.append(&Record::Clean);
         own.disk.flush();
         own.state = AccountState::Closing(session);
@@ -264,6 +272,7 @@ impl World {
     pub(super) fn abandon_account(&mut self, account: usize) {
         if let Some(session) = self.accounts[account].session() {
             self.spend_open_reservations(account);
+            // No bytes are lost, but the requests that are still open never get an outcome.
             self.truth.truncate_journal(session, usize::MAX);
             self.truth.abandon_unleased(session);
             self.truth.forget(session);

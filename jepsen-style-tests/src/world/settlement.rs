@@ -21,7 +21,9 @@ use super::spend::Spent;
 /// A request that has ended but is not in a row yet.
 #[derive(Debug)]
 pub(super) struct Settling {
+    /// The cost as the wallet has spent it. Recording it adds the usage row.
     spending: PendingSettlement,
+    /// The local bucket and unit of each budget that pays.
     payers: Vec<Payer>,
     key: Arc<RowKey>,
     tokens: u64,
@@ -43,12 +45,14 @@ impl World {
         self.poll_soon(account);
     }
 
+    /// Returns the whole reservation of a request that never reached the provider.
     fn release(&mut self, account: usize, running: Running) {
         let ended_at =
             self.accounts[account].disk.append(&Record::Released { hold: running.reservation.id() });
         let sent = &mut self.truth.requests[running.sent];
         sent.ended_at = Some(ended_at);
         sent.expected = ExpectedRecord::Nothing;
+        // The wallet is done with the request, at a cost of 0.
         sent.is_spent = true;
         for part in running.reservation.reserved_parts() {
             sent.unspent
@@ -57,6 +61,8 @@ impl World {
         running.reservation.release();
     }
 
+    /// The first step: spends a request's cost in the wallet, and records it in the ground truth. With `Detail::Light`,
+    /// there is no journal, and the row is added at once.
     fn spend(&mut self, account: usize, number: u64, running: Running) {
         let Running { request, reservation, payers, reserved, sent, .. } = running;
         let tokens = match request.behavior {
@@ -69,6 +75,7 @@ impl World {
             | Behavior::Aborts => request.actual.min(reserved),
         };
         let costs: Vec<Amount> = if request.behavior == Behavior::HoldsSlot {
+            // A slot of a concurrency limit is returned, so it costs nothing.
             vec![0; payers.len()]
         } else {
             payers.iter().map(|payer| amount(&payer.unit, tokens)).collect()
@@ -79,6 +86,8 @@ impl World {
         let session = self.truth.requests[sent].session;
         for (reserved, PaidPart { paid, .. }) in reserved_parts.iter().zip(spending.parts()) {
             let source = source_of(reserved, session, &payers);
+            // The wallet calls all spend without a lease `overrun`. The ground truth separates the part that was
+            // reserved from the budget's per-node allowance, as `lent`.
             let lent = paid.overrun.min(reserved.allowance);
             let spent = Spent { leased: paid.leased, lent, overrun: paid.overrun - lent, ..Spent::default() };
             self.truth.spend(&source, spent);
@@ -159,6 +168,8 @@ impl World {
                 unpaid = running.payers.iter().map(|payer| amount(&payer.unit, tokens)).collect();
             }
 
+            // `unpaid` has the remaining cost for each budget. It is taken from the lease first, and then from the
+            // allowance.
             for reserved in running.reservation.reserved_parts() {
                 let leased = unpaid[reserved.part].min(reserved.leased);
                 let lent = (unpaid[reserved.part] - leased).min(reserved.allowance);

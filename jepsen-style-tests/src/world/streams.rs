@@ -22,6 +22,7 @@ const MAX_CANCEL_DELAY_MS: u64 = 100;
 #[derive(Debug)]
 pub(super) struct ResponseStream {
     profile: StreamProfile,
+    /// The gateway's real logic that decides when to extend the reservation and when to truncate.
     growth: Growth,
     started_ms: u64,
     /// The number of chunks received.
@@ -30,7 +31,7 @@ pub(super) struct ResponseStream {
     /// The node's estimate of the rate, in tokens per second.
     rate: u64,
     was_suspended: bool,
-    /// Keeps the leases ahead of the reservation.
+    /// While this exists, the wallet leases extra for the stream's coming extensions.
     expected: Option<ExpectedGrowth>,
 }
 
@@ -39,6 +40,7 @@ pub(super) struct ResponseStream {
 struct PendingExtension {
     /// The total tokens reserved if the extension is granted.
     to: u64,
+    /// Set if the extension waits in the wallet's queue for a lease.
     ticket: Option<Ticket>,
 }
 
@@ -81,6 +83,7 @@ impl World {
         let now = self.account_clock(account);
         let Some(running) = self.accounts[account].running.get_mut(&number) else { return };
         let Some(mut stream) = running.stream.take() else { return };
+        // What each budget needs in addition, to cover the tokens that are expected soon at this rate.
         let amounts = running.shortfall(running.reserved + leased_ahead_tokens(stream.rate));
         let expected = ExpectedGrowth::new(running.parts(&amounts));
         expected.request_leases(now);
@@ -94,6 +97,7 @@ impl World {
         let Some(running) = self.accounts[account].running.get_mut(&number) else { return };
         let Some(stream) = &mut running.stream else { return };
         let chunks = (now_ms - stream.started_ms) / stream.profile.interval_ms;
+        // Several chunks arrive at once only if this event was postponed.
         stream.was_suspended |= chunks > stream.chunks + 1;
         stream.chunks = chunks;
         let next_ms = stream.started_ms + (chunks + 1) * stream.profile.interval_ms;
@@ -123,6 +127,8 @@ impl World {
                     let Some(result) = self.request_extension(account, number, to) else { return };
                     self.complete_extension(account, number, result);
                 }
+                // The stream has outrun its reservation while an extension is pending. It goes on only if the extension
+                // can be granted.
                 GrowthAction::Wait if self.is_extension_late(account, number, progress) => return,
                 GrowthAction::Wait | GrowthAction::Truncate => {
                     self.truncate(account, number, progress);
@@ -160,6 +166,8 @@ impl World {
         }
     }
 
+    /// Merges the extra reservation that the wallet's queue has granted into the request's own. If the request has
+    /// ended in the meantime, the extra reservation is dropped.
     fn absorb_extension(
         &mut self,
         account: usize,
@@ -189,6 +197,7 @@ impl World {
         self.grow(account, number);
     }
 
+    /// Tells the stream's `Growth` whether its pending extension was granted.
     fn complete_extension(&mut self, account: usize, number: u64, result: Result<(), Refused>) {
         let now = self.account_clock(account);
         let Some(running) = self.accounts[account].running.get_mut(&number) else { return };
@@ -232,6 +241,7 @@ impl World {
         let Some(stream) = &mut running.stream else { return };
         stream.was_suspended |=
             (self.now_ms - stream.started_ms) / stream.profile.interval_ms > stream.chunks + 1;
+        // `ahead` estimates the tokens that the provider has generated but the node has not received.
         let charged = progress.tokens + stream.growth.ahead(progress);
         let stopped_ms = self.now_ms + delay_ms - stream.started_ms;
         let generated = (stopped_ms / stream.profile.interval_ms * stream.profile.chunk_tokens)
@@ -250,6 +260,7 @@ impl World {
         let Some(stream) = running.stream.take() else { return };
         let ResponseStream { profile, rate, was_suspended, chunks, .. } = stream;
         let model_profile = &mut self.nodes[running.request.node].model_profile;
+        // The second argument says whether the response was truncated.
         model_profile.record_length(charged, generated < running.request.actual);
         model_profile.record_rate(chunks * profile.chunk_tokens, now_ms - stream.started_ms);
         running.request.actual = charged;

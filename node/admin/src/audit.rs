@@ -35,7 +35,7 @@ pub(super) const PARAMETERS: [Parameter; 6] = [
     Parameter::new("limit", Values::PositiveInteger, "The maximum number of changes. The default is 100."),
 ];
 
-/// The caller's name and address.
+/// The caller's name and address. The name in the request's header is used only if the credential has none.
 pub(super) fn operator(principal: &Principal, headers: &HeaderMap, client: IpAddr) -> String {
     let sent =
         decoded(headers.get(OPERATOR_HEADER).and_then(|name| name.to_str().ok()).unwrap_or("somebody"));
@@ -67,6 +67,7 @@ pub(super) async fn list(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonR
         .map_err(|error| ApiError::unavailable(format!("cannot read the latest state: {error}")))?;
 
     let mut all: Vec<Arc<AuditEntry>> = cluster.with_state(|state| {
+        // Budget adjustments are recorded in the quota state and not in the audit log, so they are merged in here.
         let adjustments =
             state.quota().adjustments().filter_map(|recorded| audit_record(state.quota(), recorded));
         state.history().audit.iter().cloned().chain(adjustments.map(Arc::new)).collect()

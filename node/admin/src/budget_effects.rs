@@ -36,6 +36,7 @@ pub(super) fn of(admin: &Admin, edits: &Edits) -> Vec<BudgetEffect> {
         let old = config.snapshot.quota.budgets.get(&new.budget.name);
         let own = used.iter().filter(|usage| usage.budget.name == new.budget.name);
         let mut buckets: Vec<_> = own.map(|usage| bucket_effect(usage, old.unwrap_or(new), new)).collect();
+        // The buckets that are furthest over their new limit, or closest to it, come first.
         buckets.sort_by_key(|bucket| Reverse(i128::from(bucket.spent) - i128::from(bucket.allowed)));
         BudgetEffect {
             budget: new.budget.name.clone(),
@@ -63,7 +64,8 @@ fn bucket_effect(usage: &BucketUsage, old: &CompiledBudget, new: &CompiledBudget
     }
 }
 
-/// The capacity of a bucket: that of its override, or else that of the budget.
+/// What a bucket holds when it is full: the burst of a rolling window, and otherwise the limit. An override for the
+/// bucket's key takes the place of the budget's value.
 fn capacity(configured: &CompiledBudget, key: &Key) -> u64 {
     match configured.overrides.get(key) {
         Some(limit) => limit.capacity,

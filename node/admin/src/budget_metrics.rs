@@ -39,6 +39,7 @@ fn set_gauge(
 
 /// Records the balances of the most used buckets.
 fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &History) {
+    // The callback would see every bucket. Only the most used ones are needed here.
     for status in survey::most_used(cluster, |_| {}) {
         let BucketUsage { budget, bucket: (_, bucket), spent, allowed, .. } = &status;
         // Costs are stored in nano-dollars and reported in dollars.
@@ -50,6 +51,7 @@ fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &Histo
             Label::new("kind", if status.is_rate_limit() { "rate" } else { "quota" }),
         ];
 
+        // `burn` is the bucket's sampled spending history.
         let forecast =
             status.forecast(cluster, &status.burn(cluster)).map(|forecast| (BUDGET_FORECAST, forecast.spent));
         let amounts =
@@ -96,6 +98,7 @@ fn record_segments(recorder: &PrometheusRecorder, History { cluster, archiver, e
 
     for (metric, count) in [
         (WARNINGS_WAITING, waiting),
+        // The rows that are in no segment yet, including those that are being written to the next one.
         (LEDGER_ROWS, rows + archive.closing.map_or(0, |closing| closing.rows.count())),
         (SEGMENTS, archive.segments.len()),
         (SEGMENTS_MISSING, missing.count()),

@@ -26,7 +26,7 @@ const MAX_BUCKETS: usize = 1_000;
 /// millisecond.
 const BUCKETS_PER_READ: u32 = 2_000;
 
-/// A budget, and the capacity of its buckets.
+/// A budget, and what one of its buckets holds when it is full. The capacity is reported if no bucket is in use.
 #[derive(Clone, Copy)]
 struct SizedBudget<'a> {
     budget: &'a Budget,
@@ -35,7 +35,9 @@ struct SizedBudget<'a> {
 
 /// Handles `/v1/budgets`.
 pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<BudgetList> {
+    // Without a `limit`, all budgets are on one page.
     let listing = Listing::parse(uri.query(), usize::MAX)?;
+    // Let the quota state catch up with the configuration, so that a budget that was just applied is listed.
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
 
     let replica = admin.gateway.member.node.replica();
@@ -44,6 +46,7 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     let now = replica.with_state(|state| clock::stamp().max(state.quota().now()));
     let mut buckets = current_buckets(&admin.gateway.member, now);
 
+    // A team admin or member has a scope, and sees only the buckets in it.
     let is_filtered = principal.scope().is_some() || !listing.filters.is_empty();
     let selection = is_filtered.then(|| Selection::new(&admin, &principal, listing.filters.clone()));
     let all = budgets.iter().filter_map(|(id, budget)| {
@@ -111,6 +114,8 @@ fn budget_status(
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
     // A rolling bucket refills, so only the amount that has not been refilled yet counts as spent.
     let spent = buckets.iter().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
+    // In the API, `held` is leased to nodes, `left` is free to be leased, and `remaining` is free plus leased.
+    // `whole_ms` is when the bucket is full again.
     let held = buckets.iter().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add);
 
     BudgetStatus {

@@ -51,6 +51,7 @@ pub(super) async fn read(
     let Fetched { bytes: fetched, unanswered } = fetch(history, &id)?;
 
     let cipher = history.content.cipher();
+    // Decrypt only each entry's header for now. Bodies are decrypted after the access is audited.
     let mut all: Vec<_> =
         content::split(&fetched).filter_map(|entry| Some((cipher.header(entry)?, entry))).collect();
     all.retain(|(header, _)| {
@@ -108,6 +109,7 @@ fn fetch(history: &History, id: &str) -> Result<Fetched, ApiError> {
     let mut unanswered = Vec::new();
     let others = history.cluster.broadcast::<Result<bool, String>>(&LedgerRequest::HasContent(id.to_owned()));
     for PeerResponse { node, name, response } in others.map_err(ApiError::unavailable)? {
+        // `Ok` says whether the node has content of this request.
         match response.flatten() {
             Ok(true) => {
                 return Ok(Fetched { bytes: fetch_from(history, node, &name, id)?, ..Fetched::default() });

@@ -118,6 +118,7 @@ fn at_most_one<T>(mut found: impl Iterator<Item = T>, what: &'static str) -> Res
     }
 }
 
+/// Describes the matched rule. It gets a note if the dry run had to skip checks that need the caller's secret.
 fn matched_route(rule: &Rule, run: &DryRun, named: Option<&Named>) -> MatchedRoute {
     let checks_more =
         rule.access.as_ref().is_some_and(|access| access.jwt.is_some() || access.external.is_some());
@@ -150,6 +151,7 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
     let Some((rule, (consumer, api_key))) = run.rule.as_ref().zip(run.caller.as_ref()) else {
         return Vec::new();
     };
+    // A candidate is one of the rule's backends. The dry run has one verdict and one list of Capacities for each.
     let verdicts = rule.candidates.iter().zip(&run.verdicts).zip(&run.capacities).map(
         |((candidate, verdict), capacities)| {
             let facts = BudgetRequest {
@@ -166,6 +168,7 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
             };
             let price =
                 snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
+            // Cost budgets do not apply to a model that costs nothing, so they are not listed for it.
             let is_free = price.as_deref().is_some_and(quota::is_free);
 
             let mut budgets = Vec::new();

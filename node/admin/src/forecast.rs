@@ -33,6 +33,7 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
 
     let lists_unused = pairs(uri.query()).iter().any(|(name, value)| name == "unused" && value == "true");
+    // A selection knows the callers, which may take a ledger query. The default selects all buckets without one.
     let selection = if lists_unused || principal.scope().is_some() || !listing.filters.is_empty() {
         Selection::new(&admin, &principal, listing.filters.clone())
     } else {
@@ -88,12 +89,14 @@ fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec
     unused
 }
 
+/// Describes a bucket with its sampled spending history (`burn`), and the spend that this predicts.
 pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> BucketForecast {
     let BucketUsage { budget, bucket: (_, bucket), window, spent, allowed } = status;
     let burn = status.burn(cluster);
     let forecast = status.forecast(cluster, &burn);
     let refill = match &budget.window {
         Window::Rolling(rolling) => {
+            // The bucket may have an override with a limit of its own.
             let own = cluster.with_state(|state| state.quota().bucket_limit(bucket));
             Some(Refill { amount: own.map_or(budget.limit, |own| own.limit), every_ms: rolling.period_ms })
         }

@@ -26,7 +26,8 @@ pub(super) async fn test(AdminRequest { admin, body, .. }: AdminRequest) -> Json
     report.map(Json).map_err(|error| ApiError::bad_request(error.to_string()))
 }
 
-/// Tests the text. Without a node, no service is asked.
+/// Tests the text as a request, or as a response if `response` is set. `node` is `None` outside a running gateway.
+/// Rules that call an external service are then skipped with a note.
 pub async fn run(
     snapshot: &Snapshot,
     TestRequest { text, guardrail, response }: &TestRequest,
@@ -35,6 +36,7 @@ pub async fn run(
     let pattern = guardrail.as_deref().unwrap_or("*");
     let mut guardrails = Vec::new();
     let phase = if *response { Phase::Response } else { Phase::Request };
+    // Guardrails are named `namespace/name`. A pattern without a namespace matches in all of them.
     let full = if pattern.contains('/') { pattern.to_owned() } else { format!("*/{pattern}") };
 
     for guardrail in snapshot.guardrails.iter().filter(|guardrail| matches(&full, &guardrail.name)) {

@@ -18,9 +18,11 @@ use super::reply::{Json, JsonResult};
 use super::selection::Selection;
 use super::{Admin, spending};
 
+/// The kinds of incident. `cut` means that the response was truncated.
 pub(super) const KINDS: &[&str] = &["refused", "cut", "failed_over", "waited", "flagged"];
 /// Incidents do not record the user, so this filter becomes one search for each of the user's consumers.
 const USER: &str = "user";
+/// The maximum number of such searches for one request.
 const MAX_CONSUMERS: usize = 16;
 
 pub(super) fn parameters() -> Vec<Parameter> {
@@ -60,6 +62,7 @@ pub(super) fn search_scope(
 ) -> Result<SearchResult, ApiError> {
     let history = &admin.gateway.history;
     let mut search = search.clone();
+    // A team admin's scope becomes a filter on the team, and a member's a filter on the user.
     search.filters.extend(principal.scope().map(|Filter { field, pattern }| (field.to_string(), pattern)));
     if search.filters.iter().all(|(field, _)| field != USER) {
         return search_cluster(history, &search);
@@ -121,7 +124,7 @@ fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, Ap
     Ok(best_matches(result, search))
 }
 
-/// Keeps the best matches, newest first.
+/// Keeps the `MAX_RESULTS` incidents that are closest to the time in `at`, or else the newest. Sorts them newest first.
 fn best_matches(mut result: SearchResult, search: &Search) -> SearchResult {
     result.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
     result.incidents.truncate(MAX_RESULTS);

@@ -24,10 +24,12 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> JsonResult
     Ok(Json(summaries(&admin, &admin.store.view().registry)))
 }
 
+/// Shows what promoting the cluster named in the path would change.
 pub(super) async fn difference(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Promotion> {
     preview(&admin, &*current_view(&admin).await?, &path[0]).await.map(Json)
 }
 
+/// Makes the cluster named in the path the config cluster. Returns what that changes.
 pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Promotion> {
     let view = current_view(&admin).await?;
     let promotion = preview(&admin, &view, &path[0]).await?;
@@ -79,6 +81,7 @@ fn summaries(admin: &Admin, registry: &Registry) -> Vec<ClusterSummary> {
     registry.clusters.iter().map(summary).collect()
 }
 
+/// Whether gossip currently sees the node.
 fn is_running(admin: &Admin, node: u64) -> bool {
     admin.gateway.member.node.gossip().peers().borrow().contains_key(&node)
 }
@@ -150,6 +153,7 @@ async fn current_view(admin: &Admin) -> Result<Arc<StoreView>, ApiError> {
     Ok(admin.store.view())
 }
 
+/// Stores a changed registry. Fails with a conflict if the clusters have changed since `view` was read.
 async fn write(admin: &Admin, view: Arc<StoreView>, registry: Registry) -> Result<(), ApiError> {
     let store = Arc::clone(&admin.store);
     let written =

@@ -101,9 +101,11 @@ pub struct Admin {
     /// If set, required even on loopback, because the host may have other users or a reverse proxy.
     pub token: Option<String>,
     pub port: port::AdminPort,
+    /// How this node's ports can be reached, for `tollgate doctor`.
     pub exposure: doctor::Exposure,
     /// The Kubernetes Secret from which new nodes read the join token.
     pub join_secret: Option<JoinSecret>,
+    /// Asks this node's Kubernetes watcher how its cluster's resources differ from the stored ones.
     pub differences: tollgate_kubernetes::DifferenceRequests,
     pub client_port: models::ClientPort,
     pub limits: ConcurrencyLimits,
@@ -125,6 +127,7 @@ pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<(
     let admin = Arc::new(admin);
     let router = router::new(Arc::clone(&admin));
     let handle = runtime.handle().clone();
+    // This thread spreads and commits the key revocations that were made without a leader.
     std::thread::Builder::new()
         .name("revocations".to_owned())
         .spawn(move || local_revocations::run(&admin, &handle))?;

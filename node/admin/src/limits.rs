@@ -28,7 +28,8 @@ pub struct ConcurrencyLimits {
 pub(crate) struct Workers {
     count: usize,
     all: Arc<Semaphore>,
-    /// A smaller semaphore for each caller that has requests, by the caller's verified name.
+    /// A smaller semaphore for each caller that has requests, by the caller's verified name. Here, a share is the part
+    /// of the limit that one caller may use. The requests own the semaphore, so it ends with the last of them.
     shares: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 

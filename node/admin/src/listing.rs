@@ -58,6 +58,7 @@ impl Listing {
         Ok(())
     }
 
+    /// Whether an entry's text contains all search words. `text` is called only if there are any.
     pub(super) fn matches_search(&self, text: impl FnOnce() -> String) -> bool {
         if self.words.is_empty() {
             return true;
@@ -66,6 +67,7 @@ impl Listing {
         self.words.iter().all(|word| text.contains(word))
     }
 
+    /// The entries of the requested page.
     pub(super) fn page<'a, T>(&self, all: &'a [T]) -> impl Iterator<Item = &'a T> + use<'a, T> {
         all.iter().skip((self.page - 1).saturating_mul(self.limit)).take(self.limit)
     }

@@ -23,6 +23,7 @@ const REJECTED_RETRY_DELAY: Duration = Duration::from_mins(1);
 /// Never returns. Blocks, so it needs its own thread.
 pub(crate) fn run(admin: &Admin, runtime: &Handle) {
     let Gateway { member, config, .. } = &*admin.gateway;
+    // When to retry each rejected deletion, by the hash of its key.
     let mut retry_at: BTreeMap<String, Instant> = BTreeMap::new();
     loop {
         std::thread::sleep(INTERVAL);
@@ -34,6 +35,7 @@ pub(crate) fn run(admin: &Admin, runtime: &Handle) {
             continue;
         }
         runtime.block_on(peers::exchange(member, config));
+        // The leader is still unreachable, so nothing can be committed.
         if member.partition_reason().is_some() {
             continue;
         }

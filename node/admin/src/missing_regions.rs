@@ -52,6 +52,7 @@ fn with_quota_state<T>(member: &Member, read: impl FnOnce(&QuotaState, &Nodes<'_
     })
 }
 
+/// The regions whose group is lost or overdue with its report, and then those with an overdue node.
 fn not_reporting(quota_state: &QuotaState, nodes: &Nodes<'_>) -> Vec<MissingRegion> {
     let groups = quota_state.groups().iter().filter_map(|(id, group)| {
         let since = quota_state.last_seen_at(*id)?;
@@ -80,6 +81,7 @@ fn with_silent_nodes(quota_state: &QuotaState, nodes: &Nodes<'_>) -> Vec<Missing
         let mut groups = quota_state.groups().values();
         groups.any(|group| group.region == region && matches!(group.phase, Phase::Open | Phase::Closing))
     };
+    // For each region: the earliest last report among its overdue nodes, and their names.
     let mut silent: BTreeMap<&str, (Timestamp, Vec<&str>)> = BTreeMap::new();
     for (id, at) in last_seen {
         if let Some(node) = nodes.get(&id)

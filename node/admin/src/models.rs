@@ -46,6 +46,7 @@ pub(super) async fn list(request: AdminRequest) -> JsonResult<ModelList> {
     let (call, url) = console_call(&request, "any".to_owned(), String::new())?;
     let (mut anonymous, _) = console_call(&request, "any".to_owned(), String::new())?;
     anonymous.sample.headers.remove(header::AUTHORIZATION);
+    // If the call is refused, an admin or read-only caller who sent no key still gets the list of all models.
     let sees_all = request.principal.scope().is_none() && !request.headers.contains_key(KEY_HEADER);
     let is_url_configured = request.admin.client_port.url.is_some();
 
@@ -92,7 +93,8 @@ fn on_worker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     }
 }
 
-/// The call as it would arrive at the address for clients, and that address.
+/// Builds a model request on behalf of the web console, as it would arrive at the port for clients. Also returns the
+/// URL at which clients reach that port.
 fn console_call(
     request: &AdminRequest,
     model: String,
@@ -182,6 +184,7 @@ fn all_models(call: &ConsoleCall) -> Vec<ListedModel> {
     models
 }
 
+/// The route rule that serves `model` for the call's listener and host, even if a SecurityPolicy protects it.
 fn rule_of<'c>(call: &'c ConsoleCall, model: &str) -> Option<&'c Rule> {
     let routes = &call.config.snapshot.routes;
     routes

@@ -47,6 +47,7 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
                 role: if is_voter(member, id) { "voter" } else { "learner" }.to_owned(),
                 leader: metrics.current_leader == Some(id),
                 stays_learner: peer.map(|peer| peer.info.stays_learner),
+                // Whether gossip sees the node. The fields that come from `peer` are unknown otherwise.
                 seen: peer.is_some(),
                 duty: peer.map(|peer| peer.status.serving_state.name().to_owned()),
                 admin: peer.map(|peer| peer.info.admin.clone()),
@@ -96,6 +97,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
             flushes: stats.journal_flushes,
             failure: member.wallet.failure(),
         },
+        // `desk` is the API's name for the batcher, which combines the nodes' batches into Raft log entries.
         desk: BatcherStatus { entries: batcher.entries, batches: batcher.batches },
     }
 }
@@ -127,6 +129,8 @@ pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> R
     let node = node_id(&path[0])?;
     catch_up(member).await.map_err(ApiError::unavailable)?;
 
+    // A promotion puts the node first in the cluster's list of preferred voters, and the leader then acts on that list.
+    // `expects` makes the change fail if the cluster's settings have changed in the meantime.
     let known = member.node.replica().with_state(|state| {
         state.nodes().check_registered(node).map_err(|refused| refused.to_string())?;
         let cluster = state.cluster().ok_or("there is no cluster yet")?;

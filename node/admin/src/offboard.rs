@@ -43,6 +43,7 @@ pub(super) async fn offboard(
         )));
     }
 
+    // Builds the resource that offboards the user, or that admits them again for an undo.
     let record = |_: &ResourceMap, _: &Snapshot| {
         let people = &admin.gateway.config.latest().people;
         let is_offboarded = people.check_user(user).is_err();
@@ -116,7 +117,9 @@ async fn revoke_keys(request: &OffboardRequest, admin: &Admin, by: &str) -> Resu
     Ok(found.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// The resources that delete the created keys and revoke the declared ones.
+/// The resources that end the user's keys. A key that was created through the admin API is deleted from its Consumer. A
+/// key that a manifest declares cannot be edited here, so its hash is recorded as revoked. Adds the names of the keys
+/// to `found`.
 fn key_changes(
     request: &OffboardRequest,
     resources: &ResourceMap,
@@ -157,6 +160,7 @@ fn key_changes(
             }
 
             let Some(hash) = consumers.hash_of(&key) else { continue };
+            // Delete a created key and leave a record of that, or else revoke a declared one.
             if let Some(manifest) = &mut manifest
                 && manifest.created.contains(name)
             {
@@ -195,6 +199,7 @@ async fn delete_tokens(
             continue;
         }
 
+        // A token that the user has created for something else is a service token. It stays by default.
         if !is_own && !request.revoke_service_keys {
             found.service_tokens.push(name);
         } else if config.view.resources.get(&key).is_some_and(|stored| stored.entry.source == Source::Api) {

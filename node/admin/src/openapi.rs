@@ -54,6 +54,7 @@ pub(super) fn document(routes: &[Route]) -> OpenApi {
 
     let description = "The value of TOLLGATE_ADMIN_TOKEN, or a token with one of the operation's `x-roles`.";
     let token = json!({"type": "http", "scheme": "bearer", "description": description});
+    // `true` applies the generator's transforms, which remove the defaults, to these schemas too.
     let schemas = generators.response.take_definitions(true);
     OpenApi {
         openapi: "3.1.0",
@@ -83,6 +84,7 @@ fn operation(route: &Route, generators: &mut Generators) -> Value {
     let error = &mut operation["responses"]["default"];
     error["description"] = json!("Error");
     add_content(error, &Content::of::<ErrorResponse>(JSON), &mut generators.response);
+    // An empty list overrides the document's requirement of a token.
     if route.access == Access::Public {
         operation["security"] = json!([]);
     } else {

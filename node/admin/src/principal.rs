@@ -145,10 +145,12 @@ fn authenticate_session(admin: &Admin, snapshot: &Snapshot, token: &str) -> Resu
 /// Whether somebody other than an admin can create keys.
 pub(super) fn has_self_service(snapshot: &Snapshot) -> bool {
     !snapshot.sign_in_issuers.is_empty()
+        // Roles are ordered by power, so this means a member or a team admin.
         || snapshot.admin_tokens.all().any(|token| token.grant.role <= Role::TeamAdmin)
 }
 
 impl Principal {
+    /// A caller with the admin role. It cannot read logged content, which needs a permission of its own.
     pub(super) const fn admin(credential: Credential) -> Self {
         Self {
             grant: Grant {
@@ -199,6 +201,7 @@ impl Principal {
             }
             match (&self.credential, &snapshot.sign_in) {
                 (Credential::Token { .. }, Some(sign_in)) => {
+                    // The callback says whether the token was created by a person who had signed in.
                     people.check_confirmed(sign_in, user, clock::unix_ms(), || self.person().is_some())
                 }
                 _ => Ok(()),
@@ -225,6 +228,7 @@ impl Principal {
             .and_then(|sign_in| sign_in.max_key_days)
             .unwrap_or(DEFAULT_MAX_KEY_DAYS);
         let mut end_s = clock::now().as_second() + i64::from(days) * 86_400;
+        // What a token creates must not outlive the token.
         if let Credential::Token { not_after_s: Some(own_end_s), .. } = self.credential {
             end_s = end_s.min(own_end_s.cast_signed());
         }

@@ -49,6 +49,8 @@ pub(super) async fn pseudonymize(
 
     let history = &admin.gateway.history;
     let config = admin.gateway.config.latest();
+    // `person` collects what belongs to the person. `claim_consumer` adds a Consumer if it is theirs, and returns
+    // whether it is.
     let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
     let pseudonyms: BTreeMap<_, _> =
         names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
@@ -65,6 +67,7 @@ pub(super) async fn pseudonymize(
         }
     }
 
+    // Without `confirm`, this is a preview that only counts what would change.
     let Findings { rows, segments, unreadable } = if confirm {
         audit(history, operator, &pseudonyms)?;
         history.archiver.pseudonymize(&mut person)
@@ -73,6 +76,7 @@ pub(super) async fn pseudonymize(
     }
     .map_err(|reason| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation")))?;
 
+    // The places that may still name the person, because they could not be read or reached.
     let mut unreached: Vec<_> =
         unreadable.iter().map(|(digest, why)| format!("segment {digest}: {why}")).collect();
     unreached

@@ -45,6 +45,7 @@ const MAX_EXPORTS: usize = 20;
 struct Selection {
     since: Option<Day>,
     until: Option<Day>,
+    /// A pattern for BillingAccounts, or for exports a comma-separated list of backends.
     names: Option<String>,
 }
 
@@ -111,6 +112,7 @@ pub(super) async fn with_exports(
     let named = names.map(|names| BackendScope::Names(names.split(',').map(qualified).collect()));
 
     let accounts = exports.into_iter().map(|mut export| {
+        // Compare the days that are both requested and in the export. If requested days are missing, add a note.
         let [first, end] = export.days;
         let scope = named.clone().unwrap_or_else(|| BackendScope::Vendors(export.vendors()));
         let days = since.unwrap_or(0).max(first)..until.unwrap_or(Day::MAX).min(end);
@@ -164,6 +166,7 @@ async fn refresh(admin: &Admin) -> Result<Vec<MissingRegion>, ApiError> {
 impl Selection {
     /// `filter` is the name of the parameter that selects accounts or backends.
     fn parse(query: Option<&str>, filter: &str) -> Result<Self, ParamError> {
+        // There is no `time_zone` parameter here, so times are in UTC.
         let now = params::now(&[])?;
         let mut selection = Self::default();
         for (name, value) in &params::pairs(query) {
@@ -172,6 +175,7 @@ impl Selection {
                 "until" => {
                     let at = params::parse_time(name, value, &now)?;
                     let day = day_of(at);
+                    // `until` is exclusive, so a time within a day is rounded up to the next one.
                     selection.until = Some(if start_of(day) < at { day + 1 } else { day });
                 }
                 _ if name == filter => selection.names = Some(params::pattern(name, value)?),

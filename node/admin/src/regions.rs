@@ -60,6 +60,7 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<R
             quota: group.map(|group| group.state().to_owned()),
             quota_voters: group.map(|group| group.voters.clone()),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
+            // A lost group may have spent its advances, so nobody else gets them until an operator releases them.
             withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),
             // Without a majority of the voters, a region can serve until its group's grant permit (the time-limited
             // right to grant leases) expires. Without a group, it can serve until its nodes' leases expire.
@@ -144,7 +145,9 @@ struct GroupSummary {
     id: SessionId,
     region: String,
     phase: Phase,
+    /// Whether the group has reported to the global quota state recently.
     is_active: bool,
+    /// When the group's right to grant leases expires, unless it is renewed.
     until: Timestamp,
     voters: Vec<u64>,
     advances: Vec<(BudgetId, Amount)>,
@@ -194,6 +197,7 @@ fn leased<'a>(
 ) -> Vec<BudgetAmount> {
     let replica = node.replica();
     let sessions: Vec<_> = replica.with_state(|state| state.quota().sessions().collect());
+    // A node's leases belong to its sessions. A group's belong to the session that has the group's id.
     let node_sessions =
         sessions.into_iter().filter(|(_, of, ..)| nodes.contains(&of.0)).map(|(session, ..)| session);
     let mut sums = BTreeMap::new();

@@ -104,6 +104,7 @@ impl<R: Reply> Reply for Result<R, ApiError> {
     }
 }
 
+/// An error lists no responses, because the OpenAPI document gives every operation the same default error response.
 impl Reply for ApiError {
     fn into_response(self) -> Response {
         json_response(self.status, &ErrorResponse { error: self })

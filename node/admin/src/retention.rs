@@ -72,6 +72,7 @@ fn describe_loss(archive: &Archive, days: Option<u32>, now: Timestamp) -> Option
     let expiring = || archive.segments.iter().filter(|segment| next.expires(segment.end_hour));
     let count = expiring().count();
     let rows = expiring().map(|segment| segment.rows).sum::<u64>();
+    // The first day that is kept. The ledger counts time in hours since 1970.
     let cutoff = TimePeriod::of(Granularity::Day, now.day().saturating_sub(days).saturating_mul(24));
     let is_shorter = archive.retention.days.is_none_or(|current| days < current);
     if count == 0 && !is_shorter {

@@ -58,6 +58,7 @@ pub(super) async fn respond(
         *request.uri_mut() = uri;
     }
     request.extensions_mut().insert(peer);
+    // The router's error type is `Infallible`.
     let Ok(response) = router.call(request).await;
     response
 }
@@ -175,5 +176,6 @@ async fn unmatched(State(admin): State<Arc<Admin>>, request: Request) -> Respons
     let status = if is_lookup { StatusCode::NOT_FOUND } else { StatusCode::METHOD_NOT_ALLOWED };
     let error =
         ApiError::new(status, format!("unknown operation {method} {path}; GET / lists all operations"));
+    // A caller who cannot authenticate gets that error instead.
     principal::authenticate(&admin, &request).err().unwrap_or(error).into_response()
 }

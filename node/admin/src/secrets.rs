@@ -40,6 +40,7 @@ pub(super) async fn join_token(AdminRequest { admin, uri, .. }: AdminRequest) ->
     if let Err(error) = member.node.identity().save_token(&token) {
         tracing::warn!(why = %error, "cannot save the new join token in the data directory");
     }
+    // On Kubernetes, new nodes read the token from a Secret, which is updated in the background.
     if let Some(secret) = &admin.join_secret {
         member.runtime().spawn(secret.clone().replace(token.clone()));
     }
@@ -98,6 +99,7 @@ enum ChangeError {
 /// Commits a cluster setting and returns its log index.
 async fn change(member: &Member, setting: Setting) -> Result<u64, ChangeError> {
     catch_up(member).await?;
+    // The change is refused if the settings no longer have this revision when it is applied.
     let expects = member.node.replica().with_state(|state| state.cluster().map(|cluster| cluster.revision));
     let expects = expects.ok_or(ChangeError::NoCluster)?;
     match write(member, Proposal::Change(Box::new(Change { expects, setting }))).await? {

@@ -89,6 +89,7 @@ impl Selection {
         Self::of(filters, configured.chain(recent.iter().cloned()).chain([own]))
     }
 
+    /// Keeps the `known` callers that match the filters. A filter on the model says nothing about a caller.
     fn of(filters: Vec<Filter>, known: impl Iterator<Item = Caller>) -> Self {
         let is_match = |caller: &Caller| {
             filters
@@ -223,6 +224,7 @@ impl Owner {
 /// The value that all requests of a bucket have in this dimension: the one in the bucket's key, or else the only value
 /// that the budget's selector allows.
 fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<String> {
+    // A key has one percent-encoded value for each dimension in `per`, joined by slashes.
     let mut values = budget.per.iter().zip(key.0.split('/'));
     if let Some((_, value)) = values.find(|(one, value)| *one == dimension && !value.is_empty()) {
         return Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
@@ -237,6 +239,7 @@ fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<Strin
 /// Whether a bucket can count requests for a model that the filter matches.
 fn may_count_model(budget: &Budget, key: &Key, filter: &Filter) -> bool {
     let mut matchers = budget.covers.matchers.iter().filter(|matcher| matcher.dimension == Dimension::Model);
+    // Both sides may have wildcards, so they count as overlapping if either matches the other's text.
     let overlaps = |pattern: &String| matches(pattern, &filter.pattern) || filter.matches(pattern);
     match only_value(budget, key, &Dimension::Model) {
         Some(model) => filter.matches(&model),

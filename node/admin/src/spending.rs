@@ -62,6 +62,7 @@ pub(super) async fn ledger(
     let query = &request.query;
     let member = &admin.gateway.member;
 
+    // Either read this node's copy as it is and report its lag, or catch up with the leader first.
     let (freshness, missing_regions) = if request.reads_replica {
         let at = history.cluster.with_state(|state| state.quota().now());
         let freshness = Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) };
@@ -83,6 +84,7 @@ pub(super) async fn ledger(
     let expired_before = found.expired_before.map(format_hour);
 
     let rows = found.lines.iter().map(|line| lines::row(query, line));
+    // FOCUS is the FinOps Foundation's CSV format for cost data.
     if request.format == Format::Focus {
         let text = join_rows(focus::header(), found.lines.iter().map(focus::row), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
@@ -95,6 +97,7 @@ pub(super) async fn ledger(
 
     // If the result is empty, report the filters that match nothing and may be typos. Callers with a limited scope get
     // no such hint, because it would reveal which teams exist.
+    // `found.missing` counts the segments that this node lacks, which could also explain an empty result.
     let may_be_typo = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
     let suspects = query.filters.iter().filter(|_| may_be_typo);
     let report = LedgerReport {
@@ -116,7 +119,8 @@ pub(super) async fn ledger(
     })
 }
 
-/// Appends rows one at a time, because a JSON tree of all rows would use many times more memory.
+/// Appends rows to `text`, each on a new line and with `separator` between them. It takes one row at a time, because a
+/// JSON tree of all rows would use many times more memory.
 fn join_rows(
     mut text: String,
     lines: impl Iterator<Item = String>,

@@ -67,6 +67,7 @@ impl StartupServer {
         let done = loop {
             let (port, accepted) = tokio::select! {
                 done = &mut step => break done,
+                // Polling `open` serves the connections. This arm is taken when one has ended.
                 Some(()) = open.next() => continue,
                 // The admin port has a higher limit, so that clients cannot crowd out probes.
                 accepted = admin.accept(), if open.len() < 2 * MAX_CONNECTIONS => (Port::Admin, accepted),
@@ -136,6 +137,7 @@ impl WaitingFor<'_> {
     }
 }
 
+/// Duplicates a listening socket for this server, so that the original stays open for the regular one.
 fn listener(bound: &std::net::TcpListener) -> std::io::Result<TcpListener> {
     bound.set_nonblocking(true)?;
     TcpListener::from_std(bound.try_clone()?)

@@ -69,6 +69,7 @@ fn warnings(config: &ActiveConfig) -> String {
     let rejected = config.problems.iter().filter(|problem| problem.severity == Severity::Rejected);
     let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for problem in rejected {
+        // A resource is named `Kind namespace/name`.
         let kind = problem.resource.split(' ').next().unwrap_or_default();
         kinds.entry(kind).or_default().insert(&problem.resource);
     }
@@ -101,6 +102,7 @@ pub(super) async fn status(AdminRequest { admin, .. }: AdminRequest) -> Json<Sta
     let now_ms = admin.gateway.elapsed_ms();
     let backends = config.snapshot.backends.iter().map(|backend| {
         let upstream = config.upstreams.get(&backend.name);
+        // The empty model name asks about the backend as a whole.
         let readiness =
             upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness(CallerId::ANY, "", now_ms));
         let health = match readiness {
@@ -113,6 +115,7 @@ pub(super) async fn status(AdminRequest { admin, .. }: AdminRequest) -> Json<Sta
         let keys = keys.iter().flat_map(|keys| keys.stats(now_ms)).map(key_status).collect();
         BackendStatus {
             name: backend.name.to_string(),
+            // Readiness is ordered from best to worst. A suspect backend still gets requests.
             usable: readiness <= Readiness::Suspect,
             health: health.to_owned(),
             keys,

@@ -22,6 +22,7 @@ struct State {
     read_at: Instant,
     /// The last pair that was valid.
     key: Arc<CertifiedKey>,
+    /// Whether the last read failed, so that a lasting failure is logged only once.
     is_failing: bool,
 }
 

@@ -68,6 +68,7 @@ pub(super) async fn create(
     };
     let Json(created) =
         change(&admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, &operator).await?;
+    // Wait until the other nodes serve the new revision, so that the token works on them. The report is not needed.
     super::revocation::confirm(&admin, created.revision).await;
     Ok(Json(NewToken { name, token, not_after }))
 }
@@ -77,6 +78,7 @@ pub(super) async fn delete(
 ) -> JsonResult<ChangeResult> {
     let config = admin.gateway.config.latest();
     let name = &path[0];
+    // A person's token is stored with their name as a prefix, which they may leave out.
     let names = [name.clone(), personal_name(&principal, name)];
     let found = names.iter().find_map(|name| {
         visible(&config.snapshot, &principal).find(|token| short_name(&token.name) == *name)
@@ -104,6 +106,7 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
     }
 
     let requested = [(&spec.organization, &organization), (&spec.team, &team), (&spec.user, &user)];
+    // Roles are ordered by power.
     if spec.role > role || requested.iter().any(|(wanted, own)| wanted.is_some() && wanted != own) {
         return Err(ApiError::forbidden(format!(
             "a token can have at most your role ({role}), team and user"

@@ -108,6 +108,7 @@ impl Permissions {
         for rule in &self.rules {
             match (rule.matches(caller, operation), rule.verdict) {
                 (Ok(true), verdict) => return verdict == Verdict::Allow,
+                // An expression that cannot be decided is assumed to turn out in the caller's favor.
                 (Err(_), Verdict::Allow) => return true,
                 (Err(_), Verdict::Deny) | (Ok(false), _) => {}
             }
@@ -131,6 +132,7 @@ impl Permissions {
 }
 
 impl McpRule {
+    /// Whether all of the rule's conditions hold. An error means that its CEL expression failed to evaluate.
     fn matches(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Result<bool, String> {
         let granted = scopes(caller.claims);
         let has_scopes = self.scopes.iter().all(|scope| granted.contains(&scope.as_str()));

@@ -14,7 +14,9 @@ use super::patterns::PatternIndex;
 /// `unconditional`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BudgetIndex {
+    /// For each dimension, such as the user, the budgets by the patterns that they match in it.
     by_value: Vec<(Dimension, PatternIndex<Arc<CompiledBudget>>)>,
+    /// By the index of a route rule.
     by_rule: OrdMap<usize, Vec<Arc<CompiledBudget>>>,
     unconditional: Arc<Vec<Arc<CompiledBudget>>>,
     count: usize,
@@ -97,6 +99,7 @@ impl BudgetIndex {
 /// Returns the matcher that the fewest requests are likely to meet. A pattern that starts with a wildcard has no prefix
 /// to index, so it is the last choice.
 fn most_selective_matcher(budget: &CompiledBudget) -> Option<&Matcher> {
+    // A lower number means that fewer requests have the same value.
     let rank = |dimension: &Dimension| match dimension {
         Dimension::Consumer
         | Dimension::ApiKey

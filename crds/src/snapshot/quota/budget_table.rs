@@ -18,6 +18,7 @@ use crate::snapshot::{ResourceName, Snapshot};
 pub struct BudgetTable {
     /// The valid budgets.
     by_name: OrdMap<Box<str>, Shared>,
+    /// The same budgets, indexed by the requests that they may cover.
     valid: BudgetIndex,
     /// Invalid budgets, except for shadow budgets. Requests that they match are refused, because the balance is
     /// unknown.
@@ -31,6 +32,7 @@ pub struct BudgetTable {
     session_users: usize,
     /// The model patterns of the valid budgets, and how often each occurs.
     model_patterns: OrdMap<String, usize>,
+    /// How many budgets lookups have checked, so that tests can tell that the index is effective.
     #[cfg(test)]
     pub(crate) checked_count: Arc<std::sync::atomic::AtomicUsize>,
 }
@@ -170,6 +172,7 @@ impl BudgetTable {
                 self.valid.remove(budget);
                 self.by_name.remove(budget.budget.name.as_str());
                 for pattern in budget.model_patterns() {
+                    // Decrement the pattern's count, and leave it out if no budget has it any more.
                     if let Some(count) = self.model_patterns.remove(pattern)
                         && count > 1
                     {

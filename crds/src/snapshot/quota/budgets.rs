@@ -48,7 +48,7 @@ pub struct CompiledBudget {
     pub overrides: Arc<Overrides>,
     /// Whether this only stands for an invalid budget, and refuses the requests that it covers.
     pub(crate) is_invalid: bool,
-    /// The budget's position among all budgets.
+    /// The budget's position among all budgets: the kind of resource that defines it, and then its number there.
     pub(crate) rank: Rank,
 }
 
@@ -77,7 +77,7 @@ pub(crate) enum MissingDimension {
     RefuseWithoutSession,
 }
 
-/// Collects the budgets of one [`Tier`].
+/// Collects the budgets of one [`Tier`], which is the kind of resource that defines them.
 #[derive(Debug, Default)]
 pub(crate) struct BudgetBuilder {
     all: Vec<CompiledBudget>,
@@ -127,6 +127,7 @@ impl CompiledBudget {
             })
     }
 
+    /// Whether the budget applies to a request. `attributes` is the same request in the form that selectors match.
     pub(super) fn covers(&self, request: &BudgetRequest<'_>, attributes: &RequestAttributes<'_>) -> bool {
         let rule_matches =
             self.rules.as_ref().is_none_or(|rules| rules.binary_search(&request.rule.index).is_ok());
@@ -179,7 +180,7 @@ impl BudgetBuilder {
         self.all.push(budget);
     }
 
-    /// Adds an invalid budget.
+    /// Adds a stand-in for an invalid budget, which refuses the requests that it covers. `None` adds nothing.
     pub(crate) fn add_invalid(&mut self, budget: Option<CompiledBudget>) {
         self.all.extend(budget.map(|budget| CompiledBudget { is_invalid: true, ..budget }));
     }

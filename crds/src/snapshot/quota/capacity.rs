@@ -84,6 +84,7 @@ impl Quota {
                 let selectors = &capacity.selectors;
                 // `None` selects the last class, which has no selector.
                 let class = selectors.iter().position(|class| class.requests.matches(attributes));
+                // Without a value for `shared_by`, the owner is the consumer. Anonymous requests share the empty name.
                 let owner = attributes.value(&capacity.shared_by).or(attributes.consumer).unwrap_or_default();
                 let owner = &owner[..owner.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES)];
                 Claim {
@@ -137,6 +138,7 @@ impl Capacity {
         let Settings { per_minute, concurrency, .. } = &*self.settings;
         let limits_only_concurrency = concurrency.is_some() && per_minute.iter().all(Option::is_none);
         let default = match backend.schema {
+            // In these cases the schema does not decide, and tokens count as they are actually used.
             _ if limits_only_concurrency || backend.load_balancing != LoadBalancing::RoundRobin => {
                 TokenCounting::Usage
             }
@@ -187,9 +189,11 @@ pub fn is_pool(backend: &Backend) -> bool {
     backend.name.name.starts_with(POOL_PREFIX)
 }
 
-/// The name of the AIServiceBackend or InferencePool. `None` for the other backends of HTTPRoutes and MCPRoutes.
+/// The name of the AIServiceBackend or InferencePool. `None` for the other backends of HTTPRoutes and MCPRoutes, whose
+/// generated names contain a slash.
 pub(crate) fn short_name(backend: &ResourceName) -> Option<ResourceName> {
     let name = match backend.name.strip_prefix(POOL_PREFIX) {
+        // A pool's backend name may continue after a colon.
         Some(pool) => pool.split(':').next()?,
         None => &backend.name,
     };

@@ -78,6 +78,7 @@ impl Condition {
             }
             Self::Path { matched, inverted } => matched.matches(request.path) != *inverted,
             Self::Source { network, inverted } => {
+                // A request without a known address matches neither the condition nor its inverse.
                 request.source.is_some_and(|address| network.contains(address) != *inverted)
             }
             Self::UpstreamModel(model) => **model == *request.upstream_model(),

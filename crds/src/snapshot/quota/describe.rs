@@ -18,6 +18,7 @@ use super::{
 
 impl Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // This leaves out the internal budgets that enforce a Capacity.
         let mut budgets: Vec<_> = self.budgets.all().filter(|one| one.budget.is_listed()).collect();
         budgets.sort_by(|one, other| one.cmp_position(other));
         for budget in budgets {
@@ -131,6 +132,7 @@ impl Display for PriceRow {
         if *facts != ModelFacts::default() {
             write!(f, " with {facts:?}")?;
         }
+        // A row has a discount, replaces some of another row's prices, has a price of its own, or has no price.
         let price = match (change.as_deref(), price) {
             (Some(PriceChange::Discount(Discount { version, factor })), _) => {
                 return write!(f, " {} times ({version})", format_factor(*factor));

@@ -80,7 +80,7 @@ impl Price {
         Amount::try_from(cost).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
     }
 
-    /// Whether the price of this service tier or location is known.
+    /// Whether the price of this service tier or location is known. The empty term stands for the standard prices.
     pub fn has_term(&self, term: TermValue) -> bool {
         term.is_empty() || self.overrides.iter().any(|(known, _)| *known == term)
     }
@@ -90,7 +90,8 @@ impl Price {
         self.overrides.iter().map(|(term, _)| *term).chain([TermValue::default()])
     }
 
-    /// Returns the prices for a request that is billed under `terms`.
+    /// Returns the prices for a request that is billed under `terms`. The override for its service tier applies first,
+    /// and then the one for its location (`geo`).
     pub fn for_terms(&self, terms: BillingTerms) -> Cow<'_, Prices> {
         let mut prices = Cow::Borrowed(&self.prices);
         for billed in [terms.tier, terms.geo].into_iter().filter(|billed| !billed.is_empty()) {

@@ -38,10 +38,12 @@ pub(crate) struct Patch {
 impl Discount {
     /// Returns the list price with every amount discounted.
     pub(crate) fn apply(&self, list: &Price) -> Price {
+        // `NANO_USD` is one billion, which is also the scale of the factor.
         let scale = |amount: Amount| {
             let scaled = (u128::from(amount) * u128::from(self.factor)).div_ceil(u128::from(NANO_USD));
             Amount::try_from(scaled).unwrap_or(amount)
         };
+        // `times` scales only the token prices, so the fees are scaled here.
         let lowered = |prices: &Prices| Prices {
             request: scale(prices.request),
             searches: SearchPrices { web: scale(prices.searches.web), files: scale(prices.searches.files) },
@@ -72,9 +74,11 @@ impl Patch {
                 web: self.web_search.unwrap_or(web),
                 files: self.file_search.unwrap_or(files),
             },
+            // These tiers are the prices for long prompts, not service tiers.
             tiers: if own.tiers.is_empty() { base.prices.tiers.clone() } else { own.tiers.clone() },
         };
 
+        // An override is the price of a service tier or location. Those that this entry lacks come from `base`.
         let inherited = base.overrides.iter().filter(|(term, _)| !self.price.has_term(*term));
         let mut overrides: Vec<_> = overrides.iter().chain(inherited).cloned().collect();
         // All service tiers get the resulting fees for requests and searches.

@@ -38,7 +38,7 @@ pub struct BudgetRequest<'a> {
     pub path: &'a str,
     /// The client's IP address.
     pub source: Option<IpAddr>,
-    /// The consumer and the ID of its session, joined by a slash.
+    /// The consumer and the ID of its session, joined by a slash. The ID is [`NO_SESSION`] if the request names none.
     pub session: Option<&'a str>,
 }
 
@@ -89,6 +89,7 @@ pub(super) fn to_limiter_attributes<'f>(
         user: identity.and_then(|consumer| consumer.user.as_deref()),
         consumer: identity.map(|consumer| consumer.full_name.as_str()),
         source: names.source,
+        // A consumer that names no end user counts as its own end user.
         end_user: identity.map(|consumer| consumer.end_user.as_ref().unwrap_or(&consumer.full_name).as_str()),
         session: request.session,
         api_key: request.api_key,

@@ -29,6 +29,7 @@ pub(super) fn of(backend: &Backend) -> &'static [Vendor] {
 
 /// Whether the backend is known to be its first vendor. Many other servers have OpenAI's or Anthropic's schema.
 pub(super) fn is_certain(backend: &Backend) -> bool {
+    // It is known if its schema is neither of those two, if it is recognized, or if it is named after the vendor.
     of_schema(backend.schema).is_empty()
         || recognize(backend).is_some()
         || of(backend)[0].name() == backend.name.name
@@ -48,6 +49,7 @@ pub(super) fn of_schema(schema: Schema) -> &'static [Vendor] {
 /// Recognizes a vendor by the backend's host. If the host is unknown, such as a proxy, the backend's name is compared
 /// with the vendors that have no API schema of their own: `Xai` and the later variants.
 fn recognize(backend: &Backend) -> Option<&'static Vendor> {
+    // Each entry has a vendor, its name and its domains, in the order of the enum.
     static VENDORS: [(Vendor, &str, &[&str]); Vendor::ALL.len()] = Vendor::ALL;
     let hosts = backend.endpoints.iter().take(1).filter_map(|endpoint| match endpoint {
         Endpoint::Host { host, .. } => Some(host),
@@ -98,6 +100,7 @@ pub(super) fn is_more_exact(backend: &Backend, requested: &str, served: &str) ->
     };
     match of(backend) {
         [Vendor::Azure, ..] => false,
+        // On AWS, the requested ID or ARN is always preferred.
         [Vendor::Aws] => true,
         _ => requested.split_once(served).is_some_and(adds_to_it),
     }

@@ -21,6 +21,7 @@ pub(crate) struct AccessRule {
     pub(crate) verdict: Verdict,
     pub(crate) methods: Vec<String>,
     pub(crate) networks: Vec<Network>,
+    /// Each of these headers must have one of its listed values.
     pub(crate) headers: Vec<(HeaderName, Vec<String>)>,
     pub(crate) token: Option<TokenCondition>,
 }
@@ -33,6 +34,7 @@ pub(crate) struct TokenCondition {
     /// All issuers of the rule's policy.
     pub(crate) policy_issuers: Vec<String>,
     pub(crate) scopes: Vec<String>,
+    /// All of these claims must match. They work as in the rules of an MCPRoute, whose type they share.
     pub(crate) claims: Vec<McpClaim>,
 }
 

@@ -1,4 +1,5 @@
-//! What a team admin may give: a part of the team's remaining budget, to somebody else in the team.
+//! Limits the top-ups that a team admin may give. A top-up raises a bucket's limit for the current window. A team admin
+//! may give one only to somebody else in the team, and only up to what the team's own budget has left.
 
 use tollgate_admin_types::error::ApiError;
 use tollgate_identity::person;
@@ -24,14 +25,17 @@ pub(super) fn may_apply(budget: &Budget, Operator { principal, selection, .. }: 
 /// Checks a top-up of a bucket in the operator's scope. Admins may give anything.
 pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Result<(), ApiError> {
     let BudgetContext { operator: Operator { principal, snapshot, .. }, budget, .. } = context;
+    // A caller without a scope is not limited to a team, so this is an admin.
     if principal.scope().is_none() {
         return Ok(());
     }
 
     let Owner { user, consumer, .. } = Owner::of(budget, key);
+    // A bucket that belongs to no user or consumer is the whole team's.
     if user.is_none() && consumer.is_none() {
         return Err(ApiError::forbidden("you cannot raise your own team's limit; ask an admin"));
     }
+    // The bucket is the caller's own if it names their user, a Consumer of that user, or their personal Consumer.
     let own_name = principal.grant.user.as_deref().map(person::full_consumer_name);
     let consumer_user =
         consumer.as_deref().and_then(|name| snapshot.consumers.by_name(name)?.user.as_deref());

@@ -81,6 +81,7 @@ pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -
 
 /// The routes that a client can use without a key, a token or a certificate.
 fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
+    // Pair each rule with each listener of its Gateway. `attachments` has such pairs for HTTPRoutes and MCPRoutes.
     let for_models = model_rules(snapshot).flat_map(|rule| {
         let listeners = snapshot.listeners.iter().enumerate();
         listeners.filter(|(_, listener)| listener.gateway == rule.gateway).map(|(id, _)| (id, &**rule))
@@ -128,6 +129,7 @@ fn targets(snapshot: &Snapshot) -> impl Iterator<Item = Target<'_>> {
 
 fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let day = clock::stamp().day();
+    // A price can be looked up only if the rule or the backend names the model.
     let known = targets(snapshot)
         .filter(|target| !target.model.is_empty() || target.candidate.fixed_model().is_some());
     known.filter_map(move |Target { candidate, model: requested, .. }| {
@@ -138,7 +140,7 @@ fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     })
 }
 
-/// The consumers with a credential for which no request meets a budget.
+/// The consumers that have a credential whose requests no budget counts, whichever model they ask for.
 fn unlimited_consumers(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let mut targets = targets(snapshot).collect::<Vec<_>>();
     let consumers = &snapshot.consumers;
@@ -152,6 +154,7 @@ fn unlimited_consumers(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     };
 
     let unlimited = consumers.all().filter(move |consumer| {
+        // Without a model to call, nobody can spend anything.
         if !has_targets {
             return false;
         }
@@ -172,6 +175,7 @@ fn meets_budget(
     key: Option<&KeyRecord>,
     Target { rule, candidate, model }: Target<'_>,
 ) -> bool {
+    // A typical chat request. The method, path and address are only examples.
     let request = BudgetRequest {
         session: None,
         consumer: Some(consumer),

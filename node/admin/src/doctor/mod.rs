@@ -44,6 +44,7 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
         match response {
             Ok(more) => findings.extend(more),
             Err(error) => {
+                // A node of an older version has responded, so it still counts toward the quorum.
                 if !matches!(error, peers::ConfirmError::OlderVersion) {
                     silent.push(peer.id);
                 }

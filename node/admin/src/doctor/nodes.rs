@@ -17,7 +17,9 @@ use crate::tls::CertificateFiles;
 /// How a node's ports can be reached.
 #[derive(Clone)]
 pub struct Exposure {
+    /// The address of the port for clients.
     pub listen: SocketAddr,
+    /// The address of the admin API.
     pub admin: SocketAddr,
     pub has_admin_token: bool,
     pub admin_port: AdminPort,

@@ -24,6 +24,7 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     let listing = Listing::parse(uri.query(), usize::MAX)?;
 
     let consumers = &config.snapshot.consumers;
+    // The flag says whether the key is revoked.
     let mut keys: Vec<(&KeyRecord, bool)> = consumers.keys().map(|record| (record, false)).collect();
     keys.extend(consumers.revoked_keys().map(|record| (record, true)));
     keys.retain(|(record, _)| {
@@ -48,6 +49,7 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
         not_after_ms: record.not_after_s.map(|at| at * 1_000),
         last_used: last.get(&*record.key).cloned(),
         revoked: *revoked,
+        // A key lapses if its user has not signed in for too long.
         lapsed: config.check_user(record, person::is_own_consumer) == Err(Inactive::Lapsed),
     });
     Ok(Json(KeyList { total: keys.len(), keys: statuses.collect() }))
@@ -60,6 +62,7 @@ fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -
     let values = [(Column::Team, team), (Column::User, user), (Column::Consumer, &consumer.full_name)];
     match values.iter().find(|(column, _)| *column == filter.field.column()) {
         Some((_, value)) => filter.matches(value),
+        // The model must be allowed by the key's allowlist, if it has one, and by its Consumer's.
         None => allowlist
             .as_deref()
             .into_iter()
@@ -88,6 +91,7 @@ fn last_used(admin: &Admin, scope: Option<Filter>) -> Result<HashMap<String, Str
         allow_partial: true,
         ..Query::default()
     };
+    // A line's values are the consumer and the key, which together are the key's full name.
     let hours = query.run(archiver)?.lines.into_iter().map(|line| {
         let hour = TimePeriod::of(Granularity::Hour, line.last_hour);
         (line.values().collect::<Vec<_>>().join("/"), hour.to_string())

@@ -49,6 +49,7 @@ pub(super) async fn edit(
     if let Some(Removal { key, local }) = &removal
         && revocation::is_partitioned(&admin).await
     {
+        // Even a successful local revocation responds with an error, because the deletion is not committed yet.
         return Err(match local {
             Some(local) => revocation::revoke_locally(&admin, local).await,
             None => ApiError::unavailable(format!(
@@ -98,6 +99,7 @@ pub(super) async fn delete(
     let consumer = record.consumer.full_name.clone();
     let name = short_name(record).to_owned();
     let request = KeyChange { consumer, remove: Some(name), ..KeyChange::default() };
+    // The node acts on its own, with an admin's rights. No key is added, so the set of used names is empty.
     let principal = Principal::admin(Credential::None);
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
         edit::apply(&request, &principal, &BTreeSet::new(), Current { resources, snapshot })
@@ -118,6 +120,7 @@ fn removal(
     principal: &Principal,
     by: &str,
 ) -> Result<Option<Removal>, ApiError> {
+    // `end` would set the expiry of a key.
     let KeyChange { remove: Some(name), add: None, end: None, .. } = request else { return Ok(None) };
 
     let active = admin.gateway.config.latest();
@@ -136,7 +139,7 @@ fn removal(
     Ok(Some(Removal { key, local }))
 }
 
-/// Gives the new key a value if it has none, and returns it.
+/// Generates the new key's secret if the request has none, and puts its hash into the request. Returns the secret.
 fn generate_key(request: &mut KeyChange) -> Option<String> {
     let add = request.add.as_mut()?;
     if ["hash", "key", "secretRef"].iter().any(|field| add.contains_key(*field)) {

@@ -19,7 +19,8 @@ pub(super) struct Replacement<'a> {
 }
 
 impl Replacement<'_> {
-    /// Returns the expiry of the key `old`, which its replacement must not outlive.
+    /// Checks that the key named `old` may be replaced. Returns its expiry, if it has one, which the replacement must
+    /// not outlive.
     pub(super) fn check(
         &self,
         old: Option<&str>,
@@ -32,6 +33,7 @@ impl Replacement<'_> {
             return refuse("you can only delete its keys, or replace those that are still valid");
         };
 
+        // The same request must either remove the old key, or make it expire within `MAX_GRACE`.
         let end = request
             .end
             .as_ref()

@@ -29,6 +29,7 @@ pub(super) struct Target {
 }
 
 impl Target {
+    /// Resolves the Consumer that `request` names. Fails if the caller may not change its keys.
     pub(super) fn find(
         request: &KeyChange,
         principal: &Principal,
@@ -43,6 +44,7 @@ impl Target {
         let target = if is_own {
             let name = own_consumer(principal, snapshot)
                 .ok_or_else(|| ApiError::bad_request("consumer: expected a name or an e-mail address"))?;
+            // Only an admin may choose the team. Everybody else gets the team that they signed in with.
             let team = request.team.clone().filter(|_| role == Role::Admin).or(team);
             Self { organization, team, user, ..Self::named(name, snapshot) }
         } else if requested.contains('@') {
@@ -92,11 +94,14 @@ impl Target {
             principal.sees(one.team.as_deref(), one.user.as_deref()) || principal.is_user(one.user.as_deref())
         };
         let target = match (self.existing.as_ref().filter(is_visible), &team) {
+            // Another Consumer of the caller's own user.
             (Some(existing), _) if principal.is_user(existing.user.as_deref()) => {
                 return Ok(Self { organization, team, user, ..self });
             }
+            // A Consumer in the caller's scope.
             (Some(_), _) => self,
-            // The prefix keeps teams from taking each other's names.
+            // A team admin names a Consumer for a service, without a namespace or a user. The name gets the team as a
+            // prefix, which keeps teams from taking each other's names.
             (None, Some(own_team))
                 if role == Role::TeamAdmin && self.user.is_none() && !request.consumer.contains('/') =>
             {

@@ -46,6 +46,7 @@ pub(super) async fn confirm(admin: &Admin, revision: u64) -> RevocationReport {
     let results = ask_all(admin, &RevocationRequest::Confirm(revision), own).await;
     // A regional group renews leases until its grant permit ends. A lost group may only be partitioned, so it counts
     // too.
+    // When the nodes of a partitioned region run out of leases, and so stop serving the key under strict budgets.
     let leases_end_ms = |region: &str| {
         admin.gateway.member.node.replica().with_state(|state| {
             let groups = state.quota().groups().values().filter(|group| group.region == region);
@@ -56,7 +57,7 @@ pub(super) async fn confirm(admin: &Admin, revision: u64) -> RevocationReport {
     report::committed(results, leases_end_ms)
 }
 
-/// Revokes a key on this node and on all nodes that it can reach. Returns the response.
+/// Revokes a key on this node and on all nodes that it can reach. Returns the response, which is always a 503.
 pub(super) async fn revoke_locally(admin: &Admin, local: &LocalRevocation) -> ApiError {
     let own = peers::revoke(&admin.gateway.config, std::slice::from_ref(&local.revocation));
     let results = ask_all(admin, &RevocationRequest::Add(local.revocation.clone()), own).await;

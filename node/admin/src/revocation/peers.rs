@@ -68,6 +68,7 @@ pub fn fetch_at_startup(gateway: &Gateway) {
     peers.truncate(STARTUP_PEERS);
     let fetch = || member.runtime().block_on(join_all(peers.iter().map(|peer| pull(member, config, peer))));
     // The caller runs on another runtime, where `block_on` would panic.
+    // The scope waits for the thread, so its handle is not needed.
     std::thread::scope(|scope| drop(scope.spawn(fetch)));
 }
 
@@ -115,7 +116,8 @@ pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), 
     })
 }
 
-/// Whether the key has been deleted from the configuration, so that its revocation is no longer needed.
+/// Whether the configuration has deleted the key or lists it as revoked, so that its local revocation is no longer
+/// needed.
 pub(crate) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> bool {
     // A node with an older revision may not know the key yet, so the key's absence proves nothing there.
     active.view.revision >= revocation.revision
@@ -149,6 +151,7 @@ pub(super) async fn ask<T: DeserializeOwned>(
     query(member, peer, &PeerRequest::Revocation(request)).await
 }
 
+/// Sends any request to another node, and decodes its response.
 pub(crate) async fn query<T: DeserializeOwned>(
     member: &Member,
     peer: &Peer,

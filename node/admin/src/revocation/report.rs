@@ -17,7 +17,8 @@ pub(super) fn committed(results: Vec<NodeResult>, leases_end_ms: impl Fn(&str) -
     RevocationReport { committed: true, ..build(results, |region| Some(leases_end_ms(region))) }
 }
 
-/// Reports a local revocation.
+/// Reports a revocation that only the reachable nodes know of, because the leader could not commit it. It has no time
+/// by which the other nodes stop accepting the key.
 pub(super) fn local(results: Vec<NodeResult>) -> RevocationReport {
     build(results, |_| None)
 }

@@ -36,6 +36,7 @@ pub(crate) async fn config(AdminRequest { admin, .. }: AdminRequest) -> Json<Sig
     Json(SignInConfig { login_url: settings(&admin).ok().map(|sign_in| sign_in.url.clone() + LOGIN_PATH) })
 }
 
+/// Redirects the browser to the OpenID provider, and stores the PKCE verifier in a cookie.
 pub(crate) async fn login(AdminRequest { admin, uri, .. }: AdminRequest) -> Page {
     let redirect = async {
         let sign_in = settings(&admin)?;
@@ -61,6 +62,7 @@ pub(crate) async fn callback(request: AdminRequest) -> Page {
     respond_to_provider(request).await.unwrap_or_else(|error| Page::failure(&error))
 }
 
+/// Handles the provider's redirect. For the console, it redeems the code and sets the session cookie.
 async fn respond_to_provider(
     AdminRequest { admin, uri, headers, .. }: AdminRequest,
 ) -> Result<Page, ApiError> {
@@ -87,6 +89,7 @@ async fn respond_to_provider(
         Client::Browser(next) => format!("{}/?{next}", sign_in.url),
     };
 
+    // Only a cookie is looked up, so the query is left empty.
     let verifier = CredentialFinder { headers: &headers, query: "" }
         .find(&KeySource::Cookie(VERIFIER_COOKIE.to_owned()));
     let (person, _) =
@@ -127,6 +130,7 @@ impl Page {
         }
     }
 
+    /// Sets a cookie. A `max_age_s` of 0 deletes it.
     fn with_cookie(mut self, sign_in: &SignIn, name: &str, value: &str, max_age_s: u64) -> Self {
         let secure = if sign_in.url.starts_with("https:") { "; Secure" } else { "" };
         // Limit the cookie to the path in `scheme://host/path`, so that other applications on the host do not get it.

@@ -83,6 +83,8 @@ async fn refresh_session(admin: &Admin, sign_in: &SignIn, token: &str) -> Result
     Ok(Session { person, provider_token: identity.refresh_token, team, end_ms })
 }
 
+/// Encrypts the session's tokens: one for the admin API, one for model requests if the person may make them, and a
+/// refresh token if the provider has issued one.
 fn issue(admin: &Admin, sign_in: &SignIn, session: Session) -> Result<Tokens, ApiError> {
     let Session { person, provider_token, team, end_ms } = session;
     let may_call_models = sign_in.authorize(&person).map_err(ApiError::forbidden)?.may_call_models;

@@ -65,6 +65,7 @@ async fn begin(
 ) -> Result<(String, String), ApiError> {
     let sign_in = settings(admin)?;
     let provider = Provider::cached(&sign_in, &admin.caches.discovery).await?;
+    // Offline access means that the provider issues a refresh token. Only the CLI keeps one.
     let is_offline = matches!(client, Client::Cli(_));
     let pending = State { nonce: hex::encode(rand::random::<[u8; 16]>()), challenge, team, client };
     let expires_ms = clock::unix_ms() + SIGN_IN_TIMEOUT_MS;
@@ -80,6 +81,7 @@ async fn begin(
     Ok((provider.authorization_url(&request), state))
 }
 
+/// Decrypts the `state` parameter. Fails if it has expired, or if this cluster did not issue it.
 fn read_state(admin: &Admin, sign_in: &SignIn, state: &str) -> Result<State, ApiError> {
     let state = TokenCipher::new(&admin.gateway.member, sign_in).decrypt(TokenKind::State, state);
     state
@@ -151,6 +153,7 @@ async fn admit(
     Ok((person, grant))
 }
 
+/// A note for a message that names the configured claims which the provider did not send. Empty if there are none.
 fn missing_claims(sign_in: &SignIn, claims: &Value) -> String {
     let missing = sign_in.missing_claims(claims).join("`, `");
     if missing.is_empty() { String::new() } else { format!(" (the provider sent no claim `{missing}`)") }

@@ -9,6 +9,7 @@ use tollgate_ledger::query::{Field, Line, Period, Query, time};
 use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::quota_state::rows::{Column, SEARCH};
 
+/// The ledger columns that each row is grouped by, in the order in which `cells` reads them.
 const GROUPS: [Column; 11] = [
     Column::Organization,
     Column::Team,
@@ -29,6 +30,7 @@ type Cells = Vec<(&'static str, String)>;
 /// Makes a query return the rows of the dataset: one per UTC day or hour.
 pub(super) fn prepare(query: &mut Query) {
     query.group_by = GROUPS.map(Field::Column).into();
+    // Periods are ordered by length, so an hour stays and a month becomes a day.
     query.period = Some(query.period.unwrap_or(Period::Day).min(Period::Day));
     query.zone = TimeZone::UTC;
     query.top = None;
@@ -54,8 +56,10 @@ pub(super) fn row(line: &Line) -> String {
 fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Counters) -> Cells {
     let [organization, team, user, consumer, tags, backend, account, requested, sent, billed, source] =
         values;
+    // Prefer the model that the provider billed, then the one sent to it, then the one that the client requested.
     let model = [billed, sent, requested].into_iter().find(|name| !name.is_empty()).unwrap_or("unknown");
     let account = [account, backend].into_iter().find(|name| !name.is_empty()).unwrap_or("unknown");
+    // An account is named `VENDOR:IDENTITY`.
     let provider = account.split(':').next().unwrap_or_default();
 
     let row = counters.row();
@@ -63,6 +67,7 @@ fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Coun
     let (month_start, month_end) = Period::Month.bounds(first, &TimeZone::UTC);
     let cost = format_dollars(row.cost_nano_usd.try_into().unwrap_or(i64::MAX));
     let (quantity, unit, what) = match row.usage.total {
+        // These rows hold the fees for a provider's searches, and count as one unit.
         _ if model == SEARCH => (1, "Units", "fees"),
         0 => (row.requests, "Requests", "requests"),
         tokens => (tokens, "Tokens", "tokens"),

@@ -50,6 +50,8 @@ pub(super) fn row(query: &Query, line: &Line) -> LedgerRow {
     }
 }
 
+/// The values that identify a row: its group-by fields and, if the query has a period, its start and end in the query's
+/// time zone. `line.hours` has the first hour and the hour after the last, counted from 1970.
 fn group(query: &Query, line: &Line) -> BTreeMap<String, String> {
     let names = query.group_by.iter().map(ToString::to_string);
     let mut fields: BTreeMap<_, _> = names.zip(line.values().map(str::to_owned)).collect();

@@ -75,6 +75,7 @@ pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, RequestError> 
     let (mut since, mut until) = query.hours;
 
     for (name, value) in &pairs {
+        // Parses a parameter that has two possible values. The second one means `true`.
         let either = |no: &str, yes: &str| {
             if value == no || value == yes {
                 Ok(value == yes)
@@ -116,6 +117,7 @@ pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, RequestError> 
     Ok(request)
 }
 
+/// Parses the name of a ledger column or tag. `others` lists the other names that are valid here, for the error.
 fn field(name: &str, others: &str) -> Result<Field, ParamError> {
     Field::parse(name).ok_or_else(|| {
         let columns = Column::ALL.map(Column::name).join(", ");
@@ -146,6 +148,7 @@ fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
         .sort_by_key(|field| (!matches!(field.column(), Column::Organization | Column::Team), field.clone()));
     fields.dedup();
     query.group_by = fields;
+    // If several periods are named, the shortest applies.
     query.period = periods.into_iter().min();
     Ok(())
 }
