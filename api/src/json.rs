@@ -19,6 +19,7 @@ pub fn check_depth(body: &[u8]) -> Result<(), Malformed> {
     let mut depth = 0_usize;
     while let Some(byte) = body.get(at) {
         match byte {
+            // Skip to the closing quote, because brackets within a string do not count.
             b'"' => at = scan::string_end(body, at).unwrap_or(body.len()) - 1,
             b'{' | b'[' if depth == MAX_DEPTH => return Err(too_deep()),
             b'{' | b'[' => depth += 1,
@@ -52,6 +53,7 @@ pub(crate) fn indexed_object<'a>(
         Malformed::new(format!("the body must be JSON in UTF-8; byte {} is not UTF-8", error.valid_up_to()))
     })?;
     let valid = scan::validate::object(text, index, |key, value| {
+        // `key` is raw JSON. Without escapes, it only needs its quotes removed.
         if key.contains('\\') {
             each(&unescape::string(key)?, value);
         } else {
@@ -62,6 +64,7 @@ pub(crate) fn indexed_object<'a>(
     if valid.is_some() {
         return Ok(());
     }
+    // The body is invalid. The rest only finds out why.
     check_depth(body)?;
     Err(explain(text))
 }

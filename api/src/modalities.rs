@@ -35,12 +35,13 @@ pub struct Tokens {
     pub output: u64,
 }
 
-/// These patterns cannot match inside a JSON string, where the quotes would be escaped.
+/// The keys whose presence makes a response worth parsing. They cannot match inside a JSON string, where the quotes
+/// would be escaped.
 static OPENAI_KEYS: LazyLock<[Finder<'_>; 2]> =
     LazyLock::new(|| [Finder::new("\"audio_tokens\""), Finder::new("\"image_tokens\"")]);
 static GEMINI_KEY: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"modality\""));
 
-/// Records the modality counts in an event or complete response in format `wire`.
+/// Records the modality counts in an event or complete response in format `wire`. They replace the earlier counts.
 pub(crate) fn record(wire: Wire, data: &[u8], modalities: &mut Modalities) {
     if wire == Wire::GenerateContent {
         if GEMINI_KEY.find(data).is_some()

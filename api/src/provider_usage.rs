@@ -21,9 +21,9 @@ pub(crate) struct OpenAiTokens {
     input_tokens_details: Option<InputDetails>,
     completion_tokens_details: Option<OutputDetails>,
     output_tokens_details: Option<OutputDetails>,
-    /// DeepSeek
+    /// DeepSeek's name for the cached input tokens.
     prompt_cache_hit_tokens: Count,
-    /// Moonshot
+    /// Moonshot's name for the cached input tokens.
     cached_tokens: Count,
 }
 
@@ -81,6 +81,7 @@ impl OpenAiTokens {
                 input_details.cache_write_tokens,
                 input_details.cache_creation_input_tokens,
             ]),
+            // This count covers every cache that lasts an hour or more.
             hour_cache_input: first([input_details
                 .cache_write_tokens_details
                 .unwrap_or_default()
@@ -122,6 +123,7 @@ struct ThinkingDetails {
 }
 
 impl AnthropicTokens {
+    /// Takes over the values that `newer` reports, and keeps the others.
     pub(crate) fn update(&mut self, newer: &Self) {
         for (old, new) in [
             (&mut self.input_tokens, newer.input_tokens),
@@ -141,6 +143,8 @@ impl AnthropicTokens {
     /// The billing terms, or `None` if the usage reports none.
     pub(crate) fn terms(&self) -> Option<BillingTerms> {
         let Self { service_tier, speed, inference_geo, .. } = *self;
+        // A speed such as `fast` is priced like a service tier, and takes precedence. A default value is empty, and
+        // `TermValue::or` skips it.
         let tier = speed.unwrap_or_default().or(service_tier.unwrap_or_default());
         let is_reported = service_tier.or(speed).or(inference_geo).is_some();
         is_reported.then_some(BillingTerms { tier, geo: inference_geo.unwrap_or_default() })

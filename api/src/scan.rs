@@ -69,6 +69,7 @@ pub(crate) fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut next = after(array, skip_space(array, 0), b'[');
     iter::from_fn(move || {
         let start = skip_space(array, next.take()?);
+        // An empty value means that the array has no further element, as in `[]`.
         let end = value_end(array, start).filter(|end| *end > start)?;
         next = after(array, skip_space(array, end), b',');
         Some(&array[start..end])
@@ -134,6 +135,7 @@ pub(crate) fn value_end(text: &[u8], start: usize) -> Option<usize> {
         b'"' => string_end(text, start),
         b'{' | b'[' => nested_end(text, start),
         _ => {
+            // A number, `true`, `false` or `null` runs up to the next delimiter.
             let is_delimiter = |byte: &u8| matches!(byte, b',' | b'}' | b']' | b' ' | b'\t' | b'\n' | b'\r');
             let rest = &text[start..];
             let length = rest.iter().position(is_delimiter).unwrap_or(rest.len());

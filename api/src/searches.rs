@@ -41,7 +41,8 @@ pub struct SearchStats {
     queries: BTreeSet<String>,
 }
 
-/// These patterns cannot match inside a JSON string, where the quotes would be escaped.
+/// This and the next two patterns show that a response may have searches. They cannot match inside a JSON string, where
+/// the quotes would be escaped.
 static REQUESTS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"web_search_requests\""));
 static CALLS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("_search_call\""));
 static QUERIES: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"webSearchQueries\""));
@@ -155,7 +156,8 @@ impl Event<'_> {
         {
             item.count(billed);
         }
-        // The last event repeats all items, although some servers omit them.
+        // The last event repeats all items, although some servers omit them. The higher of the two counts therefore
+        // applies, not their sum.
         let mut all = Searches::default();
         let output = self.output.or_else(|| self.response?.output);
         for item in output.iter().flatten() {

@@ -93,6 +93,8 @@ impl ResponseStats {
         }
     }
 
+    /// Records the first model name that the response reports. Some models run a billed web search for every response
+    /// without reporting it, so that search is counted here.
     pub(crate) fn record_model(&mut self, model: &str) {
         if self.response_model.is_none() && !model.is_empty() {
             self.response_model = Some(model.to_owned());

@@ -22,6 +22,7 @@ const MAX_RUN_BYTES: usize = 4_096;
 
 /// Unpacks both vocabularies.
 pub(crate) fn load() {
+    // One model of each encoding is looked up. `tiktoken` keeps what it has unpacked, so the result is not needed.
     for model in ["gpt-4", "gpt-5"] {
         encoding_for(model);
     }
@@ -57,6 +58,7 @@ fn segments(text: &str) -> impl Iterator<Item = &str> {
             let end = text.len() - rest.len() + rest[..at].trim_end_matches(is_blank).len();
             rest = rest[at..].trim_start_matches(is_blank);
             if !rest.starts_with(NEWLINES) {
+                // Return the text from the old `start` to `end`, where the next segment starts.
                 return Some(&text[start.replace(end)?..end]);
             }
         }
@@ -64,8 +66,9 @@ fn segments(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Splits `text` after each block that has neither a digit nor the end of a word. Such a run is merged as one piece,
-/// which takes more than linear time, and 16 times its size in memory. A cut changes the count by about one token.
+/// Splits `text` after each block of `MAX_RUN_BYTES` that has neither a digit nor the end of a word. The tokenizer
+/// would process such a run as one piece, which takes more than linear time, and 16 times its size in memory. A cut
+/// changes the count by about one token.
 fn cut_runs(mut text: &str) -> impl Iterator<Item = &str> {
     let has_boundary = |block: &str| {
         let mut pairs = block.chars().zip(block.chars().skip(1));
@@ -88,6 +91,7 @@ fn cut_runs(mut text: &str) -> impl Iterator<Item = &str> {
 
 /// Whether `model` is one of OpenAI's models.
 pub(crate) fn is_openai_model(model: &str) -> bool {
+    // The reasoning models have names such as `o3` and `o4-mini`.
     let numbered = model.starts_with('o') && model[1..].starts_with(|next: char| next.is_ascii_digit());
     numbered || OPENAI_PREFIXES.iter().any(|start| model.starts_with(start))
 }

@@ -16,7 +16,8 @@ use crate::spans::deltas::Deltas;
 use crate::spans::{self, Format};
 use crate::wire::Wire;
 
-/// The members of a request that hold its conversation. A decoder refuses many of the others.
+/// The members of a request that hold its conversation or that a decoder needs. Only these are decoded, because a
+/// decoder refuses many of the others.
 const CONVERSATION: [&str; 9] = [
     "model",
     "max_tokens",
@@ -52,7 +53,7 @@ pub enum Part {
     ToolCallResponse { id: String, response: String },
 }
 
-/// The messages of a request. Without an endpoint, its texts become one message.
+/// The messages of a request. If there is no endpoint or the body cannot be decoded, its texts become one message.
 pub fn of_request(endpoint: Option<Endpoint>, body: &[u8]) -> Vec<Message> {
     let members = scan::members(body).filter(|member| CONVERSATION.iter().any(|name| member.is(name)));
     let members: Vec<&[u8]> = members.map(|member| member.json).collect();
@@ -71,6 +72,7 @@ pub fn of_request(endpoint: Option<Endpoint>, body: &[u8]) -> Vec<Message> {
 pub fn of_response(endpoint: Option<Endpoint>, body: &[u8]) -> Message {
     // The finish reason stays `error` if a stream ends without a stop event.
     let mut message = Message { role: "assistant", parts: Vec::new(), finish_reason: Some("error") };
+    // The body is a stream, a complete response that can be decoded, or else some other JSON such as an error.
     if !body.trim_ascii_start().starts_with(b"{") {
         append_events(stream_events(codec(endpoint), body), &mut message);
     } else if let Some(reply) = codec(endpoint).and_then(|codec| (codec.decode_reply)(body).ok()) {
@@ -106,6 +108,7 @@ impl Part {
     }
 }
 
+/// The decoders of the endpoint's format, if it has any.
 fn codec(endpoint: Option<Endpoint>) -> Option<&'static Codec> {
     dialects::codec(Wire::of(endpoint?))
 }
@@ -218,6 +221,7 @@ fn texts(body: &[u8]) -> Vec<Part> {
         if !span.is_keyword && !span.text.is_empty() {
             parts.push(text(span.text));
         }
+        // The visitor returns replacements, and there are none.
         Vec::new()
     });
     parts

@@ -37,6 +37,8 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
         return;
     }
 
+    // A cursor is a position in the JSON, and `take_raw` moves it past one value. A copy does the walking, so that
+    // `response` stays at the object's start.
     let mut walker = response;
     walker.members(|name, cursor| {
         // Every arm must move `cursor` past the value. `value` stays at its start, so that it can be read again.
@@ -181,6 +183,7 @@ fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
         all.push((kind, CallUsage { model: model.map(Cow::into_owned), usage, ..CallUsage::default() }));
     });
 
+    // Without a fallback, the `message` iterations are left out, because the totals already have them.
     details.includes_main_call = all.iter().any(|(kind, _)| kind == "fallback_message");
     all.retain(|(kind, _)| details.includes_main_call || kind != "message");
     details.calls = all.into_iter().map(|(_, call)| call).collect();
@@ -188,14 +191,17 @@ fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
 
 /// OpenAI reports the usage of hosted tools beside the response's `usage`.
 fn record_tools(tool_usage: JsonCursor<'_>, response: JsonCursor<'_>, stats: &mut ResponseStats) {
+    // Reads the count at a dotted path within `tool_usage`.
     let count = |path: &str| {
         let value = path.split('.').try_fold(tool_usage, JsonCursor::member);
         value.and_then(|mut value| value.take_raw().parse::<u64>().ok())
     };
 
     let web_searches = count("web_search.num_requests").unwrap_or(0);
+    // The same searches may already have been counted from the output items.
     stats.searches.billed.web = stats.searches.billed.web.max(web_searches);
 
+    // The image tool runs a model of its own, so its tokens are recorded as a separate call.
     let input = count("image_gen.input_tokens").unwrap_or(0);
     let output = count("image_gen.output_tokens").unwrap_or(0);
     let total = input.saturating_add(output);
@@ -206,6 +212,7 @@ fn record_tools(tool_usage: JsonCursor<'_>, response: JsonCursor<'_>, stats: &mu
     let images = Tokens {
         input: count("image_gen.input_tokens_details.image_tokens").unwrap_or(0),
         cached_input: count("image_gen.cached_tokens_details.cached_image_tokens").unwrap_or(0),
+        // Without details, all output counts as image tokens.
         output: count("image_gen.output_tokens_details.image_tokens").unwrap_or(output),
     };
     stats.details.calls = vec![CallUsage {

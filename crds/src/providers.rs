@@ -26,7 +26,7 @@ pub enum Api {
 }
 
 impl Api {
-    /// The schema of a backend that needs only a URL and a key. The clouds need more.
+    /// The `schema.name` of a backend that needs only a URL and a key. It is `None` for the clouds, which need more.
     pub const fn schema(self) -> Option<&'static str> {
         match self {
             Self::OpenAi | Self::Local => Some("OpenAI"),
@@ -41,7 +41,7 @@ impl Api {
 /// A line of `providers.txt`.
 #[derive(Debug)]
 pub struct Provider {
-    /// The provider's names. The first is the usual one.
+    /// The provider's names, which LiteLLM writes before a model, as in `openai/gpt-5`. The first is the usual one.
     pub prefixes: Vec<&'static str>,
     /// The API that the provider serves.
     pub api: Api,
@@ -49,7 +49,7 @@ pub struct Provider {
     pub suffix: &'static str,
     /// The base URL. `None` if the provider is self-hosted.
     pub default_url: Option<&'static str>,
-    /// The variables in which LiteLLM looks for another base URL.
+    /// The environment variables in which LiteLLM looks for another base URL.
     pub url_variables: Vec<&'static str>,
     /// The variables that may hold the API key.
     pub key_variables: Vec<&'static str>,

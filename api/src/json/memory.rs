@@ -63,6 +63,7 @@ fn estimate(body: &[u8], opaque: Option<&[u8]>) -> usize {
 /// The sums so far, and the position in the body's structure.
 struct Estimator<'a> {
     body: &'a [u8],
+    /// The name of the second-level member whose value is copied without being parsed, if there is one.
     opaque: Option<&'a [u8]>,
     /// The size of the prompts and files in the body.
     content_bytes: usize,
@@ -124,6 +125,7 @@ impl Estimator<'_> {
 
     /// Reads a byte outside of strings.
     fn read_punctuation(&mut self, byte: u8) {
+        // An opening bracket pays for the first member or element, and each comma for one more.
         let bytes = match byte {
             b'{' => {
                 self.array_bits <<= 1;

@@ -1,4 +1,6 @@
 //! JSON-RPC errors.
+//!
+//! The stateless protocol is MCP 2026-07-28, which has no sessions. It ties some error codes to an HTTP status.
 
 use http::StatusCode;
 use serde_json::value::RawValue;
@@ -25,6 +27,7 @@ const UNSUPPORTED_VERSION: i64 = -32_022;
 /// That is so for errors about the request's syntax, method, parameters, headers or protocol version.
 pub(super) fn is_rejection(response: &Message) -> bool {
     if let Some(code) = response.error_code() {
+        // The codes with a status of their own include those about headers, capabilities and the protocol version.
         return [PARSE_ERROR, INVALID_REQUEST, UNKNOWN_METHOD, INVALID_PARAMS].contains(&code)
             || stateless_status(code) != StatusCode::OK;
     }

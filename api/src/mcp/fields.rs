@@ -19,6 +19,7 @@ pub(super) fn raw(value: &(impl Serialize + ?Sized)) -> Box<RawValue> {
 impl Fields {
     /// Parses an object. Returns `None` if the value is not an object or has a duplicate member.
     pub fn read(value: &RawValue) -> Option<Self> {
+        // `abridged` shortens a value that is a long string, which the parser's error would otherwise copy.
         serde_json::from_str(crate::json::abridged(value.get())).ok()
     }
 

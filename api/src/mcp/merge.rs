@@ -22,8 +22,10 @@ pub struct Page {
 }
 
 impl Page {
-    /// Parses a server's list result, keeping the entries that `is_visible` accepts.
+    /// Parses a server's list result, keeping the entries that `is_visible` accepts. `is_visible` gets the name or URI
+    /// that the server uses, before `naming` rewrites it for the client.
     pub fn read(method: &str, result: &Fields, naming: &Naming, is_visible: impl Fn(&str) -> bool) -> Self {
+        // `list_member` names the member with the entries, such as `tools` for `tools/list`.
         let list = list_member(method).and_then(|member| result.list(member)).unwrap_or_default();
         let entries = list.into_iter().filter_map(|entry| {
             let mut entry = Fields::read(&entry)?;
@@ -42,12 +44,13 @@ impl Page {
     }
 }
 
-/// Merges pages into one list result. `is_complete` means that every server responded.
+/// Merges pages into one list result. `is_complete` means that every server responded. `is_stateless` means that the
+/// client uses MCP 2026-07-28, whose results also say how they may be cached.
 pub fn merge_pages(method: &str, pages: Vec<Page>, (is_stateless, is_complete): (bool, bool)) -> Fields {
     let mut result = Fields::default();
     // A cursor is valid only at its own server, so it is passed on only if there is a single page.
     let next = if let [one] = &pages[..] { one.next.clone() } else { None };
-    // An incomplete list must not be cached.
+    // The list may be cached as long as its shortest-lived page. An incomplete list must not be cached.
     let ttl_ms = if is_complete { pages.iter().map(|page| page.ttl_ms.unwrap_or(0)).min() } else { None };
     let is_public = !pages.is_empty() && pages.iter().all(|page| page.is_public);
     let entries: Vec<_> = pages.into_iter().flat_map(|page| page.entries).collect();
@@ -71,7 +74,8 @@ pub fn remove_task_list(result: &mut Fields) {
     result.edit("capabilities", |capabilities| capabilities.edit("tasks", |tasks| tasks.remove("list")));
 }
 
-/// Merges the servers' `initialize` results into the result for the client.
+/// Merges the servers' `initialize` results into the result for the client. Each of `results` is paired with its
+/// server's name.
 pub fn initialize_result(version: &str, results: &[(&str, Fields)]) -> Fields {
     let mut result = Fields::default();
     result.set("protocolVersion", version);

@@ -38,6 +38,7 @@ impl Message {
     pub fn read(body: &[u8]) -> Result<Self, JsonRpcError> {
         check_depth(body)?;
         let fields: Fields = serde_json::from_slice(body).map_err(|error| {
+            // A data error means that the JSON is well-formed, but is not an object or has a duplicate member.
             if error.is_data() {
                 JsonRpcError::invalid(format!("a message must be a JSON object: {error}"))
             } else {
@@ -71,6 +72,7 @@ impl Message {
             return Err(JsonRpcError::invalid("`jsonrpc` must be \"2.0\""));
         }
 
+        // The first byte of raw JSON shows whether it is a string or a number.
         let is_id = |id: &RawValue| matches!(id.get().as_bytes(), [b'"' | b'-' | b'0'..=b'9', ..]);
         // The error response to an unparsable request has a null ID.
         let is_error_response = fields.get("error").is_some() && fields.get("method").is_none();

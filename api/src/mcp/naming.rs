@@ -98,6 +98,7 @@ impl Naming {
         if self.is_passthrough {
             return Some(subject.clone());
         }
+        // Returns what follows the server's name and `separator`, or `None` if `text` does not start with them.
         let after = |text: &str, separator: &str| {
             Some(text.strip_prefix(&self.server)?.strip_prefix(separator)?.to_owned())
         };
@@ -138,6 +139,7 @@ impl Naming {
                 "notifications/resources/updated" => {
                     message.edit_params(|params| params.edit_text("uri", |uri| self.client_uri(uri)));
                 }
+                // The parameters of this notification have the same shape as the result of `tasks/get`.
                 "notifications/tasks" => message.edit_params(|task| self.rewrite_result("tasks/get", task)),
                 "notifications/cancelled" => message.edit_params(|params| {
                     if let Some(id) = params.get("requestId").map(|id| self.client_id(id)) {
@@ -200,6 +202,7 @@ impl Naming {
         if self.is_prefixed { format!("{}{SEPARATOR}{name}", self.server) } else { name.to_owned() }
     }
 
+    /// Adds the server's name to a URI: `file:///a` becomes `server+file:///a`, and `ui://a` becomes `ui://server/a`.
     fn client_uri(&self, uri: &str) -> String {
         match uri.strip_prefix(UI_SCHEME) {
             Some(rest) => format!("{UI_SCHEME}{}/{rest}", self.server),
@@ -207,11 +210,13 @@ impl Naming {
         }
     }
 
+    /// Rewrites the names and URIs in a result. Task IDs are left to the caller.
     fn rewrite_result(&self, request_method: &str, result: &mut Fields) {
         if let Some(member) = list_member(request_method) {
             return result.edit_each(member, |entry| self.rewrite_entry(request_method, entry));
         }
-        // The members identify the kind of result. A resumed stream does not name the method.
+        // Other results are recognized by their members, because the method is unknown on a resumed stream. These are
+        // the members of a tool's result, a prompt and a resource.
         result.edit_each("content", |block| self.rewrite_block(block));
         result
             .edit_each("messages", |message| message.edit_each("content", |block| self.rewrite_block(block)));

@@ -1,4 +1,6 @@
 //! Relays MCP streams: server-sent events that each contain a message, an ID for resumption, or both.
+//!
+//! A stateless client is one that uses MCP 2026-07-28, which has no sessions.
 
 use std::io::Write as _;
 
@@ -21,7 +23,7 @@ pub const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
 /// The `_meta` key that identifies the subscription to which a notification belongs.
 pub const SUBSCRIPTION_META: &str = "io.modelcontextprotocol/subscriptionId";
 
-/// One event.
+/// One server-sent event.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Block {
     /// The event ID from which the stream can be resumed.
@@ -115,12 +117,14 @@ pub struct Relay {
     naming: Naming,
     /// The method of the request that the stream responds to. Empty if there is none, or if it is unknown.
     method: String,
+    /// Converts a task ID before `naming` adds the server's name to it. The node uses this to sign the ID.
     task_ids: TaskIdMapper,
     /// The ID of a stateless client's subscription, which is added to every notification.
     pub subscription: Option<Box<RawValue>>,
     /// Results may differ between clients, so they must not be marked `public`.
     pub is_private: bool,
-    /// The IDs of the server's requests are already unique among the route's servers.
+    /// The IDs of the requests that the server sends to the client are already unique among the route's servers, so
+    /// they are not rewritten.
     pub has_unique_ids: bool,
     /// The server has sent a `list_changed` notification.
     pub list_changed: bool,
@@ -128,7 +132,7 @@ pub struct Relay {
     pub progress: u64,
     /// The state of the request.
     pub outcome: Outcome,
-    /// Set if the response is an error. It has no text of a tool's result, which is content.
+    /// A description of the error, if the response is one. It never quotes a tool's result, which may hold user data.
     pub error: Option<String>,
 }
 
@@ -195,13 +199,16 @@ impl Relay {
         }
 
         let contains = |member: &str| memmem::find(&data, member.as_bytes()).is_some();
+        // The pattern has no closing quote, so it also finds longer names such as `taskIds`.
         let has_tasks = contains("\"taskId");
         // A result that may differ between clients has its `cacheScope` changed to `private`.
         let hides_scope = self.is_private && contains("\"cacheScope\"");
+        // If nothing has to be rewritten, the original bytes are forwarded.
         if self.naming.is_passthrough && self.subscription.is_none() && !has_tasks && !hides_scope {
             return Some(data);
         }
 
+        // These two kinds of message carry the ID of a request from the server to the client.
         let names_request =
             matches!(message.kind(), Kind::Request { .. }) || message.method() == "notifications/cancelled";
         let keeps_request_id = names_request && self.has_unique_ids;

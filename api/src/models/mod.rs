@@ -11,8 +11,8 @@ use crate::error::{ApiError, ErrorKind};
 use details::{litellm_model_info, pricing, without_nulls};
 pub use tollgate_api_types::models::{ListedModel, Mode, ModelDetails, TokenPrices};
 
-/// Builds the response to `GET /v1/models` or Gemini's `GET /v1beta/models`. Only Anthropic's list is paginated, by
-/// `limit`, `before_id` and `after_id` in `query`.
+/// Builds the response to `GET /v1/models` or Gemini's `GET /v1beta/models`. Anthropic's list is paginated by `limit`,
+/// `before_id` and `after_id` in `query`, and Gemini's by `pageSize` and `pageToken`. OpenAI's has no pages.
 pub fn list(dialect: Dialect, models: &[ListedModel], query: &str) -> Result<Bytes, ApiError> {
     let response = match dialect {
         // Cohere clients get OpenAI's format, because the gateway has no model list in Cohere's format.
@@ -173,6 +173,7 @@ impl PageQuery {
             PageStart::After(id) => (&models[find("after_id", id)? + 1..], false),
             PageStart::Before(id) => (&models[..find("before_id", id)?], true),
         };
+        // The page has the models nearest to the cursor. When paging backwards, those are the last candidates.
         let excess = candidates.len().saturating_sub(self.limit);
         let page = if backwards { &candidates[excess..] } else { &candidates[..candidates.len() - excess] };
         Ok(Page { models: page, has_more: excess > 0 })

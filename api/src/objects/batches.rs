@@ -14,7 +14,7 @@ use crate::endpoint::{Dialect, Endpoint};
 use crate::error::Malformed;
 use crate::{json, scan};
 
-/// Anthropic's limit. OpenAI's is 50,000.
+/// The max number of requests in a batch. This is Anthropic's limit, and OpenAI's is 50,000.
 pub const MAX_REQUESTS: u64 = 100_000;
 /// The endpoints of OpenAI's batches whose usage can be metered.
 const ENDPOINTS: [(&str, Endpoint); 5] = [
@@ -37,11 +37,11 @@ pub enum Input {
 /// The state of a batch.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// It may still bill more.
+    /// It has not ended, so its cost may still grow.
     Running,
-    /// It has ended, and this path has one result per line.
+    /// It has ended. These are the segments of the provider's URL path that returns one result per line.
     Download(Vec<String>),
-    /// It has ended, and these are its responses.
+    /// It has ended. These are the positions of its responses in the batch object, and none if it has no results.
     Inline(Vec<Range<usize>>),
 }
 
@@ -59,6 +59,7 @@ pub fn input(dialect: Dialect, body: &[u8]) -> Result<(Endpoint, Input), Malform
                 let message = "send the requests inline: Google does not let a gateway read an uploaded file";
                 Malformed::at("inputConfig", message)
             })?;
+            // The array is at `inputConfig.requests.requests`.
             let requests = required(nested(list, &["requests"])?, "requests")?;
             Ok((Endpoint::GenerateContent, inline(body, requests)?))
         }
@@ -85,6 +86,7 @@ fn inline(body: &[u8], list: &[u8]) -> Result<Input, Malformed> {
                 format!("a batch can have at most {MAX_REQUESTS} requests"),
             ));
         }
+        // Anthropic wraps each request in `params`, and Gemini in `request`.
         let request = required(nested(element, &["params", "request"])?, "params")?;
         requests.push(scan::range(body, request));
     }
@@ -118,7 +120,8 @@ fn read_line(line: &[u8]) -> Result<(Endpoint, Range<usize>), Malformed> {
     Ok((endpoint, request))
 }
 
-/// The `model` of a request, or of the `batch` in a Gemini body. Gemini has it in the path, and allows it in both.
+/// The models that a body names in `model` and in `batch.model`. Gemini takes the model from the path, but also allows
+/// it in these two places.
 pub fn named_models(request: &[u8]) -> Result<Vec<String>, Malformed> {
     let [model, batch] = json::members(request, ["model", "batch"])?;
     // A missing `batch` becomes an empty text, which has no members.
@@ -168,7 +171,8 @@ pub fn path(dialect: Dialect, id: &str) -> Vec<String> {
     parent.into_iter().chain(["batches", id]).map(str::to_owned).collect()
 }
 
-/// Reads a provider's batch object. Expired and cancelled batches can have results too. `None` if it is not a batch.
+/// Reads a provider's batch object. Expired and cancelled batches can have results too. Returns `None` if it is not a
+/// batch, or if it is a Gemini batch whose responses cannot be read.
 pub fn progress(dialect: Dialect, body: &[u8]) -> Option<Progress> {
     #[derive(Deserialize)]
     struct Batch<'a> {

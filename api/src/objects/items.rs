@@ -49,7 +49,8 @@ impl<'a> Head<'a> {
         head
     }
 
-    /// The ID, if the item is a reference to an item of the gateway. A reference may omit its type.
+    /// The ID, if the item is a reference to an item of the gateway. A reference may omit its type. So may a message,
+    /// which is recognized by its role.
     fn reference(self) -> Option<Cow<'a, str>> {
         let is_reference = match self.kind {
             Some(kind) => kind == "item_reference",
@@ -77,8 +78,10 @@ pub fn may_store(body: &Bytes) -> bool {
     Draft::read(body.clone()).value("store").is_none_or(|store| store != "false")
 }
 
-/// The ID and JSON of each finished item in a response or in one stream event.
+/// The ID and JSON of each finished item in a response or in one stream event. Of a stream's events, only
+/// `response.output_item.done` is read.
 pub fn finished(text: &[u8]) -> Vec<(String, &str)> {
+    // A response has `output`, and an event has `item`.
     #[derive(Deserialize)]
     struct Holder<'a> {
         #[serde(borrow, default)]
@@ -117,6 +120,7 @@ pub fn references(body: &Bytes) -> Vec<String> {
 pub fn expand(body: &Bytes, find: impl Fn(&str) -> Option<Bytes>) -> Bytes {
     let mut draft = Draft::read(body.clone());
     let mut references = 0;
+    // The closure always returns true, because no item is removed.
     edit_input(&mut draft, |splice, item| {
         let Some(id) = Head::of(item).reference() else { return true };
         references += 1;
@@ -133,11 +137,13 @@ pub fn expand(body: &Bytes, find: impl Fn(&str) -> Option<Bytes>) -> Bytes {
 /// Prepares a passthrough request for OpenAI, which rejects IDs that it did not issue and reasoning that it did not
 /// encrypt.
 pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
+    // Most requests have nothing from the gateway, which two substring searches show.
     if [MARKER, ENVELOPE].iter().all(|word| memmem::find(body, word.as_bytes()).is_none()) {
         return;
     }
     edit_input(draft, |splice, item| {
         let Head { kind, id, is_wrapped, .. } = Head::of(item);
+        // An item with neither the gateway's ID nor its envelope is kept as it is.
         if !is_wrapped && id.as_deref().and_then(node_of).is_none() {
             return true;
         }
@@ -150,7 +156,8 @@ pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
     });
 }
 
-/// Lets `keep` edit each input item, and removes those for which it returns false.
+/// Lets `keep` edit each input item, and removes those for which it returns false. `keep` makes its edits through the
+/// `Splice`, which records changes to the text of `input`.
 fn edit_input(draft: &mut Draft, keep: impl FnMut(&mut Splice<'_>, &[u8]) -> bool) {
     let input = draft.value("input").unwrap_or_default();
     let mut splice = Splice::new(&input);

@@ -1,4 +1,7 @@
 //! Reads a provider's list of objects, and writes one page of a list that the gateway has filtered and merged.
+//!
+//! The objects are those that a provider stores, such as files and batches. A merged list spans several provider
+//! accounts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -62,6 +65,7 @@ impl Format {
         }
 
         let has_more = page.get("has_more") == Some(&Value::Bool(true));
+        // OpenAI and Anthropic continue after the ID of the last object. Gemini sends a token.
         let cursor = match objects.last() {
             Some(last) if has_more => last[self.id].as_str()?,
             Some(_) | None => page.get("nextPageToken")?.as_str()?,

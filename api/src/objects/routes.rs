@@ -15,7 +15,7 @@ pub enum Action {
     Object,
     /// Like `Object`, but the `id` fields are those of items within the object.
     Items,
-    /// Like `Object`. The request's `name` is the name of an object that can be listed.
+    /// Like `Object`, for a request whose `name` member sets the name under which the object is listed.
     Named,
     /// Takes a form with a file.
     Upload,
@@ -128,6 +128,7 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
         Dialect::Gemini => &GEMINI[..],
         Dialect::Cohere => &[],
     };
+    // `given` are the segments of the path. A trailing `:verb` becomes a segment of its own.
     let (path, verb) = path.split_at(path.rfind(':').unwrap_or(path.len()));
     let mut given: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
     if !verb.is_empty() {
@@ -149,6 +150,7 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
         if pattern == "$" { Segment::Id(given.to_owned()) } else { Segment::Text(given.to_owned()) }
     };
     let segments = pattern.split('/').zip(given).map(segment).collect();
+    // Gemini creates batches under `models/`, and Anthropic keeps them under `messages/`.
     let collection = if *action == Action::CreateBatch || pattern.starts_with("messages/") {
         "batches"
     } else {
@@ -174,11 +176,11 @@ pub enum RealtimeProtocol {
 /// A backend's API.
 #[derive(Clone, Copy, Debug)]
 pub struct Api<'a> {
-    /// `schema.name`
+    /// The API that the backend speaks, from `schema.name` in its AIServiceBackend.
     pub schema: Schema,
-    /// `schema.version`
+    /// The API version, from `schema.version`.
     pub version: Option<&'a str>,
-    /// `schema.prefix`
+    /// The path prefix that replaces the provider's default, from `schema.prefix`.
     pub prefix: Option<&'a str>,
     /// Whether the backend is in a Google Cloud project.
     pub has_project: bool,
@@ -193,7 +195,8 @@ impl Api<'_> {
             }
             Dialect::Anthropic => self.schema == Schema::Anthropic,
             Dialect::Gemini => {
-                // The Gemini API stores objects, and Vertex AI does not. `path` fails for Vertex AI's express mode.
+                // The Gemini API stores objects, and Vertex AI does not. A project means Vertex AI. So does express
+                // mode, which has no project and is recognized because `path` fails for it.
                 self.schema == Schema::GcpVertexAi && !self.has_project && self.path(&[], &[]).is_ok()
             }
             Dialect::Cohere => false,
@@ -228,6 +231,8 @@ impl Api<'_> {
             let (separator, segment) = segment.strip_prefix(':').map_or(("/", *segment), |verb| (":", verb));
             path.extend([separator, &providers::encoded(segment)]);
         }
+        // Append `query` to the provider's own parameters, such as Azure's `api-version`. The 0 is the offset at which
+        // the query starts in that string.
         let mut pairs = form_urlencoded::Serializer::for_suffix(own_query.to_owned(), 0);
         let query = pairs.extend_pairs(query).finish();
         Ok(if query.is_empty() { path } else { format!("{path}?{query}") })

@@ -8,7 +8,8 @@ use crate::scan::{self, Member};
 
 /// The headers in which Codex names its session. Claude Code and other agents send one that ends in `-session-id`.
 const CODEX_HEADERS: [&str; 4] = ["session-id", "thread-id", "session_id", "conversation_id"];
-/// Providers cache prompts from 1,024 tokens on. Shorter requests are balanced one by one.
+/// Providers cache prompts from 1,024 tokens on, which is about this many bytes. Shorter requests are load-balanced one
+/// by one.
 const MIN_CACHED_BYTES: usize = 4 * 1024;
 const SYSTEM_FIELDS: [&str; 4] = ["system", "instructions", "systemInstruction", "system_instruction"];
 const MESSAGE_FIELDS: [&str; 3] = ["messages", "input", "contents"];
@@ -16,8 +17,10 @@ const MESSAGE_FIELDS: [&str; 3] = ["messages", "input", "contents"];
 const MAX_DEPTH: u8 = 6;
 
 /// Returns a hash of the consumer and the conversation, which is the same on every node. A conversation is identified
-/// by a session header, by `prompt_cache_key`, or by its text up to the first user message.
+/// by a session header, by `prompt_cache_key`, or by its text up to the first user message. Returns `None` for a
+/// request that is not a chat, or that is short and names no conversation.
 pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]) -> Option<u32> {
+    // A compaction request carries a conversation too.
     if !endpoint.is_chat() && endpoint != Endpoint::Compact {
         return None;
     }
@@ -52,7 +55,8 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
     let single_message = if messages.starts_with(b"[") { None } else { Some(messages) };
     for message in scan::elements(messages).chain(single_message) {
         add_text(message, MAX_DEPTH, &mut hasher);
-        // Later messages are left out, because each turn adds some.
+        // Stop after the first message that is not a system message. Later ones are left out, because each turn adds
+        // some.
         if !scan::members(message).any(is_system_role) {
             break;
         }

@@ -38,6 +38,7 @@ pub struct HeadReader {
     headers_end: Option<usize>,
     /// The offset at which the current search continues.
     searched: usize,
+    /// The result so far.
     head: Head,
 }
 
@@ -96,7 +97,8 @@ impl HeadReader {
     fn search(&mut self) -> Option<Range<usize>> {
         let needle = if self.headers_end.is_some() { self.delimiter.as_bytes() } else { HEADERS_END };
         let found = memmem::find(&self.received[self.searched..], needle).map(|at| self.searched + at);
-        // The last bytes may be the start of a match that the next chunk completes.
+        // The last bytes may be the start of a match that the next chunk completes. After a match, the caller sets
+        // `searched` itself.
         self.searched = self.searched.max(self.received.len().saturating_sub(needle.len()));
         found.map(|start| start..start + needle.len())
     }
@@ -105,6 +107,7 @@ impl HeadReader {
 impl Head {
     /// Appends a field's headers and what follows them, if the field is a file. Returns whether it is one.
     fn push_file(&mut self, headers: &[u8], rest: &[u8]) -> Result<bool, Malformed> {
+        // A field is a file if its headers have a file name. `filename*` is the encoded form of one (RFC 8187).
         let (headers, name_at) = if value_offset(headers, b"filename*").is_some() {
             with_plain_name(headers)
                 .map_err(|expected| Malformed::at("file", format!("the file's headers: {expected}")))?
@@ -135,8 +138,9 @@ impl Head {
     }
 }
 
-/// Rewrites a file's headers so that they have one name, in `filename`, and returns its offset. .NET sends `filename*`
-/// too, which a provider would prefer to the name that has the owner's prefix.
+/// Rewrites a file's headers so that they have one name, in `filename`, and returns them with that name's offset. .NET
+/// sends `filename*` too. A provider would prefer it, and so lose the prefix that `with_name_prefix` adds to mark the
+/// file's owner.
 fn with_plain_name(headers: &[u8]) -> Result<(Vec<u8>, usize), String> {
     let disposition::Disposition { name, file_name, .. } = disposition::read(headers)?;
     let file_name = file_name.ok_or("expected a `filename`, or a `filename*` in UTF-8")?;

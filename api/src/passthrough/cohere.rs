@@ -30,6 +30,7 @@ struct OpenBlock {
 impl StreamObserver for CohereObserver {
     fn observe(&mut self, event: &Event<'_>, stats: &mut ResponseStats) -> EventAction {
         let Ok(parsed) = serde_json::from_slice::<StreamEvent<'_>>(&event.data) else {
+            // A `[DONE]` marker is not JSON, but is no output either.
             if *event.data != *choices::DONE {
                 stats.record_unparsed(&event.data);
             }
@@ -52,6 +53,7 @@ impl StreamObserver for CohereObserver {
         EventAction::Pass
     }
 
+    /// A stream without its `message-end` event cannot be completed, because that event has the stop reason.
     fn missing_end(&self) -> Option<Bytes> {
         None
     }
@@ -60,6 +62,7 @@ impl StreamObserver for CohereObserver {
         end(&MessageEndWritten::failed(&error.message, error.kind))
     }
 
+    /// Closes the open block, if there is one, and then ends the message.
     fn truncation_events(&self, usage: &Usage, reason: StopReason, _stats: &ResponseStats) -> Bytes {
         let close = self.open.map(|OpenBlock { end_event, index }| {
             let event = serde_json::json!({"type": end_event, "index": index});
@@ -91,6 +94,7 @@ struct Delta {
     message: TextBytes,
 }
 
+/// An upstream's `message-end` event. `MessageEndWritten` is the same event as the gateway writes it.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct EndEvent<'a> {
@@ -102,6 +106,7 @@ impl EndEvent<'_> {
     fn record(&self, stats: &mut ResponseStats) {
         stats.stopped = true;
         stats.usage = self.delta.usage.map(Usage::from).or(stats.usage);
+        // This sets `stats.failed` if the finish reason reports an error.
         stats.record_stop(self.delta.stop_reason());
         stats.complete = !stats.failed;
     }

@@ -1,4 +1,6 @@
 //! Meters complete responses of Bedrock's Converse API. Its streams are always translated.
+//!
+//! A `TextBytes` field keeps only the total length of the strings in its value.
 
 use serde::Deserialize;
 

@@ -1,5 +1,7 @@
 //! Meters Gemini responses. Each chunk has the shape of a complete response, usage is cumulative, and there is no
 //! terminal event.
+//!
+//! A candidate is one of the alternative answers in a response.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -23,6 +25,7 @@ use crate::wire::Wire;
 /// Observes a Gemini stream.
 #[derive(Default)]
 pub(crate) struct GeminiObserver {
+    /// The response's ID, which the gateway repeats if it writes the last chunk itself.
     id: String,
     /// Bitsets of the candidates that have started and finished.
     started: u128,
@@ -47,6 +50,7 @@ impl StreamObserver for GeminiObserver {
             // A candidate above index 127 gets no bit, and is not tracked.
             let bit = 1_u128.checked_shl(candidate.index()).unwrap_or(0);
             self.started |= bit;
+            // Inline data, such as an image, is output that is not counted as text.
             stats.has_other_output |= candidate.parts().any(|part| part.inline_data.is_present);
             if candidate.finish_reason.is_some() {
                 self.finished |= bit;
@@ -70,7 +74,7 @@ impl StreamObserver for GeminiObserver {
         EventAction::Pass
     }
 
-    /// The stream is complete once every candidate has a finish reason.
+    /// The stream is complete once every candidate has a finish reason, and then needs no further bytes.
     fn missing_end(&self) -> Option<Bytes> {
         self.all_finished().then(Bytes::new)
     }

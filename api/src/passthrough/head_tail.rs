@@ -29,7 +29,8 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
         return false;
     }
     let Some(tail) = usage_object(body) else { return false };
-    // Parsing bytes would validate each name as UTF-8 separately.
+    // `tail` is an object with the usage and the members after it. It is validated as UTF-8 at once, which is faster
+    // than letting the parser validate each name.
     let chunk =
         simdutf8::basic::from_utf8(&tail).ok().and_then(|tail| serde_json::from_str::<Chunk<'_>>(tail).ok());
     let Some(chunk) = chunk.filter(Chunk::has_usage) else {
@@ -40,8 +41,10 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
         return false;
     }
     chunk.record(&tail, stats);
-    // Modalities are in objects within the usage, so they need a third brace after those of the tail and the usage.
+    // Audio and image counts are in objects within the usage. The first two braces open `tail` and the usage, so there
+    // are none without a third.
     if memchr::memchr_iter(b'{', &tail).nth(2).is_some() {
+        // Completions and embeddings report their usage in the format of chat completions.
         modalities::record(Wire::ChatCompletions, &tail, &mut stats.modalities);
     }
     usage_reader::record(Wire::ChatCompletions, &tail, stats);
@@ -65,6 +68,7 @@ fn may_have_failed(body: &[u8]) -> bool {
 /// Records the usage of a response that was too large to buffer, given its last bytes.
 pub(crate) fn record_tail(wire: Wire, tail: &[u8], stats: &mut ResponseStats) {
     if let Some(object) = usage_object(tail) {
+        // An error is ignored. `stats` then has no usage, so it is estimated.
         let _estimated_on_error = super::unstreamed::record(wire, &object, stats);
     }
     stats.complete = true;
@@ -79,7 +83,8 @@ fn usage_object(body: &[u8]) -> Option<Vec<u8>> {
     Some([b"{", &tail[at..]].concat())
 }
 
-/// Returns the model if it precedes `choices` or `data`.
+/// Returns the model if it precedes `choices`, `data` and `error`. Looking further would scan the long middle, or
+/// overlook an error.
 fn model(body: &[u8]) -> Option<Cow<'_, str>> {
     for member in scan::members(body) {
         match member.key {

@@ -51,6 +51,7 @@ impl StreamObserver for MediaObserver {
         EventAction::Pass
     }
 
+    /// A stream without its last event cannot be completed, because that event has the usage.
     fn missing_end(&self) -> Option<Bytes> {
         None
     }
@@ -88,7 +89,7 @@ pub(super) fn record_transcript(body: &[u8], stats: &mut ResponseStats) -> serde
 
 /// Records usage that is given in tokens or in seconds of audio.
 fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
-    // OpenAI's name, and Mistral's.
+    // OpenAI reports the audio's length in `seconds`, and Mistral in `prompt_audio_seconds`.
     for name in ["seconds", "prompt_audio_seconds"] {
         record_duration(raw.get(), name, stats);
     }
@@ -102,7 +103,8 @@ fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
     let Ok(tokens) = serde_json::from_str::<OpenAiTokens>(raw.get()) else { return };
     let usage = tokens.usage();
     let by_modality = modalities::from_openai_usage(raw.get().as_bytes());
-    // With several images, each one reports its usage separately.
+    // With several images, each one reports its usage separately. `complete` shows that an earlier image has finished,
+    // so this usage is added to that image's.
     if stats.complete
         && let Some(before) = stats.usage
     {
@@ -114,7 +116,7 @@ fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
     }
 }
 
-/// Records the length of the audio, if `object` has it in seconds in the member `name`.
+/// Records the length of the audio, if `object` has it in seconds in the member `name`. It is stored in milliseconds.
 fn record_duration(object: &str, name: &str, stats: &mut ResponseStats) {
     stats.details.audio_ms = scaled_member(JsonCursor::new(object), name, 1e3).or(stats.details.audio_ms);
 }

@@ -20,6 +20,7 @@ use crate::wire::Wire;
 /// Observes a Messages stream. Accepts streams without `message_start`, which some servers omit.
 #[derive(Default)]
 pub(crate) struct MessagesObserver {
+    /// The usage so far. An event may report only some counts, so each report is merged into it.
     tokens: AnthropicTokens,
     /// The index of the unfinished block. Blocks do not overlap.
     open_block: Option<u64>,
@@ -61,6 +62,7 @@ impl StreamObserver for MessagesObserver {
         EventAction::Pass
     }
 
+    /// A stream that lacks `message_stop` counts as cut off. The gateway does not complete it.
     fn missing_end(&self) -> Option<Bytes> {
         None
     }
@@ -90,6 +92,7 @@ impl StreamObserver for MessagesObserver {
 }
 
 impl MessagesObserver {
+    /// Merges an event's usage into the totals. The usage also has the billing terms: service tier and region.
     fn record_usage(&mut self, usage: Option<AnthropicTokens>, stats: &mut ResponseStats) {
         if let Some(usage) = usage {
             self.tokens.update(&usage);

@@ -40,6 +40,7 @@ pub(crate) use responses::ResponsesObserver;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EventAction {
     Pass,
+    /// The event is dropped, and the stream continues.
     Hide,
     /// The event reports a failure that the dialect's clients would not notice. An error event replaces it and the rest
     /// of the stream.
@@ -58,7 +59,8 @@ pub(crate) trait StreamObserver {
     /// Encodes the protocol's error event.
     fn error(&self, error: &ApiError, request_id: &str) -> Bytes;
 
-    /// Encodes the events that end the response with a max-tokens stop reason.
+    /// Encodes the events with which the gateway ends a response early. They report a refusal if `reason` is one, and
+    /// otherwise that the max tokens were reached.
     fn truncation_events(&self, usage: &Usage, reason: StopReason, stats: &ResponseStats) -> Bytes;
 }
 
@@ -109,6 +111,7 @@ impl PassthroughStream {
             let action =
                 if event.data.is_empty() { EventAction::Pass } else { self.observer.observe(&event, stats) };
             self.last_action = if had_failed { EventAction::Fail } else { action };
+            // `pending` has the part of this event that arrived in earlier chunks.
             match self.last_action {
                 EventAction::Pass => out.append(&mut self.pending),
                 EventAction::Hide | EventAction::Fail => {
@@ -117,6 +120,7 @@ impl PassthroughStream {
                     forward_from = at;
                 }
             }
+            // The first failure is replaced by an error event, which has no request ID.
             if action == EventAction::Fail && !had_failed {
                 out.extend(stats.failure.as_ref().map(|error| self.observer.error(error, "")));
             }
@@ -156,6 +160,7 @@ impl PassthroughStream {
             return Ok(());
         }
 
+        // The terminal event is missing. That is an error, unless the observer can supply it.
         let end = if is_truncated { None } else { self.observer.missing_end() };
         let end = end.ok_or_else(|| Malformed::new("the upstream ended its stream before its last event"))?;
         push(out, end);

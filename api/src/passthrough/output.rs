@@ -1,5 +1,7 @@
 //! Accumulates the output of a Responses API stream. The terminal event repeats the whole output, so the gateway needs
 //! a copy of the output to write that event when it truncates the stream.
+//!
+//! An item is one element of the output: a message, a piece of reasoning or a tool call.
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -22,6 +24,7 @@ pub(super) struct Output {
 }
 
 impl Output {
+    /// Starts an item, on `response.output_item.added`.
     pub(super) fn begin(&mut self, item: &RawValue) {
         self.text.clear();
         self.current = self.retain_item(item);
@@ -36,6 +39,7 @@ impl Output {
         }
     }
 
+    /// Replaces the item in progress with its complete form, on `response.output_item.done`.
     pub(super) fn finish(&mut self, item: &RawValue) {
         self.current = None;
         self.text = String::new();
@@ -43,7 +47,8 @@ impl Output {
         self.done.extend(item);
     }
 
-    /// The output as a JSON array, with the item in progress marked as incomplete.
+    /// The output as a JSON array, with the item in progress marked as incomplete. That item is left out unless it has
+    /// text.
     pub(super) fn so_far(&self) -> Bytes {
         if !self.is_within_limit() {
             return Bytes::from_static(b"[]");

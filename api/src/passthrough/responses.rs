@@ -34,6 +34,7 @@ pub(crate) struct ResponsesObserver {
     initial_response: Bytes,
     /// The sequence number for an event that the gateway generates. Some servers do not number their events.
     next_sequence: u64,
+    /// A copy of the output so far, which such a terminal event must repeat.
     output: Output,
 }
 
@@ -85,6 +86,7 @@ impl StreamObserver for ResponsesObserver {
         EventAction::Pass
     }
 
+    /// A stream without its terminal event cannot be completed, because only that event has the usage.
     fn missing_end(&self) -> Option<Bytes> {
         None
     }
@@ -96,6 +98,7 @@ impl StreamObserver for ResponsesObserver {
         encode_event("error", event.to_string().as_bytes())
     }
 
+    /// Builds a `response.incomplete` event from the first response object, the usage and the output so far.
     fn truncation_events(&self, usage: &Usage, reason: StopReason, stats: &ResponseStats) -> Bytes {
         let initial = if self.initial_response.is_empty() {
             let response = json!({"object": "response", "model": stats.response_model, "output": []});
@@ -177,6 +180,8 @@ impl Response<'_> {
     pub(super) fn record(&self, json: &[u8], stats: &mut ResponseStats) {
         stats.record_model(&self.model);
         stats.in_background = matches!(&*self.status, "queued" | "in_progress");
+        // Other endpoints, such as moderations, are read with this type too. Only an ID of the Responses API can be
+        // continued from.
         if stats.response_id.is_none() && self.id.starts_with("resp") {
             stats.response_id = Some(self.id.to_string());
         }
@@ -184,6 +189,7 @@ impl Response<'_> {
         if self.error.is_set {
             stats.fail(|| ApiError::from_event(json));
         }
+        // Only a failure is recorded here, so the reason why a response is incomplete is not passed.
         stats.record_stop(stop_reason(&self.status, None));
         if let Some(usage) = &self.usage {
             stats.usage = Some(usage.usage());

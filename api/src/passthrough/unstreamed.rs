@@ -20,6 +20,7 @@ use crate::wire::Wire;
 /// Records the stats of a complete response in format `wire`. A body in an unexpected format is accepted, but a
 /// truncated one is an error.
 pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Result<(), Malformed> {
+    // The fast path reads only the start and the end of the body. It returns false if that is not enough.
     if matches!(wire, Wire::ChatCompletions | Wire::Completions | Wire::Embeddings)
         && head_tail::record(body, stats)
     {
@@ -54,6 +55,7 @@ pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Resu
         }
         // Audio is not buffered, so there is nothing to parse.
         Wire::Speech => Ok(()),
+        // These formats have `model`, `usage` and `error` where the Responses API has them, so its type reads them.
         Wire::ImageGenerations
         | Wire::ImageEdits
         | Wire::ImageVariations
@@ -61,7 +63,8 @@ pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Resu
         | Wire::Compact => {
             serde_json::from_slice::<Response<'_>>(body).map(|response| response.record(body, stats))
         }
-        // The last three formats are always translated, and the translation reads their usage.
+        // These bodies are only checked for truncation. Counting tokens is free. The three embeddings formats are
+        // always translated, and the translation reads their usage.
         Wire::InputTokens
         | Wire::CountTokens
         | Wire::Tokenize

@@ -14,6 +14,7 @@ use crate::wire::Wire;
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "aws.anthropic",
+    // The formats are Anthropic's, except that Bedrock has its own for counting tokens.
     wire: |endpoint| match (anthropic::PROVIDER.wire)(endpoint) {
         Some(Wire::CountTokens) => Some(Wire::CountInvoke),
         wire => wire,
@@ -59,6 +60,7 @@ const BETAS: [&str; 17] = [
 /// Anthropic's name for Bedrock's `tool-search-tool` beta.
 const ADVANCED_TOOL_USE: &str = "advanced-tool-use-2025-11-20";
 
+/// Adapts a body in Anthropic's format to Bedrock.
 fn body(draft: &mut Draft, address: &Address<'_>) {
     draft.remove("model");
     draft.remove("stream");
@@ -99,6 +101,7 @@ fn requested_betas(client: &HeaderMap) -> Vec<&str> {
     values.flat_map(|value| value.split(',')).map(str::trim).collect()
 }
 
+/// The requested betas that Bedrock supports, under Bedrock's names and without duplicates.
 fn supported_betas<'a>(requested: &[&'a str]) -> Vec<&'a str> {
     let mut betas: Vec<&str> = Vec::new();
     for name in requested.iter().copied() {

@@ -21,6 +21,7 @@ pub(super) const PROVIDER: Provider = Provider {
     },
 };
 
+/// The format in which Google serves a client's endpoint, or `None` if it does not.
 fn wire(endpoint: Endpoint) -> Option<Wire> {
     if endpoint.is_chat() {
         Some(Wire::GenerateContent)
@@ -35,6 +36,7 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
     }
 }
 
+/// The URL path of a request. Except for a new cache, it ends in `models/MODEL:VERB`.
 fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
     if address.wire == Wire::CreateCache {
         return match (api(address.project, address.prefix), address.prefix) {

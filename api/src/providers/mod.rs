@@ -32,7 +32,8 @@ pub struct Provider {
     pub(crate) path: fn(&Address<'_>) -> Result<String, Untranslatable>,
     /// Additional headers to set. The argument is the client's headers, if they are forwarded.
     pub(crate) headers: fn(Option<&HeaderMap>) -> Vec<(HeaderName, HeaderValue)>,
-    /// Applies the provider's deviations from the wire format to the body.
+    /// Applies the provider's deviations from the wire format to the body. A `Draft` is a JSON object with pending
+    /// edits.
     pub(crate) body: fn(&mut Draft, &Address<'_>),
 }
 
@@ -55,11 +56,12 @@ pub fn provider(schema: Schema) -> &'static Provider {
 /// The inputs from which a provider builds the path and edits the body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Address<'a> {
+    /// The format in which the request is sent upstream.
     pub(crate) wire: Wire,
     pub(crate) model: &'a str,
-    /// `schema.version`
+    /// The API version, from `schema.version` in the AIServiceBackend.
     pub(crate) version: Option<&'a str>,
-    /// `schema.prefix`
+    /// The path prefix that replaces the provider's default, from `schema.prefix`.
     pub(crate) prefix: Option<&'a str>,
     /// The Google Cloud project, for providers that need one.
     pub(crate) project: Option<Project<'a>>,

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 /// A shorter body is scanned faster than it is indexed.
 const MIN_BODY_BYTES: usize = 4 << 10;
+/// The size from which a value counts as long.
 const MIN_VALUE_BYTES: usize = 128;
 /// Keeps the index below 1/8 of the body's size. Values that it has no room for are scanned again.
 const BODY_BYTES_PER_VALUE: usize = 8 * size_of::<LongValue>();
@@ -44,7 +45,7 @@ impl BodyIndex {
         self.body.length > 0
     }
 
-    /// Adds a value if it is long. An array or object is added after its contents.
+    /// Adds a value if it is long and the index has room. An array or object is added after its contents.
     #[expect(clippy::cast_possible_truncation, reason = "only bodies below 4 GiB are indexed")]
     pub(super) fn add(&mut self, Range { start, end }: Range<usize>, text_bytes: Option<usize>) {
         if end - start >= MIN_VALUE_BYTES && self.values.len() < self.body.length / BODY_BYTES_PER_VALUE {

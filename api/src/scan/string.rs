@@ -51,6 +51,7 @@ pub(super) fn measure_string(text: &[u8], start: usize) -> Option<(usize, Option
             _ => excess += 2,
         })
     })?;
+    // The 2 is for the quotes.
     Some((end, (!has_surrogates).then(|| end - start - 2 - excess)))
 }
 
@@ -66,8 +67,10 @@ fn is_valid(text: &[u8], block: &Block, mut on_unicode: impl FnMut(&[u8])) -> bo
     while unchecked != 0
         && is_escape(text, block.start + unchecked.trailing_zeros() as usize, &mut on_unicode)
     {
+        // This escape is valid, so clear its bit, which is the lowest one.
         unchecked &= unchecked - 1;
     }
+    // A bit that is still set in `unchecked` is an invalid escape.
     (unchecked | (controls(block.bytes) & block.inside)) == 0
 }
 
@@ -83,6 +86,7 @@ pub(crate) fn to_escape(text: &[u8]) -> impl Iterator<Item = usize> {
 
 /// The offsets of the bytes for which `mask` sets a bit.
 fn positions(text: &[u8], mask: impl Fn(u8x32) -> u32) -> impl Iterator<Item = usize> {
+    // `end` is the offset after the last loaded block. `found` has the bits of that block that are yet to be returned.
     let mut end = 0;
     let mut found = 0_u32;
     iter::from_fn(move || {
@@ -111,6 +115,8 @@ fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool)
         // In a run of backslashes, every second byte is escaped. Adding the first bit of a run that starts at an odd
         // position clears the run, which tells these runs from the others.
         let odd_starts = backslashes & !EVEN_BITS & !after_backslash;
+        // The sum keeps the runs that start at an even position. It overflows if a run that starts at an odd position
+        // reaches the end of the block. Such a run has an odd length, so it escapes the next block's first byte.
         let even_runs;
         (even_runs, carry) = odd_starts.overflowing_add(backslashes);
         // A run that starts at an even position escapes the bytes at odd positions, and the other way round.
@@ -135,7 +141,8 @@ fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool)
 
 /// The length of the leading pairs of blocks without quotes, backslashes and control characters.
 fn plain_prefix(text: &[u8]) -> usize {
-    // Flipping this bit puts the quote directly after the control characters, so one comparison finds both.
+    // Flipping this bit puts the quote directly after the control characters, so one comparison finds both. The quote,
+    // 0x22, becomes 0x20, and the control characters stay below 0x20.
     let bit = u8x32::splat(2);
     let quote = u8x32::splat(b'"' ^ 2);
     let backslash = u8x32::splat(b'\\');

@@ -9,6 +9,7 @@ use super::string::backslashes;
 /// surrogate.
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     let text = json.strip_prefix('"')?.strip_suffix('"')?;
+    // `done` is the offset in `text` up to which `decoded` is complete. It stays 0 if there is no escape.
     let mut decoded = String::new();
     let mut done = 0;
     for escape in backslashes(text.as_bytes()) {
@@ -29,6 +30,7 @@ pub(crate) fn text_bytes(json: &str) -> Option<u64> {
     let mut bytes = text.len();
     let mut done = 0;
     for escape in backslashes(text.as_bytes()) {
+        // A backslash before `done` is part of the previous escape, as in `\\`.
         if escape >= done {
             let (char, length) = escaped(&text[escape..])?;
             bytes -= length - char.len_utf8();

@@ -20,6 +20,7 @@ pub(crate) fn object<'a>(
     let start = after(bytes, skip_space(bytes, 0), b'{')?;
     let end = items_end(bytes, start, b'}', |name| {
         let (name_end, value) = member_value(bytes, name)?;
+        // The outer object takes one level.
         let end = value_end(bytes, value, MAX_DEPTH - 1, index)?;
 
         each(&text[name..name_end], &text[value..end]).map(|()| end)
@@ -31,6 +32,7 @@ pub(crate) fn object<'a>(
 fn value_end(text: &[u8], start: usize, depth: usize, index: &mut BodyIndex) -> Option<usize> {
     let literal = |word: &[u8]| text[start..].starts_with(word).then_some(start + word.len());
     match text.get(start)? {
+        // The index also stores a string's decoded length, which takes extra work to measure.
         b'"' if index.is_used() => {
             let (end, text_bytes) = measure_string(text, start)?;
             index.add(start..end, text_bytes);
@@ -90,6 +92,7 @@ fn number_end(text: &[u8], start: usize) -> Option<usize> {
         (count > 0).then_some(from + count)
     };
     let integer = after(text, start, b'-').unwrap_or(start);
+    // The integer part is a single 0, or digits that do not start with 0.
     let mut at = after(text, integer, b'0').or_else(|| digits_end(integer))?;
     if let Some(fraction) = after(text, at, b'.') {
         at = digits_end(fraction)?;

@@ -102,7 +102,8 @@ impl Deltas {
 }
 
 impl Reader<'_> {
-    /// Reads a choice of a Chat Completions or Completions chunk.
+    /// Reads a choice of a Chat Completions or Completions chunk. Compatible servers put reasoning and content into
+    /// different members, so all known ones are tried.
     fn choice(&mut self, choice: Node<'_>) {
         use TextKind::{Arguments, Plain, Signed};
         let lane = choice.index("index");
@@ -138,6 +139,7 @@ impl Reader<'_> {
         for part in candidate.at("content.parts").items() {
             let kind = if part.at("thought").json == b"true" { TextKind::Signed } else { TextKind::Plain };
             self.add(&lane, "text", kind, part.at("text"));
+            // Gemini streams each argument as a plain string, not as a piece of JSON, so its kind is not `Arguments`.
             for argument in part.at("functionCall.partialArgs").items() {
                 let path = argument.at("jsonPath").text();
                 self.add(&lane, &path, TextKind::Plain, argument.at("stringValue"));
@@ -148,7 +150,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads an event that has a `type`, as in Messages, Cohere, Responses, Realtime and transcriptions.
+    /// Reads an event that has a `type`, as in Messages, Cohere, Responses, Realtime and transcriptions. Anthropic's
+    /// types have underscores, Cohere's have hyphens, and OpenAI's have dots.
     fn typed_event(&mut self, event: Node<'_>, event_type: &str) {
         use TextKind::{Arguments, Plain, Signed};
         match event_type {
@@ -203,6 +206,7 @@ impl Reader<'_> {
         };
         let lane = event.item();
         let delta = event.at("delta");
+        // An audio delta is base64, not text.
         let is_audio = name.ends_with("audio");
         // One output item can have several content parts or summaries, and each is a text of its own.
         let name = format!("{name} {} {}", event.index("content_index"), event.index("summary_index"));
@@ -220,7 +224,8 @@ impl Reader<'_> {
         self.deltas.ends.push(ending);
     }
 
-    /// Adds `value` as a fragment, if it is a string that is not empty.
+    /// Adds `value` as a fragment, if it is a string that is not empty. `lane`, `name` and `kind` identify the text
+    /// that it continues.
     fn add(&mut self, lane: &str, name: &str, kind: TextKind, value: Node<'_>) {
         let text = value.text();
         if !text.is_empty() {
@@ -253,7 +258,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The lane of the output item that an event is about.
+    /// The lane of the output item that an event is about. It includes the response's ID, because a Realtime session
+    /// has many responses.
     fn item(self) -> String {
         let index = if self.at("output_index").json.is_empty() { "item_id" } else { "output_index" };
         self.index("response_id") + &self.index(index)

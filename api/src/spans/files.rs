@@ -1,4 +1,7 @@
 //! Finds the texts of files and forms.
+//!
+//! To visit a text is to pass it to the visitor, which returns replacements for parts of it. The resulting `Visited`
+//! has a `body` only if something was replaced.
 
 use super::{Span, Visited, Visitor, json, splice};
 use crate::form::Form;
@@ -32,6 +35,7 @@ pub(super) fn visit(file: &[u8], visitor: &mut Visitor<'_>) -> Visited {
         return Visited { body: None, has_unreadable: true };
     }
 
+    // Skip a byte order mark.
     let content = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
     let lines = || content.split(|byte| *byte == b'\n');
     let is_json_lines = !is_json(content) && lines().next().is_some_and(is_json);
@@ -59,6 +63,7 @@ fn visit_text(bytes: &[u8], visitor: &mut Visitor<'_>) -> Visited {
 
     // A line of a batch holds an API request or response, whose IDs and signatures must not change.
     let visited = match batch_line_id(bytes) {
+        // The empty list means that no string is skipped.
         Some(_) => json::visit_api(text, &[], visitor),
         None => json::visit_file(text, visitor),
     };

@@ -29,8 +29,11 @@ const MIN_LINE_CHARS: usize = 60;
 /// What the API says about a string's content.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
+    /// The string is text, although it may still be a data URL.
     Text,
+    /// The string is a file in base64.
     Base64,
+    /// The string may be either.
     Unknown,
 }
 
@@ -40,7 +43,7 @@ pub(super) struct InlineFile {
     pub(super) start: usize,
     /// The content, or `None` if it cannot be decoded.
     pub(super) bytes: Option<Vec<u8>>,
-    /// Whether content without readable text must be reported as unread.
+    /// Whether the string is certainly a file. If so, and its content is not text, it is reported as unreadable.
     pub(super) is_file: bool,
     /// Whether the string must also be read as it stands.
     pub(super) may_be_text: bool,
@@ -69,6 +72,8 @@ impl InlineFile {
             Encoding::Unknown if !text.contains(' ') => {
                 let bytes = client_base64::decode(text)?;
                 let is_file = !is_short && text.lines().next()?.len() >= MIN_LINE_CHARS;
+                // Line breaks, `-` and `_` are valid in some variants of base64, but also suggest a list or an
+                // identifier.
                 let may_be_text = is_short || client_base64::has_variant_characters(text);
                 Some(Self { start: 0, bytes: Some(bytes), is_file, may_be_text })
             }

@@ -70,6 +70,7 @@ pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Visi
         }
         Format::Foreign => std::str::from_utf8(body).ok().and_then(|text| json::visit_foreign(text, visitor)),
         Format::Form(content_type) => files::visit_form(content_type, body, visitor),
+        // `None` selects the fallback below.
         Format::File => None,
     };
     visited.unwrap_or_else(|| files::visit(body, visitor))
@@ -83,6 +84,7 @@ impl Visited {
         mut visit: impl FnMut(&'b [u8]) -> Self,
     ) -> Self {
         let mut all = Self::default();
+        // The offset in `body` up to which `all.body` is complete. Nothing is copied until a part changes.
         let mut copied = 0;
         for part in parts {
             let Self { body: new, has_unreadable } = visit(part);

@@ -40,7 +40,7 @@ pub struct TextBytes {
     pub bytes: u64,
 }
 
-/// A token count. Fractions are truncated, and values that are not numbers become `None`.
+/// A token count. Fractions are truncated, negative numbers become 0, and values that are not numbers become `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Count {
     /// The count, if the JSON value is a number.
@@ -91,7 +91,9 @@ impl<'de> Deserialize<'de> for Present {
 
 /// The value that `LenientVisitor` found. Booleans, arrays and objects are `Other`.
 enum Visited<'de, 'p> {
+    /// A string that is a slice of the input.
     Borrowed(&'de str),
+    /// A string in the parser's temporary buffer, such as one whose escapes were decoded.
     Transient(&'p str),
     Number(u64),
     Other,

@@ -22,8 +22,8 @@ const MAX_VALUE_BYTES: usize = 15;
 const DEFAULT_VALUES: [&str; 7] =
     ["auto", "default", "standard", "standard_only", "global", "not_available", "on_demand"];
 
-/// OpenAI's completion windows for background responses, and what their tokens cost in percent of the standard price.
-/// <https://developers.openai.com/api/docs/guides/background>
+/// OpenAI's completion windows, which say how long a background response may take, and what their tokens cost in
+/// percent of the standard price. <https://developers.openai.com/api/docs/guides/background>
 const COMPLETION_WINDOWS: [(&str, u64); 2] = [("2h", 70), ("8h", 60)];
 
 /// The value of a billing term. It is stored inline, because it is parsed from every stream event.
@@ -43,8 +43,8 @@ pub struct BillingTerms {
 }
 
 impl BillingTerms {
-    /// The terms that are billed if these were requested. A completion window counts as a service tier, but a response
-    /// reports the standard tier for it.
+    /// The terms that are billed if `self` was requested and the response has `reported`. The reported terms apply,
+    /// with one exception: a response reports the standard tier for a completion window, so a requested window is kept.
     #[must_use]
     pub fn billed(self, reported: Option<Self>) -> Self {
         let Some(mut billed) = reported else { return self };

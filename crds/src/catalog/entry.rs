@@ -1,5 +1,8 @@
 //! A catalog entry: the prices and limits of a model, starting on a given date. It serializes as a PriceList entry, so
 //! `resources/price_list.rs` documents the fields.
+//!
+//! "Tier" has two meanings here, as in a PriceList. `tiers` are the prices for long inputs, and `service_tiers` are the
+//! prices of named services such as `batch` or `flex`.
 
 use std::collections::BTreeMap;
 
@@ -41,6 +44,7 @@ pub(super) struct Entry {
     pub(super) on_disconnect: Option<OnDisconnect>,
 }
 
+/// Some hours of the week, in UTC, in which the token prices are multiplied by `factor`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct OffPeak {
@@ -68,6 +72,7 @@ pub(super) struct LongInput {
     pub(super) per_million_tokens: PriceMap,
 }
 
+/// A service tier or regional surcharge. It has either a `factor` for the standard prices, or prices of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(super) struct ServiceTier {
     pub(super) name: String,
@@ -101,7 +106,7 @@ impl TokenPrices {
         Self { tiers: tiers.collect(), per_million_tokens }
     }
 
-    /// Whether both have the same input price and the same output price.
+    /// Whether both have the same input price and the same output price. Only the base prices are compared.
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
         ["input", "output"]
             .into_iter()
@@ -190,6 +195,7 @@ impl Entry {
     pub(super) fn complete(&mut self, other: &Self) {
         self.context_window = self.context_window.max(other.context_window);
         self.max_output_tokens = self.max_output_tokens.max(other.max_output_tokens);
+        // `true` wins over `false`, and both win over `None`.
         self.hidden_reasoning = self.hidden_reasoning.max(other.hidden_reasoning);
         fill(&mut self.per_thousand_calls, &other.per_thousand_calls);
         // The remaining values depend on the base prices, so they are copied only if both entries have the same ones.

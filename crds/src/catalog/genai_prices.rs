@@ -1,5 +1,8 @@
 //! Reads the JSON data of genai-prices: <https://github.com/pydantic/genai-prices>. The format is that of the types in
 //! its Python package, version 0.4.
+//!
+//! In its keys, `mtok` means per million tokens and `kcount` per thousand. A price variant overrides some of a model's
+//! prices under a condition, such as a service tier. Days are `YYYY-MM-DD`, so they can be compared as text.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -36,6 +39,7 @@ type Prices = Map<String, Value>;
 pub(super) fn read(providers: &[Value], today: &str) -> Import {
     let mut import = Import::default();
     for provider in providers {
+        // Vendor names have no hyphens, so `x-ai` becomes `xai`.
         let id = provider["id"].as_str().unwrap_or_default().replace('-', "");
         let vendor = Vendor::ALL.into_iter().find(|(_, name, _)| *name == id).map(|(vendor, ..)| vendor);
         for model in list(&provider["models"]) {
@@ -73,6 +77,7 @@ fn read_entry(vendor: Vendor, id: &str, model: &Value, day: &str) -> Option<Entr
     let mut service_tiers = Vec::new();
     for name in tier_names {
         let prices = variant_prices(standard, variants, name, day);
+        // A service tier is listed only if its prices differ from the standard ones.
         if let Some(own) = token_prices(vendor, id, &prices)
             && own != tokens
         {
@@ -172,6 +177,8 @@ fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices
     let has = |key: &str| prices.get(key).is_some_and(|price| !price.is_null());
     // The prices by the input length above which they apply. Length 0 has the base prices.
     let mut steps: BTreeMap<u32, PriceMap> = BTreeMap::new();
+    // A model without any price is free. Any other needs an input price, must not bill video output, which a PriceList
+    // cannot express, and needs an audio price if it is an audio model.
     if prices.values().all(Value::is_null) {
         // For resellers, missing prices usually mean that they are unknown.
         let is_free = id.ends_with(":free") || !matches!(vendor, Vendor::OpenRouter | Vendor::Together);
@@ -187,6 +194,7 @@ fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices
     }
     for (key, name) in TOKEN_KEYS.into_iter().filter(|(key, _)| has(key)) {
         let price = &prices[key];
+        // A price is a number, or an object with a `base` and with `tiers` for long inputs.
         let base = price_text(price.get("base").unwrap_or(price))?;
         steps.entry(0).or_default().insert(name.to_owned(), base);
 
@@ -214,6 +222,7 @@ fn patterns(clause: &Value) -> Vec<String> {
             patterns(first)
         }
         ("contains", _) if text == "moderation" => vec!["*moderation*".to_owned()],
+        // `ends_with` and `contains` are narrowed to the names that start with the text.
         ("equals" | "ends_with", _) => vec![text.trim_start_matches('/').to_owned()],
         ("starts_with" | "contains", _) if !text.is_empty() => vec![format!("{text}*")],
         ("regex", _) => dated_patterns(text).unwrap_or_default(),

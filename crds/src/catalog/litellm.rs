@@ -85,6 +85,7 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
     // Except at resellers, a further slash marks a region, an image size or a commitment.
     let is_plain =
         !name.contains('/') || matches!(vendor, Vendor::Groq | Vendor::Together | Vendor::OpenRouter);
+    // A transcription model without token prices is billed by the length of the audio.
     if model["mode"] == "audio_transcription" && model["input_cost_per_token"].is_null() {
         let price = decimal(model["input_cost_per_second"].as_f64()? * 60.0)?;
         if price == "0" || !is_plain {
@@ -134,6 +135,7 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
         per_thousand_calls,
         context_window: super::limit(&model["max_input_tokens"]),
         max_output_tokens: if is_chat { super::limit(&model["max_output_tokens"]) } else { None },
+        // A model that can reason may bill reasoning that it does not stream. `None` means that this is unknown.
         hidden_reasoning: if is_chat && (can_reason || is_flag_reliable) { Some(can_reason) } else { None },
         off_peak: off_peak(model).unwrap_or_default(),
         tokens,
@@ -156,6 +158,7 @@ fn off_peak(model: &Value) -> Option<Vec<OffPeak>> {
     for window in pricing.get("windows")?.as_array()? {
         let weekdays: Vec<u8> = serde_json::from_value(window["weekdays"].clone()).ok()?;
         let hours = &window["hours_utc"];
+        // `hours_utc` is one range such as `16:00-00:00`, or a list of them.
         for range in hours.as_array().map_or(std::slice::from_ref(hours), Vec::as_slice) {
             let (from, until) = range.as_str()?.split_once('-')?;
             let from_hour = hour(from)?;
@@ -185,6 +188,7 @@ fn token_prices(model: &Map<String, Value>) -> Option<BTreeMap<&'static str, Tok
     for (key, price) in model.iter().filter(|(_, price)| !price.is_null()) {
         let Some((kind, over, tier)) = parse_key(key) else { continue };
         let prices = tiers.entry(tier).or_default().entry(over).or_default();
+        // Convert the price per token to a price per million tokens.
         prices.insert(kind.to_owned(), decimal(price.as_f64()? * 1e6)?);
     }
     tiers.retain(|_, steps| steps.get(&0).is_some_and(|base| base.contains_key("input")));

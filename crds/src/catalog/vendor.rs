@@ -56,7 +56,8 @@ impl Vendor {
         name
     }
 
-    /// Source: <https://openrouter.ai/docs/api-reference/streaming#stream-cancellation>
+    /// What the vendor does after a disconnect, or `None` if that is unknown. Source:
+    /// <https://openrouter.ai/docs/api-reference/streaming#stream-cancellation>
     pub(super) const fn on_disconnect(self) -> Option<OnDisconnect> {
         match self {
             Self::OpenAi

@@ -12,7 +12,8 @@ use crate::snapshot::{Aws, AwsFederation, AwsKeys, AwsSource, Sensitive};
 /// The Secret key that holds the AWS credentials file.
 const SECRET_KEY: &str = "credentials";
 
-/// Returns `None` and reports a problem if the credentials are invalid.
+/// Compiles the credentials of the policy `loaded`. Returns `None` if there are none, and also reports a problem if
+/// they are invalid.
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -21,6 +22,8 @@ pub(super) fn read(
 ) -> Option<Aws> {
     let AwsCredentials { region, credentials_file, oidc_exchange_token } = credentials?;
     let source = match (credentials_file, oidc_exchange_token) {
+        // Without explicit credentials, the node's own AWS identity is used. A tenant, which is a namespace that is not
+        // one of the platform's, must not use it.
         (None, None) if index.is_tenant(loaded) => {
             problems.push(loaded.problem("spec.awsCredentials", "", super::tenants::OWN_CREDENTIALS));
             return None;
@@ -45,11 +48,12 @@ pub(super) fn read(
             return None;
         }
     };
+    // Without a service name, requests are signed for Bedrock.
     Some(Aws { region: region.clone(), service: None, source })
 }
 
-/// Reads the keys of `profile` from an AWS CLI credentials file, or from a config file (section `profile NAME`).
-/// Errors never quote the file, because its content is secret.
+/// Reads the keys of `profile` from an AWS CLI credentials file, or from a config file (section `profile NAME`). Errors
+/// never quote the file, because its content is secret. An error completes the phrase "expected …".
 pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
     let mut found = false;
     let mut in_profile = false;

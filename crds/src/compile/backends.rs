@@ -1,4 +1,7 @@
 //! Compiles AIServiceBackends and InferencePools into backends.
+//!
+//! Three things are called a backend here. An AIServiceBackend sets the API, and refers to an address such as Envoy
+//! Gateway's Backend resource. The snapshot's `Backend` type is the compiled result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,6 +25,7 @@ use crate::snapshot::{Backend, BetaFilter, Egress, ResourceName};
 /// A backend whose egress (direct or through a proxy) is not resolved yet.
 #[derive(Debug)]
 pub(super) struct PreparedBackend<'a> {
+    /// The AIServiceBackend or InferencePool, on which problems are reported.
     pub(super) loaded: &'a Loaded,
     backend: Backend,
     edits: Edits,
@@ -33,6 +37,7 @@ pub(super) struct PreparedBackend<'a> {
 #[derive(Debug)]
 pub(super) struct UsableBackend {
     pub(super) backend: Arc<Backend>,
+    /// The backend's header and body mutations.
     pub(super) edits: Edits,
     /// Whether the Backend sets `fallback: true`, which lowers its default priority.
     pub(super) fallback: bool,
@@ -83,7 +88,8 @@ pub(super) fn target(route: &Loaded, reference: &BackendRef) -> ResourceName {
     ResourceName::new(namespace, &*reference.name)
 }
 
-/// The name of the referenced object in the backend table.
+/// The name of the referenced object in the backend table. A pool's name is changed by `pool_name`, so that it cannot
+/// collide with that of an AIServiceBackend.
 pub(super) fn backend_name(route: &Loaded, reference: &BackendRef) -> ResourceName {
     let target = target(route, reference);
     if reference.kind.is_some() { pool_name(&target) } else { target }
@@ -99,6 +105,8 @@ fn has_valid_policy(loaded: &Loaded, auth: Option<&BackendAuth>, problems: &mut 
     !is_invalid
 }
 
+/// Prepares one AIServiceBackend, whose BackendSecurityPolicy is `auth`. Returns `None` if it must be disabled. It does
+/// not return early for invalid mutations or addresses, so that its other problems are reported too.
 fn prepare_one<'a>(
     upstreams: &UpstreamResolver<'_, '_>,
     entry: Entry<'a, AiServiceBackendSpec>,
@@ -123,6 +131,7 @@ fn prepare_one<'a>(
     if let Err(expected) = &upstream {
         problems.push(loaded.problem("spec.backendRef", excerpt(&backend_ref.name), expected.clone()));
     }
+    // `inline` has the `apiKey` of the short form, which configuration files allow instead of a policy.
     let auth = match (&loaded.inline().api_key, auth) {
         (Some(_), Some(_)) => {
             let expected = "either apiKey or a BackendSecurityPolicy, not both (the backend is disabled)";
@@ -147,7 +156,8 @@ fn prepare_one<'a>(
     Some(PreparedBackend { loaded, backend, edits: edits?, fallback: prepared.fallback })
 }
 
-/// Reads the annotation that selects one of OpenAI's two APIs.
+/// Reads the annotation that selects one of OpenAI's two APIs. Returns true if requests must use Chat Completions, even
+/// if the upstream has the Responses API.
 fn is_chat_only(loaded: &Loaded, schema: Schema, problems: &mut Vec<Problem>) -> bool {
     const API: &str = "tollgate.dev/openai-api";
     let is_chat_only = choice(loaded, API, &[("auto", false), ("chat", true)], problems);

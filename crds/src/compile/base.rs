@@ -6,6 +6,8 @@
 //! ```
 //!
 //! Each step uses the output of earlier steps and appends to one list of problems.
+//!
+//! A tenant is a Kubernetes namespace that is not one of the platform's namespaces, and is isolated from the others.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -49,6 +51,7 @@ impl Base {
         tenants: HashSet<String>,
         mut problems: Vec<Problem>,
     ) -> Self {
+        // `routing` is a partial snapshot, which is completed below.
         let routing = compile_routing(&mut index, tenants, &mut problems);
         let prices = Arc::new(quota::compile_prices(&index, &mut problems));
 
@@ -73,6 +76,7 @@ impl Base {
 
         let reach = Reach::new(&index, &snapshot);
         Self {
+            // The references record which Secrets, ConfigMaps, Services and similar objects were looked up.
             snapshot: Snapshot { references: index.into_references(), ..snapshot },
             budgets,
             reach,
@@ -94,12 +98,13 @@ fn with_service_backends(backends: &[Arc<Backend>], guardrails: &[Arc<Guardrail>
     all.into()
 }
 
-/// Compiles the listeners, routes, backends and token issuers.
+/// Compiles the listeners, routes, backends and token issuers. `with_consumers` are the tenants that have a Consumer.
 fn compile_routing(
     index: &mut Index<'_>,
     with_consumers: HashSet<String>,
     problems: &mut Vec<Problem>,
 ) -> Snapshot {
+    // These two steps change the index: they disable the targets of policies that cannot be enforced.
     let access_policies = security::compile(index, problems);
     let client_policies = client_traffic::compile(index, problems);
     let index = &*index;
@@ -110,6 +115,7 @@ fn compile_routing(
     let mcp_routes = attach::routes(index, &index.mcp_routes, &gateways, problems);
 
     let upstreams = UpstreamResolver::new(index, problems);
+    // A backend's egress, which is direct or through a proxy, depends on the Gateways whose routes use it.
     let prepared = backends::prepare(index, &upstreams, problems);
     let mut egress_by_backend = egress::by_backend(&routes, &prepared, problems);
     let usable = prepared.into_iter().map(|(name, prepared)| {
@@ -118,6 +124,7 @@ fn compile_routing(
     });
     let usable: BTreeMap<_, _> = usable.collect();
 
+    // `table` gets the rules of all route kinds and the matches by model. `http`, below, gets the matches by URL path.
     let mut table = TableBuilder::default();
     let context = rules::Context {
         index,

@@ -1,4 +1,5 @@
-//! Compiles BillingAccounts. An invalid one is left out.
+//! Compiles BillingAccounts. Each names a provider account whose cost reports are read with an admin key and compared
+//! with the ledger. An invalid one is left out.
 
 use std::sync::Arc;
 
@@ -41,6 +42,7 @@ pub(super) fn compile(
             continue;
         }
 
+        // This is only a warning. Bypass is cost that the provider reports and the gateway has not seen.
         if covered.is_empty() && !backends.is_empty() {
             let expected =
                 "the backends that this account pays for (none matches, so all its cost counts as bypass)";
@@ -70,6 +72,7 @@ fn account(
     };
     let url = url.as_deref().unwrap_or(own_url);
 
+    // A tenant is a namespace that is not one of the platform's.
     if index.is_tenant(loaded) {
         let expected = "a namespace that is listed in platformNamespaces";
         problems.push(loaded.problem("metadata.namespace", excerpt(&loaded.name.namespace), expected));
@@ -89,6 +92,7 @@ fn account(
         }
     };
     let qualify = |name: &Pattern| covers::qualified(&loaded.name.namespace, name);
+    // Without a list of backends, the account covers all backends of its vendor.
     let scope = match backends {
         Some(names) => BackendScope::Names(names.iter().map(qualify).collect()),
         None => BackendScope::Vendors(vec![vendor]),

@@ -1,4 +1,7 @@
 //! Loads listener TLS certificates and resolves references to Secrets.
+//!
+//! A `String` error describes what was expected, such as "a Secret of the core group". The caller reports it as a
+//! problem of the field that holds the reference.
 
 use std::sync::Arc;
 
@@ -51,6 +54,7 @@ pub(super) fn read(
     Some(found)
 }
 
+/// Loads the certificate chain and private key in one Secret of the Gateway `loaded`.
 fn certificate(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -89,6 +93,7 @@ pub fn certified_key(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, (&'
     let certified = CertifiedKey::new(chain, key);
     match certified.keys_match() {
         Ok(()) => Ok(certified),
+        // rustls could not parse the certificate, so the keys are compared in another way.
         Err(Error::InvalidCertificate(CertificateError::Other(_))) if contains_public_key(&certified) => {
             Ok(certified)
         }
@@ -123,6 +128,7 @@ pub(super) fn read_key<'a>(
     key: &str,
     problems: &mut Vec<Problem>,
 ) -> Result<(&'a Loaded, String, String), String> {
+    // The empty group is Kubernetes' core API group.
     match (group, kind) {
         ("", "ConfigMap") => {
             let map = index.config_map(name)?;
@@ -193,6 +199,7 @@ pub(super) fn secret<'a>(
     }
 
     let target = ResourceName::new(namespace.as_ref().map_or(from.namespace, |namespace| namespace), &**name);
+    // The empty string is the core API group.
     grants::check(index, from, "", "Secret", &target)?;
     index.secret(&target)
 }

@@ -1,5 +1,5 @@
-//! Compiles ClientTrafficPolicies into settings of listeners. A policy that identifies clients and cannot be enforced
-//! disables its targets.
+//! Compiles ClientTrafficPolicies into settings of listeners. If a policy sets client certificates or client IP
+//! detection and cannot be enforced, its targets are disabled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,12 +22,15 @@ pub(super) struct ClientPolicies {
     by_target: BTreeMap<Target, ClientSettings>,
 }
 
+/// What one policy sets on a listener.
 #[derive(Clone, Debug)]
 struct ClientSettings {
     max_body_bytes: Option<u64>,
     address_detection: Option<AddressDetection>,
     health_path: Option<String>,
+    /// The changes of `headers.earlyRequestHeaders`.
     early_headers: Option<Arc<EarlyHeaders>>,
+    /// How client certificates are checked.
     validation: Option<Arc<ClientValidation>>,
 }
 
@@ -59,6 +62,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Cli
                 Ok(target) => {
                     policies.by_target.insert(target, settings.clone());
                 }
+                // `part` is the invalid field within the reference, such as `.name`.
                 Err((part, expected)) => {
                     problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
                     disable_targets(index, loaded);
@@ -109,6 +113,7 @@ impl ClientSettings {
 }
 
 /// Disables the targets of a policy that cannot be enforced, if the policy restricts who may connect.
+/// `RejectedPolicy::read` returns `None` for any other policy.
 fn disable_targets(index: &mut Index<'_>, loaded: &Loaded) {
     if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
         index.disable_targets(&loaded.name.namespace, &rejected);
@@ -157,6 +162,7 @@ fn read(
     })
 }
 
+/// Compiles how the client's IP address is found. Returns `None` if a trusted range is invalid.
 fn address_detection(
     loaded: &Loaded,
     ClientIpDetection { x_forwarded_for, custom_header }: &ClientIpDetection,
@@ -174,6 +180,7 @@ fn address_detection(
         Some(ForwardedFor { num_trusted_hops: Some(hops), .. }) => {
             Some(AddressDetection::Hops(*hops as usize))
         }
+        // With no trusted proxies, the client's address is that of the socket.
         Some(_) | None => Some(AddressDetection::Hops(0)),
     }
 }
@@ -191,6 +198,7 @@ fn resolve_target(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> 
     Ok(target)
 }
 
+/// Reads `bufferLimit` as the max size of a request body. Returns `None` if it is unset or invalid.
 fn max_body_bytes(
     loaded: &Loaded,
     connection: &ClientConnection,

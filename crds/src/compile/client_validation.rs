@@ -30,11 +30,13 @@ pub(super) struct InvalidValidation;
 pub(super) struct Reader<'a, 'i> {
     pub(super) index: &'a Index<'i>,
     pub(super) loaded: &'a Loaded,
+    /// The field path of the settings in the resource `loaded`, such as `spec.tls.clientValidation`.
     pub(super) path: String,
     pub(super) problems: &'a mut Vec<Problem>,
 }
 
-/// The validation that a Gateway sets for its listener number `i`, with the path of that field.
+/// The validation that a Gateway sets for its listener number `i`, with the path of that field. The listener's own
+/// setting comes first, then the Gateway's for that port, then the Gateway's default.
 pub(super) fn find<'s>(
     gateway: &'s GatewaySpec,
     i: usize,
@@ -79,6 +81,8 @@ impl Reader<'_, '_> {
             crl,
         } = spec;
 
+        // The mode decides two things. The `Require` modes make a certificate mandatory, and only the `Verify` modes
+        // refuse an invalid one.
         let mode = mode.unwrap_or(if *optional { VerifyIfGiven } else { RequireAndVerify });
         let accepts_invalid = matches!(mode, Request | RequireAny);
         // A mode that accepts unverified certificates needs no CA.
@@ -88,6 +92,8 @@ impl Reader<'_, '_> {
             self.trust(ca_certificate_refs, crl.as_ref())?
         };
 
+        // Hashes of public keys (SPKI) and of whole certificates go into one list, because a match with either is
+        // enough.
         let mut hashes = self.hashes("spkiHashes", spki_hashes, |text| BASE64_STANDARD.decode(text).ok())?;
         hashes.extend(self.hashes("certificateHashes", certificate_hashes, |text| {
             hex::decode(text.replace(':', "")).ok()
@@ -127,6 +133,7 @@ impl Reader<'_, '_> {
         Ok(ClientValidation { authorities, verifier: Some(verifier), ..ClientValidation::default() })
     }
 
+    /// Adds the certificate revocation lists (CRLs), if there are any.
     fn with_revocations(
         &mut self,
         builder: ClientCertVerifierBuilder,
@@ -163,6 +170,7 @@ impl Reader<'_, '_> {
         let own = &self.loaded.name.namespace;
         let target = ResourceName::new(namespace.as_deref().unwrap_or(own), &**name);
         let from = Referrer::new(self.loaded.group(), self.loaded.kind, own);
+        // A reference to another namespace needs a ReferenceGrant.
         grants::check(self.index, from, group, kind, &target)?;
         let (holder, field, text) =
             certificates::read_key(self.index, group, kind, &target, key, self.problems)?;

@@ -28,6 +28,7 @@ use crate::snapshot::{
 pub(super) enum BackendAuth {
     Usable {
         configured: Box<ConfiguredCredential>,
+        /// Lets a client send its own upstream credential in a header.
         credential_override: Option<CredentialOverride>,
     },
     /// The policy is invalid, and its problems have been reported.
@@ -46,6 +47,7 @@ pub(super) enum ConfiguredCredential {
 
 /// Compiles every policy and keys the result by target backend.
 pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMap<ResourceName, BackendAuth> {
+    // The targets of policies that failed schema validation are entered first, so no other policy can enable them.
     let unusable = index.without_credential.iter().map(|name| (name.clone(), BackendAuth::Unusable));
     let mut by_backend: BTreeMap<ResourceName, BackendAuth> = unusable.collect();
     for policy in index.security_policies.iter() {
@@ -53,6 +55,7 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMa
         for (i, target) in policy.spec.target_refs.iter().enumerate() {
             let field = format!("spec.targetRefs[{i}]");
             let name = ResourceName::new(&*policy.loaded.name.namespace, &*target.name);
+            // A target is an AIServiceBackend or an InferencePool.
             let (exists, backend) = if &*target.group == AI_GROUP {
                 (index.service_backends.find(&name).is_some(), name.clone())
             } else {
@@ -83,6 +86,7 @@ pub(super) fn inline_key(schema: Schema, key: &Sensitive) -> BackendAuth {
     } else {
         CredentialKind::ApiKey
     };
+    // A backend's keys are numbered from 1, and the short form has only one.
     let credential = Credential { kind, keys: vec![ApiKey { number: 1, secret: key.clone() }] };
     BackendAuth::Usable {
         configured: Box::new(ConfiguredCredential::Key(credential)),
@@ -90,6 +94,7 @@ pub(super) fn inline_key(schema: Schema, key: &Sensitive) -> BackendAuth {
     }
 }
 
+/// Compiles the credential that the policy's type selects. It is unusable if that or its override is invalid.
 fn compile_policy(
     index: &Index<'_>,
     policy: index::Entry<'_, BackendSecurityPolicySpec>,
@@ -176,7 +181,8 @@ fn default_override_header(policy_type: PolicyType) -> &'static str {
     }
 }
 
-/// Returns `Err` if the override is invalid and falling back to the configured credential would be wrong.
+/// Compiles `credentialOverride`, with which a client sends its own upstream credential. Returns `Err` if it is
+/// invalid. The unsupported `fromDynamicMetadata` is only ignored if it may fall back to the configured credential.
 fn read_override(
     loaded: &Loaded,
     source: Option<&CredentialSource>,

@@ -14,7 +14,9 @@ use crate::snapshot::HeaderEdits;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Edits {
     headers: HeaderEdits,
+    /// The body fields to set, each with its value as JSON text.
     set_fields: Vec<(String, String)>,
+    /// The body fields to remove.
     remove_fields: Vec<String>,
 }
 
@@ -74,6 +76,7 @@ fn merge_level<N: Clone + PartialEq, V: Clone>(
     let inherited = lower_set.iter().filter(|(name, _)| !is_in_upper(name));
     let set: Vec<(N, V)> = upper_set.iter().chain(inherited).cloned().collect();
 
+    // A name is removed only if the merged result does not set it.
     let mut remove: Vec<N> = Vec::new();
     for name in upper_remove.iter().chain(lower_remove) {
         if !set.iter().any(|(other, _)| other == name) && !remove.contains(name) {
@@ -113,8 +116,8 @@ fn read_headers(
     edits
 }
 
-/// Marks an operator's header as sensitive, which removes its value from errors, unless it is known to be no
-/// credential.
+/// Marks a configured header as sensitive, which keeps its value out of error messages. Only the headers that never
+/// hold a credential stay unmarked.
 pub(super) fn marked_as_secret(name: HeaderName, mut value: HeaderValue) -> (HeaderName, HeaderValue) {
     const PUBLIC: [&str; 7] = [
         "accept",

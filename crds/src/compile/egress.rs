@@ -77,12 +77,14 @@ fn read_credentials(
 }
 
 /// Resolves each backend's egress from its annotation, or else from the Gateways whose routes use it. If the Gateways
-/// disagree, the first proxy applies, so that no traffic bypasses a configured proxy.
+/// disagree, the first proxy applies, so that no traffic bypasses a configured proxy. The egress says whether the
+/// backend is reached directly or through a proxy.
 pub(super) fn by_backend(
     routes: &[AttachedRoute<'_>],
     prepared: &BTreeMap<ResourceName, PreparedBackend<'_>>,
     problems: &mut Vec<Problem>,
 ) -> BTreeMap<ResourceName, Egress> {
+    // For each backend, the setting of every Gateway that uses it. `None` is a Gateway without a proxy.
     let mut proxies_by_backend: BTreeMap<ResourceName, Vec<&Option<Proxy>>> = BTreeMap::new();
     for route in routes {
         for reference in route.spec.rules.iter().flat_map(|rule| &rule.backend_refs) {
@@ -115,6 +117,7 @@ pub(super) fn by_backend(
     egress
 }
 
+/// Reads a backend's `PROXY_ANNOTATION`. Returns `None` if it is missing or invalid.
 fn backend_override(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<Egress> {
     let own = loaded.metadata().annotations.get(PROXY_ANNOTATION)?;
     match own.as_str() {

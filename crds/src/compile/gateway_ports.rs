@@ -1,5 +1,5 @@
-//! The node ports behind the Services of single Gateways. Each listener port of a Gateway gets a port of its own on all
-//! nodes, which is how a node tells the Gateways apart.
+//! Assigns ports to the Gateways that have a Kubernetes Service of their own. For each listener port of such a Gateway,
+//! all nodes open one port, called its node port here. That is how a node tells the Gateways apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::snapshot::ResourceName;
 
-/// A tenant gets at most one in this many ports of the range.
+/// A tenant, which is a namespace that is not one of the platform's, gets at most an eighth of the range.
 const TENANT_SHARE: usize = 8;
 
 /// The assigned ports. They are stored, so that they are the same in all clusters and survive restarts.
@@ -33,7 +33,8 @@ impl GatewayPorts {
         self.assigned.get(&gateway.to_string())?.get(&port).copied()
     }
 
-    /// Frees the ports that are not `wanted`, and assigns the missing ones while there are any.
+    /// Frees the ports that are not `wanted`, which lists the listener ports of each Gateway, and assigns the missing
+    /// ones. A port stays unassigned if the range is full or its tenant has reached its limit.
     pub fn assign(&mut self, wanted: &BTreeMap<String, BTreeSet<u16>>, is_tenant: impl Fn(&str) -> bool) {
         self.free_unwanted(wanted);
 

@@ -32,7 +32,8 @@ struct KeyFile {
     token_uri: Option<String>,
 }
 
-/// Returns `None` and reports a problem if the credentials are invalid.
+/// Compiles the credentials of the policy `loaded`. Returns `None` if there are none, and also reports a problem if
+/// they are invalid.
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -53,6 +54,8 @@ pub(super) fn read(
             let federation = federation(index, loaded, project_name, config, problems)?;
             GoogleAccount::Federated(Box::new(federation))
         }
+        // Without explicit credentials, the node's own Google identity is used. A tenant, which is a namespace that is
+        // not one of the platform's, must not use it.
         (None, None) if index.is_tenant(loaded) => {
             problems.push(loaded.problem("spec.gcpCredentials", "", super::tenants::OWN_CREDENTIALS));
             return None;
@@ -62,6 +65,8 @@ pub(super) fn read(
     Some(Google { project: project_name.clone(), region: region.clone(), account })
 }
 
+/// Compiles Workload Identity Federation, which exchanges an OIDC token for a Google access token. `project` is the one
+/// in which models are called, and the pool's project is `project_id`.
 fn federation(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -103,7 +108,8 @@ fn federation(
     Some(GoogleFederation { audience, client, service_account })
 }
 
-/// Parses a service account key file. Errors never quote the file, because its content is secret.
+/// Parses a service account key file. Errors never quote the file, because its content is secret. An error completes
+/// the phrase "expected …".
 pub fn account(file: &str) -> Result<ServiceAccount, String> {
     let file: KeyFile = serde_json::from_str(file).map_err(|error| {
         let position = format!("line {}, column {}", error.line(), error.column());

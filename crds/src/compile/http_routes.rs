@@ -46,7 +46,8 @@ impl HttpTableBuilder {
         self.entries.push(entry);
     }
 
-    /// Returns a candidate for the backend. Candidates with the same backend name share the first `Backend` value.
+    /// Returns a candidate, which is a backend with its settings in one rule. Candidates with the same backend name
+    /// share the first `Backend` value.
     pub(super) fn candidate(&mut self, backend: Backend, weight: u32) -> Candidate {
         let backend = self.backends.entry(backend.name.clone()).or_insert_with(|| Arc::new(backend));
         Candidate {
@@ -66,7 +67,8 @@ impl HttpTableBuilder {
     }
 }
 
-/// Compiles a route's rules. All route kinds share one sequence of rule indexes, which budgets refer to.
+/// Compiles a route's rules. All route kinds share one sequence of rule indexes, which budgets refer to. The rules go
+/// into `table`, and the matches that lead to them into `http`.
 pub(super) fn compile(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_, HttpRouteSpec>,
@@ -89,6 +91,7 @@ pub(super) fn compile(
         let conditions = read_matches(loaded, &rule_field, matches, problems);
         let rule_filters = Filters::read(loaded, &rule_field, filters, problems);
         let mut candidates = Vec::new();
+        // The header changes of each candidate, in the same order.
         let mut candidate_changes = Vec::new();
         // Invalid backends keep their weight, and that fraction of the requests gets an error.
         let mut invalid_weight = 0;
@@ -114,7 +117,8 @@ pub(super) fn compile(
             for (access, attachments) in
                 context.access_policies.group_by_policy(&loaded.name, name.as_deref(), parent)
             {
-                // `Rule` has what all route kinds share, and `HttpRule` adds the filters of an HTTPRoute.
+                // `Rule` has what all route kinds share, and `HttpRule` adds the filters of an HTTPRoute. The settings
+                // for models, costs and stored objects do not apply to it, and stay empty.
                 let common_rule = Arc::new(Rule {
                     route: loaded.name.clone(),
                     name: name.as_ref().map(|name| name.to_string()),
@@ -145,6 +149,7 @@ pub(super) fn compile(
                     invalid_weight,
                     mcp: None,
                 });
+                // `attachments` are the listeners and hosts on which the rule is served.
                 for matcher in &conditions {
                     http.entries.push((matcher.clone(), Arc::clone(&http_rule), Arc::clone(&attachments)));
                 }
@@ -185,6 +190,7 @@ fn candidate(
     let name = format!("{}/{}{port}", kind.to_ascii_lowercase(), target.name);
     let name = ResourceName::new(target.namespace, name);
     let mut backend = upstream.into_backend(name);
+    // A Service gets the `Host` header that the client sent.
     backend.needs_client_host = &**kind == "Service";
     Some((http.candidate(backend, *weight), changes))
 }
@@ -213,6 +219,7 @@ fn read_matches(
 fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
     let HttpRouteMatch { path, headers, query_params, method } = spec;
     let path_condition = match path {
+        // The empty prefix matches every path.
         None => PathCondition::Prefix(String::new()),
         Some(HttpPathMatch { match_type, value }) => {
             let error = |expected: String| FieldError::new("path.value", value.clone(), expected);

@@ -1,6 +1,9 @@
 //! Detects conflicts between the listeners of all Gateways. The earlier listener wins.
 //!
 //! The node derives Gateway status conditions from the first and last words of these problem texts.
+//!
+//! A tenant is a namespace that is not one of the platform's. The node's listen address is its main port for clients,
+//! `client_port`, which exists in addition to the listeners' own ports.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +12,15 @@ use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::snapshot::{HostPattern, Listener, ListenerAddress, Protocol, ResourceName};
 
-/// The ports that the chart's Service sends to the node's listen address by default.
+/// The ports that the Helm chart's Service sends to the node's listen address by default.
 const SERVICE_PORTS: [u16; 2] = [80, 443];
 
 /// The listeners accepted so far.
 #[derive(Default)]
 pub(super) struct PortClaims {
+    /// The protocol of each port that is in use.
     protocols: BTreeMap<u16, Protocol>,
+    /// The Gateway that has each combination of port and hostname.
     hosts: BTreeMap<(u16, Option<HostPattern>), ResourceName>,
     all: Vec<Listener>,
 }
@@ -30,6 +35,8 @@ impl PortClaims {
         problems: &mut Vec<Problem>,
     ) -> bool {
         let Listener { port, protocol, hostname, name, .. } = listener;
+        // The nodes keep some ports for themselves, and a range for Gateways with a Service of their own. A listener of
+        // such a Gateway is not `Shared`: it is opened on an assigned port, so its own number does no harm.
         let is_reserved = (loaded.is_from_api_server() && index.settings.reserved_ports.contains(port))
             || index.settings.gateway_ports.as_ref().is_some_and(|own| own.range.contains(port));
         if is_reserved && listener.address == ListenerAddress::Shared {
@@ -64,7 +71,7 @@ impl PortClaims {
         true
     }
 
-    /// The Gateway whose clients the listener would take, and how.
+    /// The Gateway whose clients the listener would take, and the reason as a phrase for the problem's text.
     fn owner(
         &self,
         index: &Index<'_>,

@@ -26,6 +26,7 @@ pub(super) fn read(
     let OidcExchangeToken { oidc, grant_type, aud } = exchange;
     let Oidc { provider: OidcProvider { issuer, token_endpoint }, client_id, client_secret, scopes } = oidc;
     report_ignored_fields(loaded, path, problems);
+    // The warnings above do not make the settings invalid. Any problem from here on does.
     let before = problems.len();
     if let Some(grant) = grant_type
         && grant != GRANT_TYPE
@@ -63,7 +64,8 @@ pub(super) fn read(
     })
 }
 
-/// The schema accepts all of Envoy Gateway's OIDC fields, most of which concern user login.
+/// Warns about the OIDC fields that have no effect. The schema accepts all of Envoy Gateway's, most of which concern
+/// user login.
 fn report_ignored_fields(loaded: &Loaded, path: &str, problems: &mut Vec<Problem>) {
     let supported: [(&str, &[&str]); 2] = [
         ("oidc", &["provider", "clientID", "clientIDRef", "clientSecret", "scopes"]),
@@ -71,6 +73,7 @@ fn report_ignored_fields(loaded: &Loaded, path: &str, problems: &mut Vec<Problem
     ];
     for (parent, names) in supported {
         let parent = format!("{path}.{parent}");
+        // Follow the dotted path through the resource's raw JSON, which still has the fields that the types leave out.
         let fields = parent.split('.').fold(loaded.json(), |object, name| &object[name]).as_object();
         for name in fields.into_iter().flat_map(serde_json::Map::keys) {
             if names.contains(&name.as_str()) {

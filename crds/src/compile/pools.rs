@@ -1,4 +1,7 @@
 //! Resolves InferencePools to their pod endpoints and their endpoint picker.
+//!
+//! An InferencePool selects the pods of a model server. Its endpoint picker is an external service that chooses the pod
+//! for each request.
 
 use super::endpoints::{H2C, Upstream, UpstreamResolver};
 use super::index::{Entry, Index};
@@ -18,6 +21,7 @@ pub(super) fn resolve(
     let Entry { loaded, spec } = pool;
     let InferencePoolSpec { selector, target_ports, app_protocol, endpoint_picker_ref } = spec;
     let PodSelector { match_labels } = selector;
+    // Whether the pods speak HTTP/2 without TLS (h2c).
     let h2 = match app_protocol.as_deref() {
         None | Some("http") => false,
         Some(protocol) if H2C.contains(&protocol) => true,
@@ -33,6 +37,7 @@ pub(super) fn resolve(
     for (address, labels) in pods {
         for PortNumber { number } in target_ports {
             endpoints.push(Endpoint::Host { host: address.to_owned(), port: *number });
+            // Each endpoint has a locality at the same index, which comes from its pod's labels.
             localities.push(Locality::default().or_from_labels(labels));
         }
     }
@@ -60,6 +65,7 @@ pub(super) fn resolve(
 /// An invalid `endpointPickerRef`: the field, its value, and what was expected.
 type PickerRefError = (&'static str, String, String);
 
+/// Resolves the picker's Service, which must be in the pool's namespace.
 fn picker(
     upstreams: &UpstreamResolver<'_, '_>,
     pool: &Loaded,

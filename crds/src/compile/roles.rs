@@ -1,4 +1,7 @@
 //! Compiles the SignIn and the AdminTokens, which decide who may use the admin API.
+//!
+//! A SignIn lets people sign in through an OpenID Connect provider, and maps their claims to roles. An AdminToken is a
+//! static token with a role.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -13,7 +16,8 @@ use crate::resources::{AdminTokenSpec, ClaimNames, GatewayDuration, NameText, Ro
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{AdminToken, AdminTokenTable, Grant, Role, RoleRule, SignIn};
 
-/// How long a person who has left keeps access. An hour is also the default of most providers.
+/// The default token lifetime, which is how long a person who has left keeps access. An hour is also the default of
+/// most providers.
 const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_hours(1);
 const TOKEN_LIFETIMES: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(10)..=Duration::from_hours(24);
@@ -57,8 +61,8 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         problems.push(loaded.problem("spec.tokenLifetime", excerpt(text), "a duration from 10s to 24h"));
     }
     let confirmation = confirm_within.as_deref().and_then(period);
-    // `tollgate token` asks the identity provider only once per token lifetime, so it cannot confirm a person more
-    // often.
+    // A person's keys stop working unless they have signed in within `confirmWithin`. `tollgate token` asks the
+    // identity provider only once per token lifetime, so a shorter period could not be met.
     if let Some(text) = confirm_within
         && confirmation.is_none_or(|period| period < lifetime)
     {
@@ -90,6 +94,7 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         max_key_days: *max_key_days,
         confirm_within: confirmation,
         offline_access: offline_access.unwrap_or(true),
+        // No key stops working before this time. With 0, `confirmWithin` applies from the start.
         confirm_from_s: confirm_from.as_deref().and_then(parse_unix_seconds).unwrap_or(0),
         user_claim: text(user.as_ref()).unwrap_or_else(|| "email".to_owned()),
         team_claim: text(team.as_ref()),
@@ -136,6 +141,7 @@ pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> Ad
         let AdminTokenSpec { role, organization, team, user, read_content, secret_ref, hash, not_after } =
             spec;
         let before = problems.len();
+        // A team admin's token needs a team, and a member's needs a user. No token may have wildcards in either.
         for (field, value, needed_by) in [("team", team, Role::TeamAdmin), ("user", user, Role::Member)] {
             let expected = match value {
                 Some(value) if value.contains('*') => "a name without `*`".to_owned(),
@@ -148,6 +154,7 @@ pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> Ad
         if !may_grant_roles(index, loaded, problems) || problems.len() > before {
             continue;
         }
+        // Only the token's hash is kept.
         let digest =
             key_values::digest(index, loaded, "spec", hash.as_deref(), secret_ref.as_ref(), problems);
         let Some(digest) = digest else { continue };
@@ -173,7 +180,8 @@ pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> Ad
     table
 }
 
-/// Whoever can create these kinds can become an admin, so Kubernetes namespaces must be trusted explicitly.
+/// Whether a SignIn or AdminToken is trusted. If not, a problem is reported. Whoever can create these kinds can become
+/// an admin, so Kubernetes namespaces must be trusted explicitly. Resources from other sources always are.
 fn may_grant_roles(index: &Index<'_>, loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
     let namespace = &loaded.name.namespace;
     let is_trusted = !loaded.is_from_api_server() || index.settings.platform_namespaces.contains(namespace);

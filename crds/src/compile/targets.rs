@@ -42,6 +42,7 @@ impl Target {
         reference: &PolicyTarget,
     ) -> Result<Self, TargetError> {
         let target = Self::new(policy, reference);
+        // `rule_names` returns `None` if there is no route with that name.
         let (name, exists) = match (&target, &*reference.group, &*reference.kind) {
             (Self::Gateway(name, _), _, _) => (name, index.gateways.find(name).is_some()),
             (Self::Route(name, _), GATEWAY_GROUP, "HTTPRoute")
@@ -89,6 +90,7 @@ impl Targets<'_> {
 }
 
 impl TargetSelector {
+    /// Returns a reference to each resource in `namespace` that has the selector's kind and labels.
     fn find(&self, index: &Index<'_>, namespace: &str) -> Vec<PolicyTarget> {
         match &*self.kind {
             "Gateway" => self.select(GATEWAY_GROUP, "Gateway", &index.gateways, namespace),

@@ -75,6 +75,7 @@ fn read_options(loaded: &Loaded, options: &BTreeMap<String, String>, problems: &
     offers_h2
 }
 
+/// Compiles how a BackendTLSPolicy verifies the server. The caller sets `offers_h2` from the policy's options.
 fn read_validation(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -141,6 +142,7 @@ pub(super) fn read_backend_tls(
     }
     let offers_h2 = alpn_protocols.as_ref().is_none_or(|offered| offered.iter().any(|name| name == H2));
     let known = |name: &String| [H1, H2].contains(&name.as_str());
+    // The list can only turn HTTP/2 off. One without HTTP/1.1, or with an unknown protocol, gets a warning.
     if let Some(offered) = alpn_protocols
         && !(offered.iter().all(known) && offered.iter().any(|name| name == H1))
     {
@@ -149,6 +151,7 @@ pub(super) fn read_backend_tls(
         problems.push(Problem { value: excerpt(&offered.join(", ")), ..problem });
     }
     let skip_verify = insecure_skip_verify.unwrap_or(false);
+    // Without verification the roots are not used, so any value will do.
     let roots = if skip_verify {
         Roots::System
     } else {
@@ -163,6 +166,8 @@ pub(super) fn read_backend_tls(
     Ok(UpstreamTls { server_name, roots, alt_names: Vec::new(), skip_verify, offers_h2 })
 }
 
+/// Returns the trusted CAs: the system's if `well_known` selects them and there are no `refs`, or else those in `refs`.
+/// `path` is the field that has both settings.
 fn roots(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -196,6 +201,7 @@ fn roots(
     Ok(Roots::Pem(pem))
 }
 
+/// Reads the PEM text in one ConfigMap or Secret. An error describes what was expected.
 fn ca_certificates(
     index: &Index<'_>,
     namespace: &str,

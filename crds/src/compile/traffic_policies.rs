@@ -18,7 +18,9 @@ pub(super) struct TrafficSettings {
     pub(super) retry_policy: RetryPolicy,
     /// The timeout for the whole request. `0s` disables it.
     pub(super) request: Option<GatewayDuration>,
+    /// The timeout for each attempt, from `retry.perRetry.timeout`.
     pub(super) attempt: Option<GatewayDuration>,
+    /// The max pause within a stream.
     pub(super) idle: Option<GatewayDuration>,
 }
 
@@ -38,7 +40,8 @@ impl TrafficPolicies {
         Self(all)
     }
 
-    /// The settings that apply to a rule at a Gateway.
+    /// The settings that apply to a rule at a Gateway. They all come from the most specific policy. Policies are not
+    /// merged.
     pub(super) fn for_rule(
         &self,
         route: &ResourceName,
@@ -80,6 +83,7 @@ fn statuses(RetryOn { http_status_codes, triggers }: RetryOn) -> Option<Box<[Ran
         "retriable-4xx" => Some(409..=409),
         // This trigger stands for the listed codes, which are added below. Without a list, it means 503.
         "retriable-status-codes" if http_status_codes.is_empty() => Some(503..=503),
+        // The other triggers name no status.
         _ => None,
     });
     let codes = http_status_codes.iter().map(|code| *code..=*code);

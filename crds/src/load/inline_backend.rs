@@ -26,6 +26,7 @@ pub(crate) struct InlineBackend {
 }
 
 /// Removes `url` and `apiKey` from a spec, and adds the fields that `url` stands for. Errors never quote a value.
+/// `lines` has the source text of values that came from variables.
 pub(super) fn expand(spec: &mut Map<String, Value>, lines: &Lines) -> Result<InlineBackend, SchemaError> {
     let error = |field: &str, expected: &str| SchemaError {
         path: format!("spec.{field}"),
@@ -57,6 +58,7 @@ pub(super) fn is_displayable(name: &str, value: &Value) -> bool {
         || (name == "url" && value.is_string() && !text.contains(['@', '?']))
 }
 
+/// Validates `apiKey`. An error describes what was expected.
 fn read_key(value: &Value, lines: &Lines) -> Result<Sensitive, &'static str> {
     // YAML parses an unquoted variable that holds only digits as a number.
     let text =
@@ -86,12 +88,14 @@ fn expand_url(url: &Value, spec: &mut Map<String, Value>) -> Result<bool, &'stat
         Some(_) | None => return Err(EXPECTED),
     };
     let authority = uri.authority().filter(|authority| !authority.as_str().contains('@')).ok_or(EXPECTED)?;
+    // `port_u16` also returns `None` for an invalid port. The authority is then longer than its host.
     let port = match authority.port_u16() {
         None if authority.as_str() == authority.host() => default_port,
         Some(port) if port > 0 => port,
         Some(_) | None => return Err("a port from 1 to 65535"),
     };
     let name = format!("{}:{port}", authority.host());
+    // A reference of kind `Host` has the address as its name, and needs no resource.
     spec.insert("backendRef".to_owned(), json!({"group": TOLLGATE_GROUP, "kind": "Host", "name": name}));
     // A `schema` of another type is left for validation to report.
     let Value::Object(schema) = spec.entry("schema").or_insert_with(|| json!({})) else {
@@ -99,6 +103,7 @@ fn expand_url(url: &Value, spec: &mut Map<String, Value>) -> Result<bool, &'stat
     };
     let name = schema.entry("name").or_insert_with(|| "OpenAI".into());
     let has_fixed_paths = FIXED_PATHS.iter().any(|fixed| name == fixed);
+    // The URL's path becomes the schema's `prefix`.
     let segments: Vec<&str> = uri.path().split('/').filter(|segment| !segment.is_empty()).collect();
     if segments.is_empty() {
         return Ok(is_https);

@@ -1,4 +1,6 @@
 //! Tracks the source line of each node in a document.
+//!
+//! A node is a value in the parsed YAML: a scalar, a mapping or a list. A variable is a `${NAME}` in the text.
 
 /// The line of a node and of its children.
 #[derive(Clone, Debug, Default)]

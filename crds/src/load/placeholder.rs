@@ -19,13 +19,15 @@ const CONSUMER: &str = "Consumer";
 const GUARDRAIL: &str = "Guardrail";
 const SIGN_IN: &str = "SignIn";
 
-/// The placeholder for an object with an unsupported kind or version, or with invalid metadata.
+/// The placeholder for an object with an unsupported kind or version, or with invalid metadata. Returns `None` if the
+/// object is safe to drop. `models` are the model names of each of a route's rules.
 pub(super) fn for_object(
     origin: &Origin<'_>,
     json: &Value,
     lines: Lines,
     models: Vec<Vec<String>>,
 ) -> Option<Loaded> {
+    // `intended` finds the kind that the author probably meant.
     let kind = match intended::kind(json) {
         Some(intended) => intended.kind,
         None if is_consumer(json) => CONSUMER,
@@ -60,6 +62,7 @@ fn is_consumer(json: &Value) -> bool {
     let group = json["apiVersion"].as_str().and_then(|version| version.split('/').next());
     let kind = json["kind"].as_str().unwrap_or_default();
     let is_truncated = || CONSUMER.starts_with(kind);
+    // An object with these fields is taken to be a Consumer, whatever its kind says.
     let is_misspelt = || !json["spec"]["apiKeys"].is_null() || !json["spec"]["jwt"].is_null();
     kind.eq_ignore_ascii_case(CONSUMER)
         || (group == Some(TOLLGATE_GROUP) && (is_truncated() || is_misspelt()))

@@ -8,7 +8,7 @@ use crate::problem::excerpt;
 use crate::providers::{self, Api, PROVIDERS};
 
 /// Replaces `spec.provider` in an AIServiceBackend. Returns an error if the provider is unknown, or needs a setting
-/// that is missing.
+/// that is missing. `variable` looks up a variable, such as the one with the provider's API key.
 pub(super) fn expand(
     (object, lines): &mut Tree,
     variable: &dyn Fn(&str) -> Option<String>,
@@ -37,6 +37,7 @@ fn complete(
         let names: Vec<_> = usable.map(providers::Provider::name).collect();
         return Err(format!("one of {}", names.join(", ")));
     };
+    // The clouds, such as Bedrock, have no schema here, because a URL and a key are not enough for them.
     let schema_name = provider.api.schema();
     let schema_name =
         schema_name.ok_or("schema and a BackendSecurityPolicy instead (a cloud needs more than a key)")?;
@@ -60,6 +61,7 @@ fn complete(
             Some(key) => {
                 spec.insert("apiKey".to_owned(), key.into());
             }
+            // A local server needs no key.
             None if provider.api == Api::Local => {}
             None => {
                 return Err(format!(

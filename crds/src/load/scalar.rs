@@ -18,7 +18,8 @@ pub(super) struct VariableError {
     pub(super) expected: String,
 }
 
-/// Substitutes `${NAME}` and `${NAME:-default}`. `$$` is an escaped `$`, and any other `$` is literal.
+/// Substitutes `${NAME}` and `${NAME:-default}`. `$$` is an escaped `$`, and any other `$` is literal. If `variables`
+/// is `None`, substitution is disabled and the text is returned as it is.
 pub(super) fn substitute(text: &str, variables: Variables<'_>) -> Result<Substituted, VariableError> {
     let Some(variables) = variables else {
         return Ok(Substituted { text: text.to_owned(), has_variable: false });
@@ -74,6 +75,7 @@ fn lookup(inside: &str, variables: &dyn Fn(&str) -> Option<String>) -> Result<St
     }
 }
 
+/// The error for an invalid variable. `found` is the text after its `$`.
 fn malformed(found: &str) -> VariableError {
     VariableError {
         value: crate::problem::excerpt(&format!("${found}")),
@@ -92,6 +94,7 @@ pub(super) fn plain(text: &str) -> Value {
     }
 }
 
+/// Parses a hexadecimal, octal or decimal integer, or a float. A decimal integer beyond 64 bits becomes a float.
 fn number(text: &str) -> Option<Number> {
     let radix = |prefix: &str, radix| {
         let digits = text.strip_prefix(prefix)?;

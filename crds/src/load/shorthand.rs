@@ -58,6 +58,7 @@ fn as_list(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
+/// The objects in the list `name` of `object`.
 fn items<'a>(
     object: &'a mut Map<String, Value>,
     name: &str,
@@ -66,6 +67,8 @@ fn items<'a>(
     items.into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
+/// Expands `model` in a rule's backends, and the rule's `models`. If the rule also has `matches`, `models` stays for
+/// validation to report.
 fn expand_rule(rule: &mut Map<String, Value>) {
     for backend in items(rule, "backendRefs").filter(|entry| !entry.contains_key("modelNameOverride")) {
         if let Some(model) = backend.remove("model") {
@@ -104,7 +107,8 @@ fn escaped(text: &str) -> String {
     escaped
 }
 
-/// Replaces a plaintext `key` with its hash, so that the key is not kept in the resource.
+/// Replaces a plaintext `key` with its hash, so that the key is not kept in the resource. The map is entry `i` of a
+/// Consumer's `apiKeys`.
 fn hash_key(key: &mut Map<String, Value>, i: usize, lines: &Lines) {
     let Some(value) = key.remove("key") else { return };
     if key.contains_key("hash") {
@@ -112,7 +116,7 @@ fn hash_key(key: &mut Map<String, Value>, i: usize, lines: &Lines) {
         key.insert("key".to_owned(), "".into());
         return;
     }
-    // YAML parses an all-digit key as a number.
+    // YAML parses an all-digit key as a number. If the key came from a variable, `lines` still has its exact text.
     let raw = lines.text(&format!("spec.apiKeys[{i}].key")).map(str::to_owned);
     let text = raw.or_else(|| match value {
         Value::String(text) => Some(text),

@@ -24,7 +24,7 @@ pub struct ResourceSource {
     pub(super) text: Arc<str>,
     /// The variable values at the time of loading. `None` disables substitution.
     pub(super) variables: Option<BTreeMap<String, String>>,
-    /// Set for a list item, whose text was generated from the parsed list.
+    /// Set for an item of a `kind: List` document. Its text was generated from the parsed list.
     pub(super) item: Option<ListItem>,
 }
 
@@ -41,6 +41,7 @@ impl ResourceSource {
     /// Loads the resource again.
     pub fn load(&self) -> (Option<Loaded>, Vec<Problem>) {
         let (mut loaded, problems) = self.read(read_document);
+        // A source has at most one resource.
         (loaded.pop(), problems)
     }
 
@@ -55,7 +56,8 @@ impl ResourceSource {
         reader(self.clone(), self.variables.is_some().then_some(&variable))
     }
 
-    /// The text, if it is a whole document of a file that uses no variables, and so always loads the same resource.
+    /// The text, if it is a whole document of a file that uses no variables, and so always loads the same resource. A
+    /// source whose substitution is disabled does not count.
     pub fn constant_document(&self) -> Option<&str> {
         let is_whole_document = self.item.is_none();
         let uses_no_variables = self.variables.as_ref().is_some_and(BTreeMap::is_empty);

@@ -1,4 +1,5 @@
-//! The mark of a secret field. Views, the audit log and problems all hide a value by this mark.
+//! Hides the values of secret fields. A field is marked as secret by a keyword in its JSON schema. Displayed resources,
+//! the audit log and problems all hide a value by this mark.
 
 use serde_json::Value;
 
@@ -30,6 +31,7 @@ pub enum Audience {
 }
 
 impl Secrecy {
+    /// Reads the mark of a field's schema. Returns `None` if the field is not secret.
     pub(super) fn of_schema(schema: &Value) -> Result<Option<Self>, String> {
         match schema[KEYWORD].as_str() {
             None => Ok(None),
@@ -57,7 +59,8 @@ impl Secrecy {
 pub fn redact_url(url: &str) -> String {
     let (base, query) = url.split_at(url.find(['?', '#']).unwrap_or(url.len()));
     // A host name may be long and have digits, but it is never a key. It is the second segment after the scheme,
-    // because `//` encloses an empty one.
+    // because `//` encloses an empty one. For example, `https://host/a` splits into `https:`, an empty segment, `host`
+    // and `a`.
     let host_position = base.find("://").map(|at| base[..at].matches('/').count() + 2);
     let segments = base.split('/').enumerate().map(|(i, segment)| match segment.rsplit_once('@') {
         Some((_login, host)) => format!("{REDACTED}@{host}"),

@@ -1,4 +1,7 @@
 //! A structural schema prepared for validation, with its patterns and CEL rules compiled.
+//!
+//! A structural schema is the subset of OpenAPI that Kubernetes allows in a CRD. In the shapes below, `min` and `max`
+//! are inclusive bounds on a value, or on its number of fields, items or characters.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -15,6 +18,7 @@ pub(crate) struct Shape {
     pub(crate) kind: ShapeKind,
     pub(crate) default: Option<Value>,
     pub(crate) rules: Vec<Rule>,
+    /// Set if the value must be hidden when it is displayed.
     pub(crate) secrecy: Option<Secrecy>,
 }
 
@@ -74,6 +78,7 @@ pub(crate) struct StringShape {
     pub(crate) min: usize,
     pub(crate) max: usize,
     pub(crate) pattern: Option<Lazy<Regex>>,
+    /// The allowed values. If empty, any value is allowed.
     pub(crate) one_of: Vec<String>,
     pub(crate) date_time: bool,
 }

@@ -30,12 +30,14 @@ fn normalise(schema: &mut Value) {
     for name in ["title", "$schema"] {
         fields.remove(name);
     }
+    // Kubernetes has its own keyword for allowing unknown fields, and does not keep them by default.
     if fields.get("additionalProperties").is_some_and(Value::is_boolean) {
         let open = fields.remove("additionalProperties") == Some(Value::Bool(true));
         if open {
             fields.insert("x-kubernetes-preserve-unknown-fields".into(), Value::Bool(true));
         }
     }
+    // An empty default means the same as a missing field.
     if fields.get("default").is_some_and(is_empty) {
         fields.remove("default");
     }
@@ -114,6 +116,7 @@ fn bound_integers(fields: &mut Map<String, Value>) {
     }
 }
 
+/// Whether a value is null, false, or an empty list or object.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,

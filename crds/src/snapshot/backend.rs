@@ -25,13 +25,14 @@ pub struct Backend {
     pub prefix: Option<String>,
     /// The upstream's addresses. Empty only while a Service has no ready endpoint.
     pub endpoints: Vec<Endpoint>,
-    /// The locality of each endpoint, in the same order. May be shorter than `endpoints` if localities are unknown.
+    /// Where each endpoint runs, in the same order. May be shorter than `endpoints` if localities are unknown.
     pub localities: Vec<super::Locality>,
     /// The TLS settings. `None` means plaintext.
     pub tls: Option<UpstreamTls>,
     /// Use HTTP/2 without negotiation (h2c prior knowledge, or only `h2` in ALPN).
     pub h2: bool,
-    /// Whether the upstream must get the client's host, which only HTTP/1.1 can carry apart from the address.
+    /// Whether the upstream must get the client's `Host` header. Only HTTP/1.1 can send a host that differs from the
+    /// address that is connected to.
     pub needs_client_host: bool,
     /// The API keys with which the gateway authenticates.
     pub credential: Option<Credential>,
@@ -65,7 +66,8 @@ impl Backend {
         TermValue::new(if has_surcharge { "regional" } else { "" })
     }
 
-    /// Whether the backend is Gemini on Vertex AI, in a project or in express mode.
+    /// Whether the backend is Gemini on Vertex AI, in a project or in express mode. Express mode uses an API key
+    /// instead of a project, and is recognized by its path prefix.
     pub(crate) fn is_vertex(&self) -> bool {
         let is_express = || self.prefix.as_deref().is_some_and(|prefix| prefix.contains("publishers/"));
         self.schema == Schema::GcpVertexAi && (self.google.is_some() || is_express())

@@ -37,7 +37,8 @@ impl ClientValidation {
         self.verifier.as_ref().map_or(&[], |verifier| verifier.root_hint_subjects())
     }
 
-    /// Checks a client's certificate and the intermediate CAs that it has sent.
+    /// Checks a client's certificate and the intermediate CAs that it has sent. The chain must lead to a trusted CA,
+    /// and the certificate must have an allowed hash and an allowed name.
     pub fn verify(
         &self,
         leaf: &CertificateDer<'_>,
@@ -90,6 +91,7 @@ fn common_name(subject: &[u8]) -> Option<String> {
             Ok(())
         })
     };
+    // A distinguished name is a sequence of sets of attributes, and each attribute is a pair of type and value.
     yasna::parse_ber(&sequence, |name| name.read_sequence_of(|part| part.read_set_of(&mut read_attribute)))
         .ok()?;
 

@@ -73,11 +73,14 @@ pub(in crate::compile) fn prepare(
         model_aliases,
         limited_to,
     } = spec;
+    // A tenant is a namespace that is not one of the platform's. Its values get the namespace as a prefix, so that it
+    // cannot spend from the buckets of others.
     let qualify = |name: &str| tenants::qualify(index, loaded, name);
     let text = |name: &Option<NameText>| name.as_deref().map(qualify);
     let consumer = Arc::new(Consumer {
         name: loaded.name.clone(),
         full_name: String::from(&loaded.name),
+        // This number tells the Consumer apart from a deleted one with the same name.
         identity: loaded.identity(),
         organization: text(organization),
         team: text(team),
@@ -96,6 +99,7 @@ pub(in crate::compile) fn prepare(
         let field = format!("spec.apiKeys[{position}]");
         let digest =
             key_values::digest(index, loaded, &field, hash.as_deref(), secret_ref.as_ref(), problems);
+        // Only the key's hash is kept. A key that cannot be read has been reported, and is skipped.
         let Some(digest) = digest else { continue };
 
         let allowlist = allowed(loaded, &field, limited_to, problems);
@@ -147,6 +151,7 @@ fn certificate_subject(
         problems.push(loaded.problem("spec.certificate.gateway", excerpt(&gateway), expected));
         return None;
     }
+    // Certificates are registered like tokens, under an issuer name that stands for the Gateway.
     Some(Subject { issuer: ConsumerTable::certificate_issuer(&gateway), name: name.clone() })
 }
 
@@ -209,7 +214,7 @@ impl Prepared {
     }
 }
 
-/// Compiles the `limitedTo` below `field`.
+/// Compiles the `limitedTo` below `field`. Its `requestsAtOnce` is left to `concurrency_limits`.
 fn allowed(loaded: &Loaded, field: &str, limited_to: &LimitedTo, problems: &mut Vec<Problem>) -> Allowlist {
     let LimitedTo { models, routes, gateways, backends, backend_labels, addresses, requests_at_once: _ } =
         limited_to;
@@ -239,6 +244,7 @@ pub(super) fn concurrency_limits(
     problems: &mut Vec<Problem>,
 ) -> BudgetBuilder {
     let mut budgets = BudgetBuilder::default();
+    // The Consumer and each of its keys can have a limit. Each becomes a budget that matches only that name.
     let consumer = (Dimension::Consumer, loaded.name.to_string(), &spec.limited_to);
     let keys = spec.api_keys.iter();
     let keys = keys.map(|key| (Dimension::ApiKey, format!("{}/{}", loaded.name, key.name), &key.limited_to));
@@ -263,7 +269,8 @@ pub(super) fn concurrency_limits(
     budgets
 }
 
-/// The window of a concurrency budget. It only serves to recover the slots of a crashed node.
+/// The window of a concurrency budget. It only serves to recover the slots of a crashed node. Such slots are never
+/// released, so the bucket refills over time instead.
 pub(in crate::compile) fn concurrency_window(max: Amount) -> Window {
     Window::Rolling(Rolling { period_ms: SLOT_RECOVERY_MS, burst: max })
 }

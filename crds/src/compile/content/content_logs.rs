@@ -1,4 +1,7 @@
 //! Compiles ContentLogs. An invalid one stores nothing, and so refuses its requests if it has `onFull: Refuse`.
+//!
+//! A ContentLog stores the bodies of the requests that it matches. A rejected resource is one that failed schema
+//! validation, so only its raw JSON can be read.
 
 use std::sync::Arc;
 
@@ -16,7 +19,8 @@ const DEFAULT_RETENTION: &str = "7d";
 const DEFAULT_MAX_BYTES: u64 = 4 << 20;
 const MAX_BYTES: u64 = 32 << 20;
 
-/// Compiles the ContentLogs, sorted by name.
+/// Compiles the ContentLogs, sorted by name. `checks` collects the patterns that should match a Consumer, which are
+/// checked once the Consumers are known.
 pub(in crate::compile) fn compile(
     context: &Context<'_, '_>,
     checks: &mut Vec<ConsumerCheck>,
@@ -26,6 +30,7 @@ pub(in crate::compile) fn compile(
     let mut all = Vec::new();
     for entry in index.content_logs.iter() {
         let loaded = entry.loaded;
+        // A tenant is a namespace that is not one of the platform's.
         if index.is_tenant(loaded) {
             let expected =
                 "a namespace that is listed in platformNamespaces, because all share the nodes' disks";
@@ -66,7 +71,7 @@ fn read(
         name: loaded.name.to_string().into(),
         coverage: coverage::compile(context, loaded, covers, checks, problems),
         sample_percent: sample_percent.unwrap_or(100),
-        // Without a retention, the ContentLog counts as invalid.
+        // A ContentLog without a retention stores nothing. That is how an invalid `maxSize` disables it.
         retention: if max_bytes.is_some() { retention } else { None },
         max_bytes: max_bytes.unwrap_or(0),
         is_required: *on_full == ContentOnFull::Refuse,

@@ -1,4 +1,7 @@
 //! Compiles the `match` of a Guardrail or a ContentLog.
+//!
+//! The result is a `Coverage`: the set of requests that the resource applies to. `match` has the same fields as in a
+//! Budget.
 
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher, matches};
 
@@ -10,7 +13,8 @@ use crate::problem::{Problem, excerpt};
 use crate::resources::BudgetMatch;
 use crate::snapshot::{Condition, Coverage, short_name};
 
-/// Compiles a valid resource's `match`, and checks that its patterns match something.
+/// Compiles a valid resource's `match`, and checks that its patterns match something. Consumers are compiled later, so
+/// the patterns for them are added to `checks`.
 pub(super) fn compile(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -38,6 +42,8 @@ fn read(context: &Context<'_, '_>, loaded: &Loaded, covers: &BudgetMatch) -> Cov
     Coverage {
         any_model: BudgetSelector { matchers: others.collect() },
         selector: BudgetSelector { matchers },
+        // The resource of a tenant, which is a namespace that is not one of the platform's, covers only the requests of
+        // that tenant.
         tenant: context.index.is_tenant(loaded).then(|| Condition::Namespace(loaded.name.namespace.clone())),
     }
 }
@@ -49,6 +55,7 @@ fn report_unmatched(
     selector: &BudgetSelector,
     problems: &mut Vec<Problem>,
 ) {
+    // Without any routes, every pattern would be reported.
     if context.rules.is_empty() {
         return;
     }
@@ -57,6 +64,7 @@ fn report_unmatched(
         let names: Vec<String> = if *dimension == Dimension::Route {
             context.rules.iter().map(|rule| rule.route.to_string()).collect()
         } else if *dimension == Dimension::Backend {
+            // A pattern may match a backend's name in the table, or the name of its resource.
             let all = context
                 .backends
                 .iter()

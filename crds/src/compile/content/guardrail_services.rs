@@ -20,7 +20,8 @@ use crate::snapshot::{Backend, Egress, Endpoint, GuardrailService, ResourceName,
 
 const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_mins(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Presidio gives 0.4 to a phone number without context, and less to what is only a run of digits.
+/// The default score from which a finding of Presidio, a PII detector, counts. Presidio gives 0.4 to a phone number
+/// without context, and less to what is only a run of digits.
 const DEFAULT_THRESHOLD_PERCENT: u8 = 40;
 
 /// Reads the service of the rule with the index `rule`. An error's field is below `service`.
@@ -64,6 +65,7 @@ pub(super) fn read(
 
     let path = protocol.path(&base);
     Ok(GuardrailService {
+        // This text changes whenever a setting changes that the service's verdicts depend on.
         identity: format!("{} {:?} {path} {protocol:?}", loaded.name, backend.endpoints),
         api_key: api_key.transpose()?,
         timeout: read_duration(".timeout", spec.timeout.as_ref(), &TIMEOUT_RANGE)?.unwrap_or(DEFAULT_TIMEOUT),
@@ -152,10 +154,12 @@ fn backend_at(url: &str, name: ResourceName) -> Option<(Arc<Backend>, String)> {
         tls,
         ..Upstream::default()
     };
+    // The service is reached through the proxy that `HTTPS_PROXY` and `NO_PROXY` select.
     let backend = Backend { egress: Egress::Environment, ..upstream.into_backend(name) };
     Some((Arc::new(backend), uri.path().to_owned()))
 }
 
+/// An error without an offending value. An empty `field` means the service as a whole.
 fn invalid(field: &str, expected: &str) -> FieldError {
     FieldError::new(field, "", expected)
 }

@@ -15,7 +15,8 @@ use crate::resources::{
 };
 use crate::snapshot::{Coverage, Guardrail, GuardrailRule};
 
-/// Compiles the Guardrails, including invalid ones, sorted by name.
+/// Compiles the Guardrails, including invalid ones, sorted by name. `checks` collects the patterns that should match a
+/// Consumer, which are checked once the Consumers are known.
 pub(in crate::compile) fn compile(
     context: &Context<'_, '_>,
     checks: &mut Vec<ConsumerCheck>,
@@ -39,6 +40,7 @@ pub(in crate::compile) fn compile(
         all.push(Arc::new(guardrail));
     }
 
+    // A Guardrail that failed schema validation is not in `index.guardrails`, but must refuse its requests too.
     for loaded in index.all().filter(|loaded| loaded.kind == "Guardrail" && loaded.is_rejected()) {
         all.push(Arc::new(without_rules(loaded, coverage::of_rejected(context, loaded))));
     }
@@ -78,6 +80,7 @@ fn read(
             restore,
             unreadable,
         } = spec;
+        // Builds the error for a field of this rule. An empty `field` means the whole rule.
         let invalid = |field: &str, expected: &str| {
             let value = if field == ".name" { name.to_string() } else { String::new() };
             Err(FieldError::new(format!("[{i}]{field}"), value, expected))
@@ -86,6 +89,7 @@ fn read(
         // A rule either calls an external service or uses the built-in scanner. Only the scanner supports `except`.
         let is_built_in = !(detect.is_empty() && patterns.is_empty() && words.is_empty());
         let has_one_kind = if service.is_some() { !is_built_in && except.is_empty() } else { is_built_in };
+        // Unreadable content is what a rule cannot check, such as an image.
         let blocks_unreadable = *unreadable == Unreadable::Block;
         if specs[..i].iter().any(|earlier| *earlier.name == **name) {
             return invalid(".name", "a name that no other rule has");
@@ -93,6 +97,8 @@ fn read(
         if !has_one_kind {
             return invalid("", "either service, or any of detect, patterns and words with optional except");
         }
+        // Masking replaces a value in the request with a placeholder, and `restore` puts the value back where the
+        // response repeats that placeholder.
         if *restore && (*action != GuardrailAction::Mask || !apply_to.includes(Phase::Request)) {
             return invalid(".restore", "a rule that masks requests");
         }

@@ -17,8 +17,11 @@ const REDIRECT_STATUSES: [u16; 5] = [301, 302, 303, 307, 308];
 /// All filters of a rule, or of a backend.
 #[derive(Default)]
 pub(super) struct Filters {
+    /// The changes to the headers of requests and responses.
     pub(super) changes: HttpChanges,
+    /// The host that a `URLRewrite` sets.
     pub(super) host: Option<HeaderValue>,
+    /// The change that a `URLRewrite` makes to the URL path.
     pub(super) path: Option<PathChange>,
     pub(super) redirect: Option<Redirect>,
 }
@@ -84,15 +87,18 @@ impl Filters {
     }
 }
 
+/// The error for a filter that lacks the settings of its type. The empty path means the filter itself.
 fn missing(field: &str) -> (&'static str, String) {
     ("", format!("the field {field}, which this filter type requires"))
 }
 
+/// Appends a header modifier's changes to `into`. An error describes what was expected.
 fn read_headers(spec: Option<&HeaderModifier>, into: &mut HeaderChanges) -> Result<(), String> {
     let HeaderModifier { set, add, remove } = spec.ok_or("headers to set, add or remove")?;
     let header = |HeaderSpec { name, value }: &HeaderSpec| {
         let read = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
         if let (Ok(name), Ok(value)) = read {
+            // The value may be a credential, so it is kept out of error messages.
             Ok(crate::compile::edits::marked_as_secret(name, value))
         } else {
             Err(format!("a valid header name and value ({} is invalid)", &**name))

@@ -41,6 +41,8 @@ pub(super) fn read(
         client_auth,
         cache,
     } = exchange;
+    // Reads one key of a Secret. The problems of the Secret itself are discarded, and the error is reported on the
+    // route.
     let secret = |field: &str, reference: &SecretReference, key: &str| -> Result<Sensitive, FieldError> {
         let from = Referrer::new(AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
         let found = certificates::secret(index, from, reference);
@@ -77,6 +79,7 @@ pub(super) fn read(
         })
     });
     let kind = |value: &Option<String>| value.clone().unwrap_or_else(|| ACCESS_TOKEN_TYPE.to_owned());
+    // The form fields of the exchange request that are the same for all users.
     let mut fields = vec![
         ("subject_token_type", kind(subject_token_type)),
         ("requested_token_type", kind(requested_token_type)),
@@ -109,6 +112,8 @@ pub(super) fn aws_signing(
 ) -> Result<Aws, FieldError> {
     let McpAwsCredentials { region, service, credentials_file, .. } = credentials;
     let path = ".securityPolicy.awsCredentials";
+    // The settings are converted to those of a BackendSecurityPolicy, to reuse its compiler. Its last problem becomes
+    // the error.
     let spec = AwsCredentials {
         region: region.clone(),
         credentials_file: credentials_file.clone(),

@@ -31,9 +31,11 @@ const ISSUER_METADATA: &str = "/.well-known/oauth-authorization-server";
 /// The route settings that are the same at every Gateway.
 struct RouteSettings<'a> {
     path: String,
+    /// The headers that a request must have.
     conditions: Vec<HeaderMatch>,
     /// Selects the MCP servers that a client can see.
     selector: Option<Arc<Permissions>>,
+    /// Decides which tools a client can call.
     authorization: Option<Arc<Permissions>>,
     oauth: Option<&'a McpOauth>,
     /// The route's own authentication.
@@ -44,6 +46,7 @@ struct RouteSettings<'a> {
 struct ListenerGroup<'a> {
     gateway: &'a ResourceName,
     access: Option<Arc<Access>>,
+    /// The listeners, each with the hosts that the route serves there.
     attachments: Arc<[Attachment]>,
 }
 
@@ -57,6 +60,8 @@ pub(super) fn compile(
 ) {
     let Some(settings) = read(context, route, problems) else { return };
     for parent in &route.parents {
+        // `inherited` is the SecurityPolicy that applies to these listeners. An MCPRoute has no named rules that a
+        // policy could target, hence the `None`.
         for (inherited, attachments) in
             context.access_policies.group_by_policy(&route.loaded.name, None, parent)
         {
@@ -67,7 +72,8 @@ pub(super) fn compile(
     }
 }
 
-/// Combines the route's own authentication with the Gateway's policy.
+/// Combines the route's own authentication with the Gateway's policy. With a `mergeType`, the route also inherits the
+/// kinds of authentication that it does not set.
 fn effective_access(
     spec: &McpRouteSpec,
     own: Option<Access>,
@@ -136,6 +142,8 @@ fn add_entries(
     let ListenerGroup { gateway, access, attachments } = group;
     let RouteSettings { path, conditions, selector, authorization, oauth, access: _ } = settings;
     let tags = super::tags::read(loaded, problems);
+    // Adds a rule with these backends, this name and this access policy. A candidate is a backend with its settings in
+    // one rule. The settings for models stay empty.
     let mut add_rule = |candidates: Vec<Candidate>, name: Option<String>, access: Option<Arc<Access>>| {
         let rule = Arc::new(Rule {
             route: loaded.name.clone(),
@@ -201,6 +209,7 @@ fn add_entries(
     }
 }
 
+/// Wraps a rule for the table of URL paths, without any of an HTTPRoute's filters.
 fn http_rule(rule: Arc<Rule>, target: McpEndpoint) -> Arc<HttpRule> {
     Arc::new(HttpRule {
         candidate_changes: rule.candidates.iter().map(|_| HttpChanges::default()).collect(),

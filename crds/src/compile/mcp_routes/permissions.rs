@@ -1,5 +1,7 @@
 //! Compiles the rules for which MCP servers a client can see and which tools it can call. A route with an invalid rule
 //! is not served.
+//!
+//! A rule without an action allows. If no rule matches and there is no default action, the request is denied.
 
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
@@ -21,6 +23,7 @@ pub(super) fn backend_selector(
         let condition =
             condition(loaded, &format!("spec.backendSelector.rules[{i}]"), cel.as_deref(), problems)?;
         let verdict = verdict(*action, Verdict::Allow);
+        // A selector's rule has only a CEL condition. The empty lists restrict nothing.
         compiled.push(McpRule { scopes: vec![], claims: vec![], tools: vec![], condition, verdict });
     }
     Ok(Permissions { default_verdict: verdict(*default_action, Verdict::Deny), rules: compiled })
@@ -64,6 +67,7 @@ fn verdict(spec: Option<ActionSpec>, default: Verdict) -> Verdict {
     }
 }
 
+/// Compiles the CEL expression of the rule at `path`, if it has one.
 fn condition(
     loaded: &Loaded,
     path: &str,

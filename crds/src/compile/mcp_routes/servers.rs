@@ -27,7 +27,8 @@ pub(super) struct ServerEntry {
     pub(super) server: McpServer,
 }
 
-/// Compiles every valid server and reports the others.
+/// Compiles every valid server and reports the others. Returns no servers at all if their tool names would be
+/// ambiguous.
 pub(super) fn compile(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -83,6 +84,7 @@ fn read_server(
     let group = group.as_deref().unwrap_or_default();
     let kind = kind.as_deref().unwrap_or("Service");
     let from = Referrer::new(AI_GROUP, "MCPRoute", own_ns);
+    // A reference to another namespace needs a ReferenceGrant.
     let upstream = grants::check(context.index, from, group, kind, &target)
         .and_then(|()| context.upstreams.resolve_mcp(group, kind, &target, *port, loaded))
         .map_err(|expected| FieldError::new(".name", excerpt(name), expected))?;
@@ -101,6 +103,7 @@ fn read_server(
         None => id,
     };
     let id = ResourceName::new(&*target.namespace, id);
+    // A candidate is a backend with its weight in a rule. The server's rule has only this one, so the weight is 1.
     let candidate = http.candidate(Backend { aws, ..upstream.into_backend(id) }, 1);
 
     let prefix_mode = prefix_mode.or(spec.prefix_mode).unwrap_or(PrefixMode::Always);
@@ -134,6 +137,7 @@ fn read_server(
     Ok(ServerEntry { candidate, server })
 }
 
+/// Compiles `forwardHeaders` into pairs of the client's header name and the name under which the server gets it.
 fn read_forwarded(headers: &[ForwardedHeader]) -> Result<Vec<(HeaderName, HeaderName)>, FieldError> {
     let parse = |text: &str| HeaderName::from_bytes(text.as_bytes()).ok();
     let mut forwarded = Vec::new();
@@ -148,6 +152,7 @@ fn read_forwarded(headers: &[ForwardedHeader]) -> Result<Vec<(HeaderName, Header
     Ok(forwarded)
 }
 
+/// Compiles the API key that is sent to the server, and where it goes. The default is a bearer token.
 fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKey, FieldError> {
     let McpApiKey { secret_ref, inline, header, query_param, injection_policy } = key;
     let key_field = |field: &str| format!(".securityPolicy.apiKey.{field}");
@@ -157,6 +162,7 @@ fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKe
             let error =
                 |expected| FieldError::new(key_field("secretRef"), excerpt(&reference.name), expected);
             let found = certificates::secret(index, from, reference).map_err(error)?;
+            // The problems of the Secret itself are discarded, and the error is reported on the route.
             certificates::text(found, "apiKey", &mut Vec::new()).map_err(error)?
         }
         (None, Some(inline)) => Sensitive::new(inline.clone()),
@@ -176,6 +182,7 @@ fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKe
     Ok(McpKey { value, location, only_if_absent: *injection_policy == Some(InjectionPolicy::IfNotPresent) })
 }
 
+/// Compiles a tool or prompt selector. A list of exact names takes precedence over the patterns for the same side.
 fn filter(selector: &NameSelector) -> Result<NameFilter, FieldError> {
     let NameSelector { include, include_regex, exclude, exclude_regex } = selector;
     let names = |field: &str, exact: &Option<Vec<String>>, patterns: &Option<Vec<String>>| {

@@ -27,16 +27,21 @@ pub(crate) fn is_money(text: &str) -> bool {
     text.contains(['$', '€', '£', '¥']) || words.any(|word| is_code(word) || word.eq_ignore_ascii_case("usd"))
 }
 
-/// Rewrites `$1,500`, `1500usd` and `USD 1500` as `1500 USD`. Other text is returned as it is.
+/// Rewrites `$1,500`, `1500usd` and `USD 1500` as `1500 USD`. Other text is returned as it is. Fails if a comma could
+/// be a decimal comma.
 fn in_usd(text: &str) -> Result<String, String> {
     let upper = text.trim().to_ascii_uppercase();
+    // `after_sign` is the text after a leading dollar sign, if there is one. `number` also lacks a currency name at
+    // either end.
     let after_sign = ["$", "US$"].iter().find_map(|sign| upper.strip_prefix(sign));
     let rest = after_sign.unwrap_or(&upper);
     let number = ["USD", "$"].iter().find_map(|name| rest.strip_suffix(name).or(rest.strip_prefix(name)));
     let Some(number) = number.or(after_sign).map(str::trim) else { return Ok(text.to_owned()) };
     let (whole, fraction) = number.split_at(number.find('.').unwrap_or(number.len()));
+    // `plain` is the whole part without its thousands separators.
     let Some(plain) = without_groups(whole, &[',', '_']) else { return Ok(format!("{number} USD")) };
-    // In much of Europe, `1,500 USD` is one dollar and a half.
+    // In much of Europe, `1,500 USD` is one dollar and a half. A leading dollar sign, a decimal point or a second comma
+    // rules that out.
     if after_sign.is_none() && fraction.is_empty() && whole.matches(',').count() == 1 {
         return Err(format!("{plain} USD or {} USD: the comma could mean either", whole.replace(',', ".")));
     }

@@ -1,4 +1,7 @@
 //! The compiled Budgets, and which of them a change of other resources affects.
+//!
+//! To mark a Budget is to add it to `Changes`, the Budgets that must be compiled again. The base is the compiled
+//! configuration without Consumers and Budgets. A tenant is a namespace that is not one of the platform's.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -21,6 +24,7 @@ use crate::snapshot::{BudgetTable, CompiledBudget, Position, Tier};
 /// All Budgets, including invalid ones.
 #[derive(Clone, Default)]
 pub(in crate::compile) struct BudgetSet {
+    /// The Budgets by `namespace/name`.
     by_name: OrdMap<Arc<str>, Compiled>,
     /// Each Consumer attribute that a Budget matches without a wildcard, paired with the name of that Budget.
     exact: OrdSet<(Attribute, Arc<str>)>,
@@ -28,6 +32,7 @@ pub(in crate::compile) struct BudgetSet {
     wildcards: OrdSet<(Attribute, Arc<str>)>,
     /// The Budgets that depend on [`Routing`](super::reach::Routing).
     routed: OrdSet<Arc<str>>,
+    /// The problems of each Budget, in the order of files and lines.
     problems: OrdMap<Position, Arc<[Problem]>>,
     /// The tenants that have had a Budget.
     tenants: OrdSet<String>,
@@ -36,7 +41,7 @@ pub(in crate::compile) struct BudgetSet {
 #[derive(Clone)]
 struct Compiled {
     loaded: Arc<Loaded>,
-    /// `None` for an invalid shadow budget.
+    /// `None` for an invalid shadow budget, which would only have observed and so can be left out.
     budget: Option<Arc<CompiledBudget>>,
 }
 
@@ -56,6 +61,7 @@ impl BudgetSet {
     /// Adds the Budgets that compile differently with `new` than with `old` to `changes`.
     pub(in crate::compile) fn mark_after_base_change(&self, old: &Base, new: &Base, changes: &mut Changes) {
         let mut mark = |name: &Arc<str>| self.mark(name, changes);
+        // Any Budget's problems may depend on which models have prices, and on whether people can sign in.
         if new.has_other_prices_than(old) || new.reach.has_sign_in != old.reach.has_sign_in {
             self.by_name.keys().for_each(mark);
             return;
@@ -65,6 +71,7 @@ impl BudgetSet {
             self.routed.iter().for_each(&mut mark);
         }
 
+        // A tenant's Budgets apply only to the route rules that the tenant can reach.
         for tenant in &self.tenants {
             if new.tenant_rules(tenant) == old.tenant_rules(tenant) {
                 continue;
@@ -119,6 +126,7 @@ impl BudgetSet {
         context: &BudgetContext<'_>,
         table: &mut BudgetTable,
     ) {
+        // `loaded` is the Budget's new version, or `None` if it was deleted.
         for (name, loaded) in changes {
             let old = self.remove(&name, context.index);
             let mut new = loaded.as_ref().and_then(|loaded| self.compile(&name, loaded, context));
@@ -126,8 +134,8 @@ impl BudgetSet {
                 old.as_ref().zip(loaded.as_ref()).is_some_and(|(old, new)| Arc::ptr_eq(&old.loaded, new));
             let old = old.and_then(|old| old.budget);
 
-            // Other resources affect only a Budget's problems and rules. If the rules are the same, the table keeps the
-            // old value, so that the budget does not count as changed.
+            // Other resources affect only a Budget's problems and the route rules that it applies to. If the rules are
+            // the same, the table keeps the old value, so that the budget does not count as changed.
             if is_same_resource && old.as_ref().map(|old| &old.rules) == new.as_ref().map(|new| &new.rules) {
                 new = old;
             } else {
@@ -148,6 +156,7 @@ impl BudgetSet {
     ) -> Option<Arc<CompiledBudget>> {
         let position = Position(Arc::clone(loaded));
         let mut problems = Vec::new();
+        // One resource gives at most one budget. `Tier` determines its place in the order of all budgets.
         let budget = budgets::compile(context, loaded, &mut problems)
             .build(&Tier::Budget(position.clone()))
             .into_iter()
@@ -195,6 +204,7 @@ pub(in crate::compile) struct Dependencies {
 impl Dependencies {
     pub(in crate::compile) fn of(loaded: &Loaded, index: &Index<'_>) -> Self {
         let Resource::Budget(spec) = &loaded.resource else { return Self::default() };
+        // `NextPriority` fails over to a backend of lower priority, so it is checked against the routes.
         let mut found =
             Self { patterns: Vec::new(), is_routed: spec.on_exhausted == OnExhaustedSpec::NextPriority };
         for Matcher { dimension, patterns } in covers::matchers(index, loaded, &spec.covers) {

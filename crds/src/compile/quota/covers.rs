@@ -1,4 +1,7 @@
 //! Compiles a Budget's `match` and `per` fields, and checks that the resources they name exist.
+//!
+//! A dimension is a property of a request, such as its team or model. A matcher accepts a request if the value of one
+//! dimension matches any of its patterns.
 
 use tollgate_ratelimit::selector::{self, BudgetSelector, Dimension, Matcher};
 
@@ -41,7 +44,8 @@ pub(in crate::compile) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &
     } = covers;
     let namespace = loaded.name.namespace.as_str();
     let mut matchers = Vec::new();
-    // A tenant's values have its namespace as a prefix, so its patterns get the same prefix.
+    // A tenant is a namespace that is not one of the platform's. Its values have the namespace as a prefix, so its
+    // patterns get the same prefix.
     let own = |pattern: &Pattern| vec![tenants::qualify(index, loaded, pattern)];
     let mut add_optional = |dimension, pattern: &Option<Pattern>| {
         matchers.extend(pattern.as_ref().map(|pattern| matcher(dimension, own(pattern))));
@@ -94,6 +98,7 @@ pub(super) fn header(name: &str) -> Dimension {
     if name == MODEL_HEADER { Dimension::Model } else { Dimension::Header(name) }
 }
 
+/// Parses an entry of `per`, such as `team` or `header:x-project`.
 pub(super) fn parse_dimension(text: &str) -> Option<Dimension> {
     Some(match text {
         "organization" => Dimension::Organization,
@@ -121,6 +126,7 @@ fn report_unmatched(
     matchers: &[Matcher],
     problems: &mut Vec<Problem>,
 ) {
+    // `reach` has the names of all routes and backends.
     let reach = &context.base.reach;
     for Matcher { dimension, patterns } in matchers {
         // `names` are the existing names. If it is `None`, the pattern is compared with the Consumers instead.

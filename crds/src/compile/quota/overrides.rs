@@ -31,6 +31,7 @@ pub(super) fn read(
             expected,
         };
         let BudgetOverride { bucket, limit: limit_text, burst } = spec;
+        // `bucket` is the override's `for` field, with a value for each dimension. `named` quotes it in errors.
         let named =
             bucket.iter().map(|(name, value)| format!("{name}: {value}")).collect::<Vec<_>>().join(", ");
         let key =
@@ -64,7 +65,8 @@ pub(super) fn read(
     Ok(overrides)
 }
 
-/// Scales the Budget's burst by the ratio of the override's limit to the Budget's.
+/// Scales the Budget's burst by the ratio of the override's limit to the Budget's. For example, twice the limit gets
+/// twice the burst. The result is rounded up.
 fn scaled_burst(burst: Amount, limit: Amount, default_limit: Amount) -> Amount {
     if default_limit == 0 {
         return burst;
@@ -75,6 +77,7 @@ fn scaled_burst(burst: Amount, limit: Amount, default_limit: Amount) -> Amount {
 
 /// The key that requests with the override's values have. An error describes what was expected.
 fn key(index: &Index<'_>, loaded: &Loaded, spec: &BudgetOverride, per: &[Dimension]) -> Result<Key, String> {
+    // Returns the override's value for a dimension, with the namespace prefix that the values of requests have.
     let value_of = |dimension: &Dimension| {
         let is_named =
             |name: &str| covers::parse_dimension(name).is_some_and(|named| named.is_same(dimension));

@@ -41,11 +41,14 @@ struct Bucket<'b> {
     /// The last part of the budget's name.
     name: String,
     value: &'b QuotaValue,
+    /// The unit that the budget counts, and the cost expression if it needs one.
     cost_unit: CostUnit,
+    /// The model name as it is sent upstream. `None` covers all models.
     model: Option<&'b str>,
+    /// The compiled `clientSelectors`. The default selects all requests.
     selected: Selection,
     enforcement: Enforcement,
-    /// See `CompiledBudget::alternative_group`.
+    /// The number of the budget's group of alternatives. A request needs quota in only one budget of a group.
     alternatives: Option<u32>,
 }
 
@@ -126,6 +129,7 @@ fn report_unused_model(
     let requested = context.rules.iter().any(|rule| {
         let mut candidates =
             rule.candidates.iter().filter(|candidate| candidate.backend.name == scope.backend);
+        // A candidate is a backend of a rule. It sends a fixed model, or one that is derived from the client's.
         candidates.any(|candidate| match candidate.fixed_model() {
             Some(requested) => requested == model,
             // A rule that names no model can send any model.
@@ -180,7 +184,8 @@ fn add_model_quota(
     if default_bucket.is_none() && bucket_rules.is_empty() {
         problems.push(scope.loaded.problem(&path, "", "defaultBucket or bucketRules"));
     }
-    // Several enforced buckets form a group of alternatives: one with quota left is enough to admit a request.
+    // Several enforced buckets form a group of alternatives: one with quota left is enough to admit a request. A rule
+    // in shadow mode only observes, so it does not count.
     let enforced = bucket_rules.iter().filter(|rule| !rule.shadow_mode).count();
     let several = enforced + usize::from(default_bucket.is_some()) > 1;
     let alternatives = several.then(|| budgets.next_alternative_group());
@@ -236,6 +241,7 @@ fn cost_unit(
     }
 }
 
+/// Converts a bucket to a budget that covers the requests to the target backend.
 fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>, problems: &mut Vec<Problem>) -> CompiledBudget {
     let QuotaTarget { loaded, backend } = scope;
     let Bucket { path, name, value, cost_unit, model, selected, enforcement, alternatives } = bucket;
@@ -267,11 +273,13 @@ fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>, problems: &mut Vec
         limit: *limit,
         window: Window::Fixed(Fixed { every, zone: "UTC".to_owned(), boundaries: Vec::new() }),
         enforcement,
+        // The quota belongs to one backend, so a request may fail over to a backend of the next priority.
         on_exhausted: OnExhausted::NextPriority,
     };
     CompiledBudget {
         alternative_group: alternatives,
         conditions,
+        // As in Envoy, the budget does not apply to a request that lacks a `Distinct` header.
         missing_dimension: MissingDimension::Skip,
         ..with_defaults(loaded, budget, expression)
     }

@@ -1,5 +1,8 @@
 //! What a Budget's compilation knows about routes and prices, to report problems at load time instead of at the first
 //! request. It rarely changes with the routes, so that few Budgets have to be compiled again.
+//!
+//! The base is the compiled configuration without Consumers and Budgets. A candidate is one of the backends of a route
+//! rule. A tenant is a namespace that is not one of the platform's.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -13,6 +16,7 @@ use crate::snapshot::{Candidate, CompiledBudget, HeaderMatch, Rule, Snapshot};
 /// The facts about the base that Budgets depend on, except for [`Base::tenant_rules`].
 #[derive(Default)]
 pub(in crate::compile) struct Reach {
+    /// Whether a SignIn exists. Users and teams can then come from tokens, and need not match a Consumer.
     pub(super) has_sign_in: bool,
     pub(super) routing: Routing,
     /// Computed for the first cost budget, because it needs the catalog.
@@ -24,13 +28,15 @@ pub(in crate::compile) struct Reach {
 pub(super) struct Routing {
     pub(super) routes: BTreeSet<String>,
     pub(super) backends: BTreeSet<String>,
-    /// The candidates of the rules whose backends all have the same priority.
+    /// The candidates of the rules whose backends all have the same priority. `NextPriority`, which fails over to a
+    /// lower priority when a budget is exhausted, has nowhere to go there.
     pub(super) single_priority: Vec<Target>,
 }
 
 /// A rule and one of its candidate backends.
 #[derive(PartialEq, Eq)]
 pub(super) struct Target {
+    /// The rule's index among all rules.
     rule: usize,
     pub(super) rule_name: Option<String>,
     pub(super) route: String,
@@ -50,6 +56,7 @@ pub(super) struct Unpriced {
 impl Reach {
     pub(in crate::compile) fn new(index: &Index<'_>, snapshot: &Snapshot) -> Self {
         let has_single_priority = |rule: &&Arc<Rule>| {
+            // A context fallback serves only prompts that are too long for the others, so its priority does not count.
             let regular = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
             let mut priorities = regular.map(|candidate| candidate.priority);
             let first = priorities.next();
@@ -76,6 +83,7 @@ impl Base {
                 for candidate in &rule.candidates {
                     // A rule that names no model is known to send only its fixed model, if it has one.
                     let fixed = if rule.models.is_empty() { candidate.fixed_model() } else { None };
+                    // Each pair is a model's upstream name and the name that clients send for it.
                     let fixed = fixed.map(|model| (model.into(), None));
                     let named =
                         rule.models.iter().map(|requested| (candidate.model(requested), Some(requested)));
@@ -125,6 +133,7 @@ impl Target {
     /// Whether the budget can cover requests to this target.
     pub(super) fn is_covered_by(&self, budget: &CompiledBudget) -> bool {
         let covers = &budget.budget.covers;
+        // `budget.rules` are the sorted indexes of the rules that the budget is limited to, if it is limited.
         budget.rules.as_ref().is_none_or(|rules| rules.binary_search(&self.rule).is_ok())
             && can_match(covers, &Dimension::Route, &self.route)
             && can_match(covers, &Dimension::Backend, &self.backend)

@@ -106,6 +106,7 @@ impl Selection {
         Ok(())
     }
 
+    /// Adds a condition on the HTTP method. Returns `None` if a method is invalid.
     fn methods(&mut self, methods: &[MethodSelector]) -> Option<()> {
         let read = |MethodSelector { value, invert }: &MethodSelector| {
             Some((Method::from_bytes(value.as_bytes()).ok()?, *invert))
@@ -127,6 +128,8 @@ impl Selection {
         Ok(())
     }
 
+    /// Adds a condition on the client's IP address. With `Distinct`, each address also gets its own bucket. Returns
+    /// `None` if the range is invalid.
     fn source(&mut self, SourceSelector { selector_type, value, invert }: &SourceSelector) -> Option<()> {
         self.conditions.push(Condition::Source { network: Network::parse(value)?, inverted: *invert });
         match selector_type {

@@ -24,6 +24,7 @@ pub(super) struct Claim {
 
 /// Assigns each rule to at most one BackendTrafficPolicy. The claims of a policy are in the order of its targets.
 pub(super) fn claim(context: &Context<'_, '_>, problems: &mut Vec<Problem>) -> Vec<Claim> {
+    // First each target goes to the oldest policy that names it. Then each rule goes to its most specific target.
     let mut claimed: BTreeSet<Target> = BTreeSet::new();
     let mut targets = Vec::new();
     for Entry { loaded, spec } in context.index.traffic_policies.oldest_first() {
@@ -37,6 +38,7 @@ pub(super) fn claim(context: &Context<'_, '_>, problems: &mut Vec<Problem>) -> V
                     claimed.insert(target.clone());
                     targets.push((loaded.name.clone(), target));
                 }
+                // `part` is the invalid field within the reference, such as `.name`.
                 Err((part, expected)) => {
                     problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
                 }
@@ -56,6 +58,7 @@ fn owner<'t>(claimed: &'t BTreeSet<Target>, rule: &Rule) -> Option<&'t Target> {
     targets.iter().find_map(|target| claimed.get(target))
 }
 
+/// Resolves a target reference. Its `sectionName` may name a rule of a route, but not a listener of a Gateway.
 fn resolve(context: &Context<'_, '_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Target, TargetError> {
     if target.is_gateway() && target.section_name.is_some() {
         return Err((".sectionName", "no sectionName (this policy cannot target a listener)".to_owned()));

@@ -36,6 +36,7 @@ pub(super) fn compile(
         let problem = |expected: String| loaded.problem(&field, excerpt(&reference.name), expected);
         let found =
             secret(index, from, reference).map_err(|expected| problems.push(problem(expected))).ok()?;
+        // Each entry of the Secret has a client's name as its key, and that client's API key as its value.
         for client in found.spec.keys() {
             if !seen.insert(client) {
                 continue; // As in Envoy Gateway, the first entry for a client applies.
@@ -68,18 +69,21 @@ fn key_record(index: &Index<'_>, loaded: &Loaded, client: &str) -> KeyRecord {
         full_name: full_name.clone(),
         organization: None,
         team: None,
+        // In a tenant's namespace, the user gets that namespace as a prefix, so that tenants do not share buckets.
         user: Some(tenants::qualify(index, loaded, client)),
         labels: BTreeMap::new(),
         trusted_for_end_users: false,
         model_aliases: [].into(),
         allowlist: Allowlist::default(),
         end_user: None,
+        // Only Consumer resources have a number that tells them from a deleted one of the same name.
         identity: 0,
         is_tenant: index.is_tenant(loaded),
     };
     KeyRecord { consumer: Arc::new(consumer), key: full_name.into(), not_after_s: None, allowlist: None }
 }
 
+/// Converts `extractFrom` to the places in a request where the key is looked for.
 fn sources(ExtractFrom { headers, params, cookies }: &ExtractFrom) -> impl Iterator<Item = KeySource> {
     let header = |name: &crate::resources::HeaderName| {
         let name = HeaderName::from_bytes(name.as_bytes()).ok()?;

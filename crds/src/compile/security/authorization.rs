@@ -1,4 +1,6 @@
 //! Compiles a SecurityPolicy's `authorization`.
+//!
+//! Each rule allows or denies the requests of a principal, which it describes by IP ranges, headers and JWT claims.
 
 use crate::compile::index::Entry;
 use crate::compile::networks;
@@ -45,8 +47,10 @@ fn rule(
     let header = |HeaderPrincipal { name, values }: &HeaderPrincipal| {
         (name.parse().expect("the schema allows only valid header names"), values.clone())
     };
+    // A compiled JWT provider is named `namespace/policy/provider`.
     let issuer_name = |provider: &str| format!("{}/{provider}", loaded.name);
 
+    // A condition on a claim has the same form as in an MCPRoute, so `McpClaim` is used for it.
     let token = |JwtPrincipal { provider, claims, scopes }: &JwtPrincipal| TokenCondition {
         issuer: issuer_name(provider),
         policy_issuers: all_providers().map(|known| issuer_name(&known.name)).collect(),

@@ -57,6 +57,7 @@ pub(in crate::compile) fn backends(rules: &[Arc<Rule>]) -> impl Iterator<Item = 
     by_name.into_values().cloned()
 }
 
+/// Compiles the service and its settings. An error's field is relative to `extAuth`.
 fn read(
     index: &Index<'_>,
     upstreams: &UpstreamResolver<'_, '_>,
@@ -78,6 +79,7 @@ fn read(
             return Err(FieldError::new("", "", "either grpc or http"));
         }
     };
+    // A reference with the weight 0 gets no traffic.
     let references = service.backend_ref.iter().chain(&service.backend_refs).filter(|one| one.weight > 0);
     let backends = references.enumerate().map(|(number, reference)| {
         let name = format!("extauth/{}/{}/{number}", loaded.kind.to_ascii_lowercase(), loaded.name.name);
@@ -102,6 +104,7 @@ fn read(
         request_headers: header_names(&spec.headers_to_ext_auth),
         max_body_bytes: spec.body_to_ext_auth.as_ref().map(|body| body.max_request_bytes as usize),
         timeout: timeout.filter(|timeout| !timeout.is_zero()).unwrap_or(DEFAULT_TIMEOUT),
+        // Whether requests are allowed if the service fails. Otherwise they get `error_status`.
         fails_open: spec.fail_open,
         error_status: spec
             .status_on_error
@@ -130,6 +133,7 @@ fn http_protocol(service: &ExtAuthService) -> Result<ExtAuthProtocol, FieldError
     })
 }
 
+/// Resolves a reference to the service into a backend with this `name`. An error describes what was expected.
 fn backend(
     index: &Index<'_>,
     upstreams: &UpstreamResolver<'_, '_>,
@@ -141,6 +145,7 @@ fn backend(
     let kind = (&*reference.group, &*reference.kind);
     let target = ResourceName::new(reference.namespace.as_deref().unwrap_or(namespace), &*reference.name);
     let from = Referrer::new(loaded.group(), loaded.kind, namespace);
+    // A reference to another namespace needs a ReferenceGrant.
     grants::check(index, from, &reference.group, &reference.kind, &target)?;
     let upstream = match kind {
         ("", "Service") => upstreams.resolve_service(&target, reference.port, loaded),

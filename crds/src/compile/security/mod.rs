@@ -1,5 +1,8 @@
 //! Compiles SecurityPolicies into authentication and CORS settings. It fails closed: a policy that cannot be fully
 //! enforced disables its targets.
+//!
+//! An `Access` is a compiled policy. An attachment is a listener that a route is attached to, with the hosts that both
+//! serve.
 
 mod api_keys;
 mod authorization;
@@ -40,6 +43,7 @@ pub(super) struct AccessPolicies {
     merging: BTreeSet<String>,
     /// The merged policies, by the names of both. Rules must share them, because policies are compared by address.
     merged: RefCell<BTreeMap<[String; 2], Arc<Access>>>,
+    /// The JWT providers of all enforced policies.
     pub(super) issuers: Vec<Arc<Issuer>>,
 }
 
@@ -88,6 +92,7 @@ impl AccessPolicies {
     ) -> Vec<AccessGroup> {
         let [rule, route, whole_gateway] = Target::covering(route, rule, &gateway.name);
         let own = self.by_target.get(&rule).or_else(|| self.by_target.get(&route));
+        // The rule's or route's own policy applies alone on all listeners, unless it asks to be merged.
         if let Some(access) = own.filter(|own| !self.merging.contains(&own.policy)) {
             return vec![(Some(Arc::clone(access)), attachments.as_slice().into())];
         }
@@ -153,6 +158,7 @@ impl AccessPolicies {
     }
 }
 
+/// Resolves a target, and checks that the listener or rule in its `sectionName` exists.
 fn resolve_target(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Target, TargetError> {
     let target = Target::resolve(index, loaded, target)?;
     let has_rule = |route: &ResourceName, rule: &str| {
@@ -212,7 +218,7 @@ fn read_cors(spec: &CorsSpec) -> Cors {
     }
 }
 
-/// Compiles a policy's settings. Returns `None` if they cannot be fully enforced.
+/// Compiles a policy's settings. Returns `None` if they cannot be fully enforced. `external` is its compiled `extAuth`.
 fn access(
     index: &Index<'_>,
     policy: Entry<'_, SecurityPolicySpec>,
@@ -227,6 +233,7 @@ fn access(
         problems.push(loaded.problem("spec.targetRefs", "none", expected));
         enforceable = false;
     }
+    // `csrf` is not a field of the typed spec, so it is read from the raw JSON.
     let csrf = &loaded.json()["spec"]["csrf"];
     let csrf = (!csrf.is_null()).then(|| Arc::new(Csrf::read(csrf)));
     let has_settings = jwt.is_some()

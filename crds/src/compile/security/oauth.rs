@@ -48,6 +48,8 @@ pub(in crate::compile) fn access(
     }))
 }
 
+/// Compiles the issuer whose access tokens the route accepts. Its key set (JWKS) is remote, local, or else discovered
+/// from the issuer's metadata. Returns `None` and reports a problem if a setting is invalid.
 fn issuer(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -92,7 +94,7 @@ fn issuer(
 }
 
 /// The accepted audiences. Without `audiences`, a token must name the resource (MCP, "Authorization", "Token
-/// handling").
+/// handling"). It may do so with or without a trailing slash. The result is empty if no resource is set either.
 pub(in crate::compile) fn audiences(oauth: &McpOauth) -> Vec<String> {
     match &oauth.protected_resource_metadata.resource {
         Some(resource) if oauth.audiences.is_empty() => {

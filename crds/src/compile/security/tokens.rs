@@ -40,6 +40,7 @@ pub(super) fn compile(
     (!issuers.is_empty()).then_some(JwtAccess { issuers, optional: *optional })
 }
 
+/// Compiles the provider at `path`. An error's field is relative to that path.
 fn issuer(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -104,6 +105,7 @@ pub(super) fn claims(specs: &[ClaimToHeader]) -> Result<Vec<ClaimHeader>, FieldE
     read.collect()
 }
 
+/// Compiles a key set that is fetched from a URL, and warns about the settings that have no effect.
 pub(super) fn read_remote_jwks(
     loaded: &Loaded,
     path: &str,
@@ -134,6 +136,7 @@ pub(super) fn read_remote_jwks(
     Jwks::Remote { uri: uri.clone() }
 }
 
+/// Returns the text of a local key set, which is empty if none is given. An error describes what was expected.
 fn local_jwks_text(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<String, String> {
     let LocalJwks { jwks_type: _, inline, value_ref } = local;
     if let Some(inline) = inline {
@@ -148,10 +151,13 @@ fn local_jwks_text(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Res
     let target = ResourceName::new(&*loaded.name.namespace, &**name);
     let found = index.config_map(&target)?;
     let data = &found.spec.data;
+    // If the ConfigMap lacks that key, its first value is used.
     let text = data.get(JWKS_KEY).or_else(|| data.values().next());
     text.cloned().ok_or_else(|| format!("a ConfigMap with the key {JWKS_KEY}"))
 }
 
+/// Compiles a claim that is copied into a header. A nested claim is a dotted `claim` or a list in `claimPath`. Returns
+/// `None` if the header name is invalid or is the model header.
 fn read_claim(ClaimToHeader { header, claim, claim_path }: &ClaimToHeader) -> Option<ClaimHeader> {
     let header = HeaderName::from_bytes(header.as_bytes()).ok().filter(|name| *name != MODEL_HEADER)?;
     let dotted = claim.as_ref().map(|claim| claim.split('.').map(str::to_owned).collect());

@@ -34,7 +34,7 @@ pub(super) const OWN_CREDENTIALS: &str =
     "explicit credentials (only platform namespaces may use the cloud identity of the nodes)";
 const ROUTE_KINDS: [&str; 3] = ["AIGatewayRoute", "HTTPRoute", "MCPRoute"];
 
-/// Builds the table that authentication consults.
+/// Builds the table that authentication consults. `with_consumers` are the tenants that have a Consumer.
 pub(super) fn table(
     index: &Index<'_>,
     with_consumers: HashSet<String>,
@@ -52,6 +52,7 @@ pub(super) fn table(
             table.routes.insert(loaded.name.clone());
         }
     }
+    // Whether the issuer with this name is defined by a tenant.
     let is_tenant = |name: &&String| {
         // An issuer's name is `namespace/policy/provider`.
         let policy = name.match_indices('/').nth(1).map(|(end, _)| &name[..end]);

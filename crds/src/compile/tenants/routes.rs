@@ -2,6 +2,8 @@
 //!
 //! Gateway API prefers the more specific match, so a newer route could otherwise take any request. Here the platform's
 //! routes come first, and then the older route.
+//!
+//! A tenant is a namespace that is not one of the platform's. Without platform namespaces, there are no tenants.
 
 use std::collections::{HashMap, HashSet};
 
@@ -18,6 +20,7 @@ struct Claim<'a> {
     /// The index of the match in its list of table entries.
     position: usize,
     route: &'a Loaded,
+    /// The listeners and hosts on which the match is served.
     attachments: &'a [Attachment],
     subject: Subject<'a>,
 }
@@ -25,13 +28,15 @@ struct Claim<'a> {
 /// What a match selects. Its other conditions are ignored, because any client can meet them.
 #[derive(Clone, Copy)]
 enum Subject<'a> {
+    /// One model, by its exact name.
     Model(&'a str),
-    /// `None` matches all models.
+    /// The models that match a pattern. `None` matches all models.
     Models(Option<&'a ValueMatch>),
     Path(&'a PathCondition),
 }
 
-/// Removes the conflicting entries, and reports them on their routes.
+/// Removes the conflicting entries, and reports them on their routes. `models` are the matches of AIGatewayRoutes, and
+/// `paths` those of HTTPRoutes and MCPRoutes.
 pub(in crate::compile) fn remove_conflicts(
     index: &Index<'_>,
     models: &mut Vec<NewEntry>,
@@ -81,13 +86,16 @@ fn remove<T>(entries: &mut Vec<T>, positions: &HashSet<usize>) {
 fn conflicts(index: &Index<'_>, mut claims: Vec<Claim<'_>>, problems: &mut Vec<Problem>) -> HashSet<usize> {
     claims.sort_by_cached_key(|claim| index.precedence(claim.route));
 
-    // The accepted claims are also kept by exact model, so that such a claim is not compared with every other.
+    // `accepted` has all accepted claims. They are also split into `by_model`, for exact models, and `others`, so that
+    // a claim of an exact model is not compared with every other.
     let mut by_model: HashMap<&str, Vec<&Claim<'_>>> = HashMap::new();
     let mut others: Vec<&Claim<'_>> = Vec::new();
     let mut accepted: Vec<&Claim<'_>> = Vec::new();
     let mut conflicting = HashSet::new();
     for claim in &claims {
         let overlaps = |earlier: &&&Claim<'_>| claim.overlaps(earlier);
+        // `owner` is the earlier claim that this one would take requests from. The platform's claims are always
+        // accepted.
         let owner = match claim.subject {
             _ if !index.is_tenant(claim.route) => None,
             Subject::Model(model) => by_model.get(model).into_iter().flatten().chain(&others).find(overlaps),
@@ -116,6 +124,7 @@ fn conflicts(index: &Index<'_>, mut claims: Vec<Claim<'_>>, problems: &mut Vec<P
 
 impl Claim<'_> {
     fn overlaps(&self, other: &Self) -> bool {
+        // An attachment without a host serves all hosts.
         let shares_hosts = |own: &Attachment, other: &Attachment| {
             let hosts = own.host.as_ref().zip(other.host.as_ref());
             own.listener_id == other.listener_id
@@ -151,6 +160,7 @@ impl<'a> Subject<'a> {
                 other.match_path(path).is_some()
             }
             (Self::Path(one @ Prefix(first)), Self::Path(other @ Prefix(second))) => {
+                // Two prefixes overlap if one of them is below the other.
                 one.match_path(second).or_else(|| other.match_path(first)).is_some()
             }
             (Self::Models(_), Self::Models(_))

@@ -1,4 +1,6 @@
 //! Warns once per namespace and kind if several namespaces have resources that affect all namespaces.
+//!
+//! This can happen only while `platformNamespaces` is unset. Setting it isolates the other namespaces from each other.
 
 use std::sync::Arc;
 
@@ -28,12 +30,14 @@ struct GroupKey {
 /// The objects of one kind in one namespace.
 #[derive(Clone)]
 struct Group {
+    /// The objects, ordered by file, line and name.
     objects: OrdSet<Position>,
     /// The warning for the first of `objects`.
     warning: Problem,
 }
 
 impl SharedNamespaces {
+    /// Adds an object to its group. If it sorts first, the group's warning moves to it.
     pub(in crate::compile) fn add(&mut self, loaded: &Arc<Loaded>) {
         let Some(key) = group_key(loaded) else { return };
         let group = self
@@ -48,6 +52,7 @@ impl SharedNamespaces {
         group.objects.insert(position);
     }
 
+    /// Removes an object from its group. If it was the first, the warning moves to the next one.
     pub(in crate::compile) fn remove(&mut self, loaded: &Arc<Loaded>) {
         let Some(key) = group_key(loaded) else { return };
         let Some(group) = self.groups.get_mut(&key) else { return };

@@ -1,4 +1,7 @@
 //! Compiled Guardrails: rules that block, mask or report the content of requests and responses.
+//!
+//! A phase is the request or the response. A finding is a piece of text that a rule matches. A built-in rule is checked
+//! by the gateway's own scanner instead of an external service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +33,8 @@ pub struct GuardrailRule {
     pub name: Arc<str>,
     /// What happens to a finding.
     pub action: GuardrailAction,
-    /// Whether a response gets the masked values of its request back.
+    /// Masking replaces a value in a request with a placeholder. If this is set, the value is put back wherever the
+    /// response repeats the placeholder.
     pub restores: bool,
     /// Whether content that cannot be read or masked is blocked.
     pub blocks_unreadable: bool,
@@ -50,7 +54,7 @@ pub struct GuardrailService {
     pub path: String,
     /// An API key that is sent in addition to the backend's credentials.
     pub api_key: Option<Sensitive>,
-    /// The max time for all calls about one body, or about one window of a stream.
+    /// The max time for all calls about one body, or about one part of a stream that is checked at once.
     pub timeout: Duration,
     /// Whether content passes if the service fails.
     pub fails_open: bool,
