@@ -111,6 +111,10 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
 async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
     let (gateway, _mock_provider) = node_with_traffic().await;
     let document = send(&gateway, TestRequest::get("/openapi.json")).await.json();
+    // Generated clients use these names, which differ from those of the Rust types.
+    for released_name in ["Change", "VolumeList", "VolumeStatus"] {
+        assert!(document["components"]["schemas"][released_name].is_object(), "{released_name}");
+    }
     let node = send(&gateway, TestRequest::get("/v1/nodes")).await.json()[0]["id"].to_string();
     let paths = document["paths"].as_object().unwrap().iter();
     let documented = paths.flat_map(|(path, item)| {

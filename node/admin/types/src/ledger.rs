@@ -41,8 +41,7 @@ pub enum Freshness {
     },
 }
 
-/// The totals of one group. Further properties hold the grouped fields and the period: `day`, `until`, and
-/// `hour` or `month`.
+/// The totals of one group. Further properties hold the grouped fields and the period: `day`, `until`, and `hour` or `month`.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LedgerRow {
@@ -89,6 +88,7 @@ impl From<tollgate_ratelimit::Usage> for Usage {
 /// Manual corrections to a ledger row.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "Change")]
 pub struct Corrections {
     pub requests: i64,
     pub input: i64,
