@@ -136,9 +136,8 @@ fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String
 fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
     let target = &args.query_args.target;
     if args.total.is_some() && !sees_all_usage(target)? {
-        return Err(
-            "--total needs the role admin or viewer, because others see only a part of the usage".to_owned()
-        );
+        return Err("--total needs the role admin or read-only, because others see only a part of the usage"
+            .to_owned());
     }
 
     let path = format!("/v1/ledger?{}&group_by=team,backend,account", times.query(&[]));

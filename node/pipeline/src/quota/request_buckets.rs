@@ -64,7 +64,7 @@ impl RequestBucket {
 
 impl RequestBuckets {
     pub(crate) const fn wallet(&self) -> &NodeWallet {
-        self.wallet.as_ref().expect("shares have a wallet outside tests")
+        self.wallet.as_ref().expect("buckets have a wallet outside tests")
     }
 
     pub(crate) fn local_buckets(&self) -> &Arc<[Arc<LocalBucket>]> {
