@@ -23,7 +23,8 @@ use crate::terms::{BillingTerms, TermValue};
 /// The model of a moderation request that names none, according to the `openai` package.
 const DEFAULT_MODERATION_MODEL: &str = "omni-moderation-latest";
 
-/// The request fields that routing and admission need, read in one pass.
+/// The request fields that routing and admission need, read in one pass. Later steps add what the body does not show:
+/// `alias`, `as_list`, `keeps_vectors`, `is_adapted` and `dropped`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Peek {
@@ -47,10 +48,10 @@ pub struct Peek {
     pub has_modalities: bool,
     /// The client wants the stream as one JSON array, in Google's format.
     pub as_list: bool,
-    /// The client uses Google's API, and expects embeddings that are not normalized.
+    /// The client uses Google's embedding API, so the vectors of a translated response must not be normalized.
     pub keeps_vectors: bool,
-    /// The gateway translated the body from Converse, so it may lack the output cap that the Messages API requires,
-    /// or have chat fields that only the gateway knows. The response is translated back.
+    /// The client uses Bedrock's Converse API, and the gateway has converted the body to another API. The body may
+    /// therefore lack the output cap that the Messages API requires, or have chat fields that only the gateway knows.
     pub is_adapted: bool,
     /// The fields that were dropped when the request of a cloud SDK was converted.
     pub dropped: Dropped,

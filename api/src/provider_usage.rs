@@ -8,7 +8,8 @@ use crate::canonical::Usage;
 use crate::terms::{BillingTerms, TermValue};
 
 /// Usage in OpenAI's format: `prompt_tokens` and `completion_tokens`, or `input_tokens` and `output_tokens` in the
-/// Responses API. Some compatible servers report cached tokens in their own fields.
+/// Responses API. Some compatible servers report cached tokens in their own fields. The `value` of a [`Count`] is
+/// `None` if its field is missing or is not a number.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct OpenAiTokens {
@@ -81,7 +82,8 @@ impl OpenAiTokens {
                 input_details.cache_write_tokens,
                 input_details.cache_creation_input_tokens,
             ]),
-            // This count covers every cache that lasts an hour or more.
+            // `hour_cache_input` counts the writes to any cache that lasts an hour or more, so it includes this 12-hour
+            // cache.
             hour_cache_input: first([input_details
                 .cache_write_tokens_details
                 .unwrap_or_default()

@@ -141,7 +141,8 @@ impl<'a> Container<'a> {
 }
 
 impl<'a> Tree<'a> {
-    /// Indexes the value at offset `start` down to `depth`. Returns the value and its end offset.
+    /// Builds a tree for the value at offset `start`, `depth` levels deep. Returns the value, which holds the tree, and
+    /// the offset after it.
     fn read(text: &'a str, start: usize, depth: usize, origin: Origin<'a>) -> Option<(Slice<'a>, usize)> {
         // An element is read from the text of its whole array, whose length says little about the element's size.
         let typical = if matches!(origin, Origin::Element { .. }) { TYPICAL_MEMBERS } else { TYPICAL_VALUES };
@@ -199,7 +200,7 @@ impl<'a> Members<'a> {
         self.object.path()
     }
 
-    /// Iterates over names and raw values.
+    /// Iterates over the names and the JSON text of the remaining members.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &'a str)> {
         self.remaining.iter().map(|at| (self.object.tree.name(*at), self.object.tree.nodes[*at].json))
     }
@@ -223,7 +224,7 @@ impl<'a> Members<'a> {
         consumed.map(|at| self.object.tree.name(at))
     }
 
-    /// Iterates over names and values.
+    /// Like [`Self::iter`], but each value is a [`Slice`], so nested objects and arrays can be opened.
     pub(crate) fn each(&self) -> impl Iterator<Item = (&str, Slice<'a>)> {
         self.remaining.iter().map(|at| (self.object.tree.name(*at), self.object.value_at(*at)))
     }

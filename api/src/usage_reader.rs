@@ -21,7 +21,7 @@ use crate::wire::Wire;
 const MAX_UNKNOWN_FIELDS: usize = 8;
 const MAX_PATH_BYTES: usize = 100;
 
-/// Like `record`, but first checks cheaply whether the event may have usage.
+/// Like `record`, but skips an event without the text `"usage`, with which both `usage` and `usageMetadata` start.
 pub(crate) fn record_if_present(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
     static USAGE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"usage"));
     if USAGE.find(data).is_some() {
@@ -189,7 +189,8 @@ fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
     details.calls = all.into_iter().map(|(_, call)| call).collect();
 }
 
-/// OpenAI reports the usage of hosted tools beside the response's `usage`.
+/// Records the web searches and the image generation in `tool_usage`, which OpenAI reports beside the response's
+/// `usage`.
 fn record_tools(tool_usage: JsonCursor<'_>, response: JsonCursor<'_>, stats: &mut ResponseStats) {
     // Reads the count at a dotted path within `tool_usage`.
     let count = |path: &str| {

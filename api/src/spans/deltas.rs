@@ -1,7 +1,8 @@
 //! Finds the fragments of text in an event of any dialect's stream, and the texts that they continue.
 //!
 //! A text, such as an answer or the arguments of a tool call, arrives in fragments over many events. A lane is the
-//! choice, content block or output item that a text belongs to.
+//! choice, content block or output item that a text belongs to. A text's kind is `Arguments` for a tool's arguments in
+//! JSON, `Signed` for thinking, which the provider may sign, and otherwise `Plain`.
 
 use std::ops::Range;
 

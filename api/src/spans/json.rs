@@ -16,6 +16,7 @@ use super::inline_file::{self, Encoding, InlineFile};
 use super::{Replacement, Span, Visited, Visitor, escaped, splice};
 use crate::scan::{self, unescape};
 
+/// The max nesting depth of a body, which bounds the recursion.
 const MAX_DEPTH: usize = 128;
 /// The max depth at which a thinking part is recognized: that of the members of `messages[].content[]`.
 const MAX_PART_DEPTH: usize = 5;
@@ -138,7 +139,8 @@ impl Place<'_> {
 
     /// The place of the member `name` of an object at this place. `first_byte` is that of the member's value.
     fn member(self, name: &str, first_byte: Option<u8>) -> Place<'_> {
-        // `input` and `response` are free-form only as a tool's arguments and a tool's result.
+        // `input` and `response` are free-form only as a tool's arguments and a tool's result. Arguments are a nested
+        // object, whereas the top-level `input` is the prompt.
         let is_arguments = name == "input" && self.depth > 1 && first_byte == Some(b'{');
         let is_result = name == "response" && matches!(self.name, "functionResponse" | "function_response");
         Place {
@@ -175,6 +177,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         if walker.peek().is_some() { Err(InvalidBody) } else { Ok(walker) }
     }
 
+    /// Applies the replacements. The body is `None` if there are none.
     fn finish(self) -> Visited {
         let Self { json, mut replacements, logprobs, has_unreadable, .. } = self;
         if replacements.is_empty() {
@@ -235,6 +238,7 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Consumes any value, and visits its texts.
     fn value(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
+        // `inner` is the place of the value's children, if it is an object or array.
         let inner = Place { depth: place.depth + 1, ..place };
         self.has_unreadable |= !place.is_free_form && REFERENCES.contains(&place.name) && self.is_reference();
         match self.peek() {
@@ -372,7 +376,8 @@ impl<'w, 'v> Walker<'w, 'v> {
             None => Visited { body: None, has_unreadable: true },
         };
 
-        // Encrypted reasoning looks like a file, but it is the provider's own.
+        // `may_be_text` is set if the string could also be ordinary text. In signed thinking, such a string is taken to
+        // be the provider's encrypted reasoning, and is not reported as an unreadable file.
         let is_reasoning = is_signed && may_be_text;
         self.has_unreadable |= is_file && !is_reasoning && visited.has_unreadable;
         if is_signed {

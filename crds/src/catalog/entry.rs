@@ -155,9 +155,9 @@ impl Entry {
     /// Adds the vendor's disconnect behavior and surcharges, which neither import format provides.
     pub(super) fn for_vendor(mut self, vendor: Vendor, model: &str) -> Self {
         self.on_disconnect = vendor.on_disconnect();
-        // US-only inference costs 10% more. So do Vertex AI's regional endpoints, from Claude Sonnet 4.5 on.
-        // https://platform.claude.com/docs/en/about-claude/pricing
-        // A price for the one-hour cache is taken as the sign of such a model.
+        // Two surcharges of 10% exist: `us` for Anthropic's US-only inference, and `regional` for Claude Sonnet 4.5 and
+        // later at Vertex AI's regional endpoints. A Claude model counts as that recent if it has a price for the
+        // one-hour cache. https://platform.claude.com/docs/en/about-claude/pricing
         let is_recent_claude =
             model.starts_with("claude") && self.tokens.per_million_tokens.contains_key("hourCacheInput");
         let surcharge = if vendor == Vendor::Anthropic {
@@ -231,7 +231,8 @@ impl Entry {
     }
 }
 
-/// Adds each scalar in `value` to `values`, under a path that starts with `prefix`.
+/// Adds each scalar in `value` to `values`, under a path that starts with `prefix`. A nested object adds nothing to the
+/// path, and a tier adds its name or its input length. Off-peak periods are only counted.
 fn flatten(value: &Value, prefix: &str, values: &mut BTreeMap<String, String>) {
     for (name, value) in value.as_object().into_iter().flatten() {
         match value {

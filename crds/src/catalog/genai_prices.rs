@@ -129,6 +129,7 @@ fn has_started(conditional: &Value, day: &str) -> bool {
 /// lacks weekdays, so off-peak hours come from LiteLLM.
 fn prices_on<'a>(prices: &'a Value, day: &str) -> Option<&'a Prices> {
     let Some(all) = prices.as_array() else { return prices.as_object() };
+    // Daily prices apply only at some time of day, and the others all day.
     let is_daily = |item: &Value| !item["constraint"]["start_time"].is_null();
     // The candidates are the last all-day prices that have started, and the time-of-day prices listed after them.
     let last = all.iter().rposition(|item| !is_daily(item) && has_started(item, day)).unwrap_or(0);
@@ -159,8 +160,8 @@ fn variant_prices(standard: &Prices, variants: &[Value], name: &str, day: &str) 
     prices
 }
 
-/// The price of a model that is billed only by duration. `audio_hours` and `input_audio_hours` price the same audio, so
-/// only the first is read.
+/// The price of a model that is billed only by duration. It may list the same price as both `audio_hours` and
+/// `input_audio_hours`, so only `audio_hours` is read.
 fn per_audio_minute(prices: &Prices) -> Option<String> {
     let has_only_hours = prices
         .iter()
@@ -222,7 +223,8 @@ fn patterns(clause: &Value) -> Vec<String> {
             patterns(first)
         }
         ("contains", _) if text == "moderation" => vec!["*moderation*".to_owned()],
-        // `ends_with` and `contains` are narrowed to the names that start with the text.
+        // Otherwise no pattern starts with a wildcard: `ends_with` is narrowed to the exact name, and `contains` to the
+        // names that start with the text.
         ("equals" | "ends_with", _) => vec![text.trim_start_matches('/').to_owned()],
         ("starts_with" | "contains", _) if !text.is_empty() => vec![format!("{text}*")],
         ("regex", _) => dated_patterns(text).unwrap_or_default(),

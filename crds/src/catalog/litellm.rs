@@ -35,7 +35,8 @@ const PROVIDERS: [(&str, Vendor); 19] = [
     ("openrouter", Vendor::OpenRouter),
 ];
 
-/// The start of a price key, and its name in a PriceList. Longer keys come before their prefixes.
+/// The start of a price key, and its name in a PriceList. Longer keys come before their prefixes. `hourCacheInput` is
+/// the price of any cache that lasts an hour or more, so two keys map to it.
 const TOKEN_KEYS: [(&str, &str); 13] = [
     ("input_cost_per_token", "input"),
     ("output_cost_per_token", "output"),
@@ -99,7 +100,7 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
         });
     }
     let mut tiers = token_prices(model.as_object()?)?;
-    // The tier without a name has the standard prices.
+    // `tiers` are the service tiers. The one with the empty name has the standard prices.
     let tokens = tiers.remove("")?;
     let mode = model["mode"].as_str()?;
     let has = |kind: &str| tokens.per_million_tokens.contains_key(kind);

@@ -27,6 +27,7 @@ pub(crate) use vendor::Vendor;
 
 /// The built-in catalog. Each line that starts with `{` is a PriceList entry.
 pub(crate) const MODELS: &str = include_str!("models.txt");
+/// More built-in entries in the same format, with the facts that the imported sources lack.
 pub(crate) const RULES: &str = include_str!("rules.txt");
 
 /// The max number and length of the model patterns in one PriceList entry.
@@ -166,7 +167,8 @@ impl Catalog {
     /// Fills in what this catalog's models lack from a second source: limits, capabilities, off-peak hours, service
     /// tiers and OpenAI's `hourCacheInput` price. All other prices are unchanged.
     pub fn supplement(&mut self, mut other: Self) {
-        // First remove from `other` the prices that must not be copied.
+        // First remove from `other` the prices that must not be copied. Its input and output prices stay, because
+        // `complete` compares them to decide whether the other values can be copied.
         for Model { vendor, entries, .. } in &mut other.models {
             for entry in entries {
                 entry.per_thousand_calls.clear();
@@ -229,8 +231,8 @@ impl Catalog {
         self.models.push(model);
     }
 
-    /// Returns the first pattern of `model` whose entries are different or missing in this catalog, and this catalog's
-    /// model for that pattern.
+    /// Finds the first pattern of `model` for which this catalog has different entries or none. Returns it with this
+    /// catalog's model for it, if there is one. Returns `None` if nothing differs.
     fn find_difference<'m>(&self, model: &'m Model) -> Option<(&'m str, Option<&Model>)> {
         // Further announced changes in this catalog do not count as a difference.
         let is_same = |old: &Model| old.entries.starts_with(&model.entries);

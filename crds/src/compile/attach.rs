@@ -1,7 +1,10 @@
 //! Attaches routes to listeners by parent reference, `allowedRoutes` and hostname, as Gateway API specifies.
 //!
-//! An [`Attachment`] is one listener together with one host that both the listener and the route accept. A *default*
-//! Gateway is one that takes routes which do not name it. `Loaded` is a resource with its source location.
+//! An [`Attachment`] is one listener together with one host that both the listener and the route accept. A Gateway's
+//! `entries` are its listeners. A *default* Gateway is one that takes routes which do not name it.
+//!
+//! `Loaded` is a resource with its source location. `loaded.problem(field, value, expected)` builds an error, and an
+//! empty `field` means the whole resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,7 +72,7 @@ pub(super) fn routes<'a, Spec: Attachable>(
     attached
 }
 
-/// The listeners that each of the routes is attached to, once per route.
+/// Lists the ID of a listener once for each route that is attached to it, so that the caller can count its routes.
 pub(super) fn listener_ids<Spec>(routes: &[AttachedRoute<'_, Spec>]) -> Vec<ListenerId> {
     let of_route = |route: &AttachedRoute<'_, Spec>| -> BTreeSet<ListenerId> {
         route.parents.iter().flat_map(|parent| &parent.attachments).map(|one| one.listener_id).collect()

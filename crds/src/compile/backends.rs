@@ -2,6 +2,9 @@
 //!
 //! Three things are called a backend here. An AIServiceBackend sets the API, and refers to an address such as Envoy
 //! Gateway's Backend resource. The snapshot's `Backend` type is the compiled result.
+//!
+//! `loaded.problem(field, value, expected)` builds an error, and `loaded.ignored` a warning about a field without
+//! effect. An empty `field` means the whole resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -149,6 +152,7 @@ fn prepare_one<'a>(
         problems.push(loaded.problem("spec.schema.name", format!("{name:?}"), expected));
         return None;
     }
+    // The errors of `upstream` and `edits` were reported above, and disable the backend here.
     let prepared = PreparedBackend::new(loaded, loaded.name.clone(), upstream.ok()?, auth);
     let version = if uses_version { version.clone() } else { None };
     let backend =

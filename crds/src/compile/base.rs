@@ -35,7 +35,7 @@ use crate::snapshot::{
 pub(super) struct Base {
     /// The snapshot without its consumers and budgets.
     pub(super) snapshot: Snapshot,
-    /// The budgets of policies.
+    /// The budgets that QuotaPolicies, BackendTrafficPolicies and Capacities define.
     pub(super) budgets: Box<[Arc<CompiledBudget>]>,
     /// What the compilation of a Budget needs to know about routes and prices.
     pub(super) reach: Reach,
@@ -51,7 +51,8 @@ impl Base {
         tenants: HashSet<String>,
         mut problems: Vec<Problem>,
     ) -> Self {
-        // `routing` is a partial snapshot, which is completed below.
+        // `routing` is a snapshot with only the listeners, routes, backends, issuers and tenants. The rest is added
+        // below.
         let routing = compile_routing(&mut index, tenants, &mut problems);
         let prices = Arc::new(quota::compile_prices(&index, &mut problems));
 
@@ -138,6 +139,7 @@ fn compile_routing(
     let unattached = routes.iter().filter(|route| route.parents.is_empty()).map(|route| route.loaded);
     block_unserved_models(index, unattached, &mut table);
 
+    // HTTPRoutes and MCPRoutes resolve their own backends, so they get `upstreams` instead of `usable`.
     let context = http_routes::Context { index, upstreams: &upstreams, access_policies: &access_policies };
     let mut http = HttpTableBuilder::default();
     for route in &http_routes {

@@ -85,7 +85,8 @@ impl ClientPolicies {
         let Some(settings) = own.or(of_gateway) else { return };
         let ClientSettings { max_body_bytes, address_detection, health_path, early_headers, validation } =
             settings.clone();
-        // A listener's policy that sets something else must not turn client certificates off.
+        // The listener's policy replaces the Gateway's, with one exception: if it does not validate client
+        // certificates, the Gateway's validation still applies.
         let validation = validation.or_else(|| of_gateway?.validation.clone());
         if listener.protocol == Protocol::Https && validation.is_some() {
             listener.client_validation = validation;
@@ -112,8 +113,8 @@ impl ClientSettings {
     }
 }
 
-/// Disables the targets of a policy that cannot be enforced, if the policy restricts who may connect.
-/// `RejectedPolicy::read` returns `None` for any other policy.
+/// Disables the targets of a policy that cannot be enforced, if it sets client certificates or client IP detection. For
+/// any other policy, `RejectedPolicy::read` returns `None` and the targets stay open.
 fn disable_targets(index: &mut Index<'_>, loaded: &Loaded) {
     if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
         index.disable_targets(&loaded.name.namespace, &rejected);
@@ -137,7 +138,7 @@ fn read(
     } = spec;
     let path = "spec.tls.clientValidation".to_owned();
     let validation = tls.as_ref().and_then(|tls| tls.client_validation.as_ref());
-    // A CA in the wrong place shows that client certificates were meant to be required.
+    // `caCertificateRefs` outside `clientValidation` shows that client certificates were meant to be required.
     if validation.is_none() && RejectedPolicy::names_client_ca(&loaded.json()["spec"]) {
         let expected = "this field around caCertificateRefs (without it, the targets are disabled)";
         problems.push(loaded.problem(&path, "none", expected));

@@ -172,6 +172,8 @@ impl Reader<'_, '_> {
         let from = Referrer::new(self.loaded.group(), self.loaded.kind, own);
         // A reference to another namespace needs a ReferenceGrant.
         grants::check(self.index, from, group, kind, &target)?;
+        // `holder` is the Secret or ConfigMap, and `field` is the key's path in it. Invalid content is reported there,
+        // and `report_invalid` returns the error text for the reference.
         let (holder, field, text) =
             certificates::read_key(self.index, group, kind, &target, key, self.problems)?;
 

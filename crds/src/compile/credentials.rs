@@ -50,6 +50,7 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMa
     // The targets of policies that failed schema validation are entered first, so no other policy can enable them.
     let unusable = index.without_credential.iter().map(|name| (name.clone(), BackendAuth::Unusable));
     let mut by_backend: BTreeMap<ResourceName, BackendAuth> = unusable.collect();
+    // These are the BackendSecurityPolicies, not Envoy Gateway's SecurityPolicies.
     for policy in index.security_policies.iter() {
         let auth = compile_policy(index, policy, problems);
         for (i, target) in policy.spec.target_refs.iter().enumerate() {
@@ -182,7 +183,8 @@ fn default_override_header(policy_type: PolicyType) -> &'static str {
 }
 
 /// Compiles `credentialOverride`, with which a client sends its own upstream credential. Returns `Err` if it is
-/// invalid. The unsupported `fromDynamicMetadata` is only ignored if it may fall back to the configured credential.
+/// invalid. `fromDynamicMetadata` is unsupported: it gets a warning if it may fall back to the configured credential,
+/// and is an error otherwise.
 fn read_override(
     loaded: &Loaded,
     source: Option<&CredentialSource>,

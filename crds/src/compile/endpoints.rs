@@ -207,6 +207,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         referrer: &Loaded,
     ) -> Result<Upstream, String> {
         let port = port.ok_or("a port in the reference to a Service")?;
+        // `section` is the `sectionName` by which a policy refers to this port.
         let (upstream, section) = services::resolve(self.index, name, port, referrer)?;
         // The most specific policy applies: for the port's name, then for its number, then for the whole Service.
         let sections = [Some(section), Some(port.to_string()), None];
@@ -264,6 +265,7 @@ fn parse_host(address: &str, is_https: Option<bool>) -> Result<Upstream, String>
     Ok(Upstream { endpoints, tls, ..Upstream::default() })
 }
 
+/// Compiles a Backend from its valid endpoints. `Err` means that it is unusable, and that the reason was reported.
 fn compile_backend(
     index: &Index<'_>,
     backend: Entry<'_, BackendSpec>,
@@ -309,6 +311,7 @@ fn compile_backend(
     })
 }
 
+/// Compiles the Backend's endpoint number `i`. Returns `None` if it has no valid address.
 fn address(
     loaded: &Loaded,
     i: usize,

@@ -129,12 +129,14 @@ pub(super) fn compile(
     gateways
 }
 
-/// Returns the assigned ports if the Gateway has a Service of its own. Such a Gateway cannot conflict with another.
+/// Returns the table of assigned node ports if the Gateway has a Kubernetes Service of its own. Each of its listeners
+/// is then opened on a node port from that table, so it cannot conflict with another Gateway.
 fn own_ports<'a>(index: &'a Index<'_>, gateway: &Loaded) -> Option<&'a GatewayPorts> {
     if gateway.is_from_api_server() { index.settings.gateway_ports.as_ref() } else { None }
 }
 
-/// Returns `None` if the forward proxy is invalid.
+/// Compiles a GatewayConfig's costs and forward proxy. Returns `None` if the proxy is invalid. `egress::config_proxy`
+/// reads the field `forward_proxy`.
 fn compile_config(
     index: &Index<'_>,
     config: Entry<'_, GatewayConfigSpec>,
@@ -156,6 +158,7 @@ fn compile_config(
     Some(CompiledConfig { costs, forward_proxy: egress::config_proxy(index, config, problems).ok()? })
 }
 
+/// Compiles a Gateway with its valid listeners. Returns `None` if the Gateway must not be opened at all.
 fn compile_gateway(
     index: &Index<'_>,
     gateway: Entry<'_, GatewaySpec>,
@@ -346,6 +349,8 @@ fn compile_listener(
     Some(CompiledListener { listener, id: 0, allowed, kinds })
 }
 
+/// Returns the route kinds that a listener allows, as (group, kind). Unsupported kinds are reported but stay in the
+/// list, because an empty list would allow all kinds.
 fn read_kinds(
     loaded: &Loaded,
     path: &str,

@@ -1,5 +1,6 @@
-//! Compiles HTTPRoutes, whose requests are proxied without translation. As Gateway API requires, an invalid rule
-//! responds with an error, so that its requests do not fall through to another rule.
+//! Compiles HTTPRoutes, whose requests are proxied without translation. As Gateway API requires, a rule with invalid
+//! filters or backends responds with an error, so that its requests do not fall through to another rule. An invalid
+//! match is reported and left out.
 
 mod filters;
 
@@ -93,7 +94,8 @@ pub(super) fn compile(
         let mut candidates = Vec::new();
         // The header changes of each candidate, in the same order.
         let mut candidate_changes = Vec::new();
-        // Invalid backends keep their weight, and that fraction of the requests gets an error.
+        // Invalid backends keep their weight, and that fraction of the requests gets an error. A valid backend with the
+        // weight 0 also has no candidate, but adds nothing here.
         let mut invalid_weight = 0;
         // A rule with invalid filters gets no backends, so it responds with an error.
         let backend_refs = if rule_filters.is_some() { backend_refs.as_slice() } else { &[] };

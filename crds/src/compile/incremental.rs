@@ -96,7 +96,8 @@ impl Compilation {
         next
     }
 
-    /// Compiles a list in which names may repeat. Returns the problems of repeated names, too.
+    /// Compiles a list of resources from scratch. Also returns a problem for each repeated name of a Secret, Consumer
+    /// or Budget. The index detects the duplicates of other kinds.
     pub(super) fn of_list(
         resources: impl Iterator<Item = Arc<Loaded>>,
         settings: &CompileSettings,
@@ -134,7 +135,8 @@ impl Compilation {
         let mut snapshot = self.base.snapshot.clone();
         snapshot.consumers = self.consumers.table.clone();
         snapshot.quota.budgets = self.table.clone();
-        // Authentication is required once the platform has a Consumer or a SignIn, even an invalid one.
+        // Authentication is required once the platform has a Consumer or a SignIn, even an invalid one. `None` is the
+        // platform's key, and `sign_in_issuers` has an element for each of its SignIns.
         if self.consumer_counts.contains_key(&None) || !snapshot.sign_in_issuers.is_empty() {
             snapshot.consumers.require_auth();
         }
@@ -148,7 +150,8 @@ impl Compilation {
         &self.table
     }
 
-    /// The problems that do not arise from a resource alone.
+    /// The problems that compilation found, such as unresolved references. Those of parsing and schema validation are
+    /// not included.
     pub fn problems(&self) -> Vec<Problem> {
         let all = self
             .shared

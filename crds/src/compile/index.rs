@@ -56,11 +56,14 @@ pub(super) struct Index<'a> {
     pub(super) classes: Entries<'a, GatewayClassSpec>,
     pub(super) gateways: Entries<'a, GatewaySpec>,
     pub(super) configs: Entries<'a, GatewayConfigSpec>,
+    /// AIGatewayRoutes.
     pub(super) routes: Entries<'a, AiGatewayRouteSpec>,
     pub(super) http_routes: Entries<'a, HttpRouteSpec>,
     pub(super) mcp_routes: Entries<'a, McpRouteSpec>,
     pub(super) service_backends: Entries<'a, AiServiceBackendSpec>,
+    /// BackendSecurityPolicies, which hold the credentials for upstreams.
     pub(super) security_policies: Entries<'a, BackendSecurityPolicySpec>,
+    /// Envoy Gateway's Backends, which are only addresses. `service_backends` are the AIServiceBackends.
     pub(super) backends: Entries<'a, BackendSpec>,
     pub(super) tls_policies: Entries<'a, BackendTlsPolicySpec>,
     secrets: Option<&'a Secrets>,
@@ -74,10 +77,12 @@ pub(super) struct Index<'a> {
     /// and only a change to one that is recorded here requires a new compilation.
     references: RefCell<ReferenceSet>,
     pub(super) pools: Entries<'a, InferencePoolSpec>,
+    /// BackendTrafficPolicies.
     pub(super) traffic_policies: Entries<'a, BackendTrafficPolicySpec>,
     pub(super) client_policies: Entries<'a, ClientTrafficPolicySpec>,
     pub(super) envoy_proxies: Entries<'a, EnvoyProxySpec>,
     pub(super) extension_policies: Entries<'a, ExtensionPolicySpec>,
+    /// SecurityPolicies, which authenticate and authorize clients.
     pub(super) access_policies: Entries<'a, SecurityPolicySpec>,
     pub(super) quota_policies: Entries<'a, QuotaPolicySpec>,
     pub(super) capacities: Entries<'a, CapacitySpec>,
@@ -101,6 +106,7 @@ pub(super) struct Index<'a> {
 }
 
 impl<'a> Index<'a> {
+    /// Indexes `resources` and reports duplicates. The targets of rejected policies are recorded as disabled.
     pub(super) fn new(
         resources: &'a [Arc<Loaded>],
         secrets: &'a Secrets,

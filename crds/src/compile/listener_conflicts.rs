@@ -95,8 +95,8 @@ impl PortClaims {
         if !takes_node_address {
             return None;
         }
-        // Only listeners of other namespaces are protected: all of them against a tenant, and against the platform
-        // those on the ports that the chart's Service forwards.
+        // This is a conflict only with an earlier listener of the same protocol in another namespace. If the new
+        // listener is a tenant's, any such listener counts. If it is the platform's, only one on `SERVICE_PORTS` does.
         let loses_clients = |earlier: &&Listener| {
             earlier.protocol == listener.protocol
                 && earlier.gateway.namespace != listener.gateway.namespace

@@ -76,8 +76,8 @@ pub(super) fn compile(
         if let Some(timeouts) = timeouts
             && timeouts.request.is_some()
         {
-            // This call only reports problems. The values come from `timeouts::resolve` below, which also considers the
-            // traffic policy.
+            // This call only warns if `backendRequest` exceeds `request`. The values come from `timeouts::resolve`
+            // below, which also considers the traffic policy.
             read_timeouts(route.loaded, &path, timeouts, problems);
         }
         let on_full = super::quota::on_full(route.loaded, name.as_deref(), problems);
@@ -132,7 +132,8 @@ pub(super) fn compile(
     }
 }
 
-/// Returns the timeouts of the whole request and of one attempt. `None` means no limit.
+/// Returns the timeouts of the whole request and of one attempt for an HTTPRoute rule. `None` means no limit. Warns if
+/// the attempt's timeout is the longer one. AIGatewayRoutes use only that warning.
 pub(super) fn read_timeouts(
     loaded: &Loaded,
     path: &str,
@@ -282,6 +283,7 @@ fn candidate(
             return None;
         }
     };
+    // The reference's mutations take precedence over those of the backend.
     let (headers, body) = edits::merge(&edits?, &usable.edits);
     if *weight == 0 {
         // Gateway API: weight 0 receives no requests, not even as a last resort.

@@ -210,6 +210,8 @@ fn ca_certificates(
 ) -> Result<String, String> {
     let LocalReference { group, kind, name } = reference;
     let name = ResourceName::new(namespace, &**name);
+    // `loaded` is the ConfigMap or Secret, and `field` is the key's path in it. Invalid content is reported there, and
+    // `report_invalid` returns the error text for the reference.
     let (loaded, field, text) = certificates::read_key(index, group, kind, &name, CA_KEY, problems)?;
     if certificates::are_ca_certificates(&text) {
         return Ok(text);

@@ -56,7 +56,7 @@ pub struct Loaded {
     pub name: ResourceName,
     /// The creation time in Unix seconds, or 0 if it is unknown, as for objects from files.
     pub(crate) created_at_s: u64,
-    /// The identity that the store has given a Consumer, or 0.
+    /// The number that the cluster's store has assigned to a Consumer, or 0. See [`Loaded::identity`].
     pub stored_identity: u64,
     /// The details take most of the memory, so a valid Consumer or Budget drops them, and parses its source again if
     /// they are needed.
@@ -149,7 +149,7 @@ impl Document<'_> {
     }
 }
 
-/// Loads one document, and records the variables that it uses in its source.
+/// Loads one document, and then drops the [`Details`] of its Consumers and Budgets.
 fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let (mut loaded, problems) = read_with_details(source, variables);
     for one in &mut loaded {
@@ -162,6 +162,7 @@ fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loade
     (loaded, problems)
 }
 
+/// Parses one document, substitutes its variables and validates it. A list gives several resources.
 fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     // The source records each variable that it uses, so that it can be loaded again with the same values.
     let used = RefCell::new(BTreeMap::new());
@@ -265,6 +266,7 @@ impl Loaded {
     }
 
     fn parse_details(&self) -> Box<Details> {
+        // The problems were reported when the resource was first loaded.
         let (mut loaded, _) = self.source.read(read_with_details);
         loaded
             .pop()
@@ -272,7 +274,8 @@ impl Loaded {
             .expect("a source always loads the same resource")
     }
 
-    /// Only routes have `models`, and routes keep their details, so nothing is parsed here.
+    /// For each rule of a route, the names in its `models` shorthand. Routes never drop their details, so this does not
+    /// parse the source again.
     fn models(&self) -> &[Vec<String>] {
         self.details.get().map_or(&[], |details| &details.models)
     }
@@ -306,8 +309,9 @@ impl Loaded {
         self.source.file == API_SERVER
     }
 
-    /// The number that tells a Consumer apart from earlier ones with the same name. It is 0 for other kinds, and for a
-    /// Consumer that an earlier release created.
+    /// The number that tells a Consumer apart from earlier ones with the same name: its `spec.identity`, or else
+    /// `stored_identity`. It is 0 if neither is set, as for other kinds and for a Consumer that an earlier release
+    /// created.
     pub fn identity(&self) -> u64 {
         let Resource::Consumer(spec) = &self.resource else { return self.stored_identity };
         // `spec.identity` is written as `id-` and a hexadecimal number.
@@ -341,7 +345,9 @@ impl Loaded {
         kinds().iter().find(|known| known.kind == self.kind).map_or("", |known| known.group)
     }
 
-    /// Creates a problem for a field of this resource. The value is redacted if it comes from a variable or is secret.
+    /// Creates an error for a field of this resource. An empty `field` means the whole resource. `value` is the
+    /// offending value, or empty, and is redacted if it comes from a variable or is secret. `expected` completes the
+    /// message, as in "expected an existing Secret".
     pub fn problem(&self, field: &str, value: impl Into<String>, expected: impl Into<String>) -> Problem {
         let (line, hidden) = match self.details.get() {
             Some(kept) => kept.lines.find(field),

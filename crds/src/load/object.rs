@@ -69,7 +69,7 @@ static KIND_VERSIONS: LazyLock<Vec<KindVersion>> = LazyLock::new(|| {
 static METADATA: LazyLock<Shape> =
     LazyLock::new(|| Shape::read(&metadata_schema()).expect("a test parses every built-in schema"));
 
-/// The shape of a kind's storage version.
+/// The shape of a kind's storage version, which is listed first.
 pub(super) fn shape_of(kind: &str) -> Option<&'static Shape> {
     KIND_VERSIONS.iter().find(|known| known.definition.kind == kind).map(KindVersion::shape)
 }
@@ -79,7 +79,8 @@ pub(super) const DEFAULT_NAMESPACE: &str = "default";
 /// The problem text for a document that is not a mapping.
 const EXPECTED_OBJECT: &str = "a mapping with apiVersion, kind and metadata";
 
-/// Loads a document and reports whatever cannot be loaded.
+/// Loads a document, or each of its `items` if it is a list. Appends the resources to `loaded`, and reports whatever
+/// cannot be loaded.
 pub(super) fn load(
     origin: &Origin<'_>,
     value: Value,
@@ -128,6 +129,7 @@ fn load_one(
     let suspects = unexpanded::in_spec(&json["spec"]);
     // Only an operator's files have variables, and only they may use shorthands.
     let allows_shorthands = origin.source.variables.is_some();
+    // The model names in each rule of a route are saved before `expand` turns them into header matches.
     let models = if allows_shorthands { shorthand::models(&json) } else { Vec::new() };
     if allows_shorthands {
         shorthand::expand(&mut json, &lines);
@@ -176,6 +178,7 @@ fn load_one(
 
 /// An object with a supported kind and valid metadata.
 struct Identified<'a> {
+    /// Labels problems with the object's kind and name.
     origin: Origin<'a>,
     known: &'static KindVersion,
     metadata: Metadata,

@@ -128,7 +128,7 @@ impl View {
     }
 }
 
-/// Whether this is an object that has a credential among its fields, or a list of such objects.
+/// Whether this is an object with a secret field other than a URL, or a list of such objects.
 fn holds_secret(shape: &Shape) -> bool {
     if let ShapeKind::Object(object) = &shape.kind {
         return object
@@ -152,6 +152,7 @@ fn is_hash(value: &Value) -> bool {
     value.as_str().and_then(|text| text.strip_prefix("sha256:")).is_some_and(|hash| hash.len() == 64)
 }
 
+/// Hides a value from every audience. Unlike `View::hide`, it makes no exception for the name of a variable.
 fn hide(value: &mut Value) {
     Secrecy::Value.redact(value, Audience::Others);
 }
@@ -256,7 +257,8 @@ impl Loaded {
     }
 }
 
-/// Returns false if the `url` of the short form has a placeholder that `stored` cannot fill.
+/// Restores the redacted `url` of the short form from `stored`, if that URL has no `$` and is displayed as exactly this
+/// text. Returns false if the `url` is still redacted afterwards.
 fn restore_inline_url(value: &mut Value, stored: Option<&Loaded>) -> bool {
     let Some(Value::String(url)) = value.pointer_mut("/spec/url") else { return true };
     let written = stored.and_then(|stored| stored.source.to_raw_json()).unwrap_or_default();
@@ -269,7 +271,7 @@ fn restore_inline_url(value: &mut Value, stored: Option<&Loaded>) -> bool {
     !url.contains(REDACTED)
 }
 
-/// Replaces the placeholders in a resource with the stored secrets.
+/// Replaces the redacted values in a resource with the stored secrets.
 #[derive(Clone, Copy)]
 struct Restorer {
     has_variables: bool,

@@ -32,7 +32,8 @@ const NO_ANCHOR: usize = 0;
 /// The maximum number of nodes in a document, with aliases expanded.
 const MAX_NODES: usize = 500_000;
 
-/// Parses one document. Variable errors do not stop parsing, and are all returned with the value.
+/// Parses one document, which starts on `first_line` of its file. The tree is `None` if the document is empty. A
+/// variable that cannot be substituted does not stop parsing: all such errors are returned with the tree.
 pub(super) fn read(
     text: &str,
     first_line: usize,
@@ -51,6 +52,7 @@ pub(super) fn read_with_repeats(text: &str) -> Result<(Value, Vec<String>), Docu
     Ok((value, reader.repeated_keys.unwrap_or_default()))
 }
 
+/// Runs the YAML parser over `text`, and passes each of its events to `reader`.
 fn feed(reader: &mut Reader<'_>, text: &str) -> Result<(), DocumentError> {
     let first_line = reader.first_line;
     let mut parser = Parser::new_from_str(text);
@@ -233,6 +235,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Counts a scalar, substitutes its variables, and decides its type.
     fn scalar(
         &mut self,
         text: &str,

@@ -130,7 +130,7 @@ impl SignIn {
         format!("The provider sent the claims {}{}", bounded(names).join(", "), values.collect::<String>())
     }
 
-    /// Reads a person from verified claims. An error is a message for that person.
+    /// Reads a person from verified claims. The caller sets `confirmed_ms`. An error is a message for that person.
     pub fn person(&self, claims: &Value, chosen_team: Option<String>) -> Result<Person, String> {
         let first = |name: &str| texts(claim(claims, name)).into_iter().next();
         // OpenID Connect allows a subject of up to 255 characters, which is about twice the limit for names.
@@ -181,7 +181,7 @@ impl SignIn {
         })
     }
 
-    /// Applies the rules. An error is a message for the person.
+    /// Applies the rules to find the role and the team in which the person acts. An error is a message for the person.
     pub fn authorize(&self, person: &Person) -> Result<Authorization, String> {
         let Person { user, organization, chosen_team, .. } = person;
         let mut all: Vec<_> = self.rules.iter().flat_map(|rule| rule.roles_of(person)).collect();

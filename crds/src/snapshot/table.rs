@@ -150,7 +150,7 @@ impl RouteTable {
                 }
             }
             if let Some(best) = best {
-                // A rejected route would have served this model in preference to `best`.
+                // The request is refused if a rejected route names this model more specifically than `best` does.
                 let is_blocked = self.blocked_models.iter().any(|(specificity, name)| {
                     best.specificity.is_some_and(|best| specificity.overrides(best))
                         && name.matches(model.as_bytes())
@@ -204,7 +204,7 @@ impl RouteTable {
         self.listings.contains_key(&rule.index)
     }
 
-    /// Describes a model of `rule`, without details.
+    /// Builds the model list's entry for the model `id` of `rule`. Its `details` are left empty.
     pub fn model(&self, rule: &Rule, id: String) -> ListedModel {
         let listing = self.listings.get(&rule.index);
         ListedModel {
@@ -259,7 +259,8 @@ impl HostTable {
 }
 
 impl Entry {
-    /// Whether this entry's model is so much more specific that it wins over `earlier`, which has the better rank.
+    /// Whether this entry wins over `earlier`, which has the better rank. It does if its condition on the model is
+    /// narrower, and one of the two rules is written with `models`.
     fn overrides(&self, earlier: &Self) -> bool {
         self.specificity.zip(earlier.specificity).is_some_and(|(own, earlier)| own.overrides(earlier))
     }

@@ -60,6 +60,7 @@ pub(in crate::compile) fn prepare(
     Entry { loaded, spec }: Entry<'_, ConsumerSpec>,
     problems: &mut Vec<Problem>,
 ) -> Prepared {
+    // `jwt` is read by `Prepared::register`, and `identity` by `loaded.identity()`.
     let ConsumerSpec {
         organization,
         team,
@@ -269,8 +270,8 @@ pub(super) fn concurrency_limits(
     budgets
 }
 
-/// The window of a concurrency budget. It only serves to recover the slots of a crashed node. Such slots are never
-/// released, so the bucket refills over time instead.
+/// The window of a concurrency budget. Requests release their slots themselves, but a crashed node never does. The
+/// rolling window refills the bucket over time, which recovers those slots.
 pub(in crate::compile) fn concurrency_window(max: Amount) -> Window {
     Window::Rolling(Rolling { period_ms: SLOT_RECOVERY_MS, burst: max })
 }

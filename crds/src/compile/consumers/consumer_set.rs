@@ -1,8 +1,9 @@
 //! The compiled Consumers, and which of them a change affects. Consumers that claim the same key or subject are always
 //! compiled together, so that the owner of a credential does not depend on the order of their changes.
 //!
-//! `Loaded` is a resource as it was parsed. The *base* is the compiled configuration without Consumers and Budgets.
-//! `Changes` maps each name to compile again to its new resource, or to `None` if the resource was deleted.
+//! `Loaded` is a resource as it was parsed, and `Position` orders resources by file and line. The *base* is the
+//! compiled configuration without Consumers and Budgets. `Changes` maps each name to compile again to its new resource,
+//! or to `None` if the resource was deleted.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -58,6 +59,7 @@ pub(in crate::compile) struct ConsumerSet {
 struct Compiled {
     loaded: Arc<Loaded>,
     credentials: Box<[Credential]>,
+    /// The budgets that enforce `requestsAtOnce`.
     budgets: Box<[Arc<CompiledBudget>]>,
 }
 
@@ -118,8 +120,8 @@ impl ConsumerSet {
             .any(|attribute| selector::matches(pattern, &attribute.value))
     }
 
-    /// A Consumer's token subject depends on whether its issuer is configured. If any such issuer was added or removed,
-    /// this adds all Consumers with a token subject to `changes`.
+    /// Adds all Consumers with a `jwt` to `changes`, if an issuer that one of them names was added or removed. Naming
+    /// an unknown issuer is a problem, so their problems may have changed.
     pub(in crate::compile) fn mark_after_base_change(&self, old: &Base, new: &Base, changes: &mut Changes) {
         let old_issuers = &old.snapshot.issuers;
         let new_issuers = &new.snapshot.issuers;

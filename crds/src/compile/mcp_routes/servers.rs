@@ -107,6 +107,7 @@ fn read_server(
     let candidate = http.candidate(Backend { aws, ..upstream.into_backend(id) }, 1);
 
     let prefix_mode = prefix_mode.or(spec.prefix_mode).unwrap_or(PrefixMode::Always);
+    // Calls the function `filter` below, and prefixes its errors with `field`. Without a selector, all names pass.
     let filter = |field: &str, selector: &Option<NameSelector>| {
         selector.as_ref().map_or(Ok(NameFilter::default()), |selector| {
             filter(selector)
@@ -182,7 +183,8 @@ fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKe
     Ok(McpKey { value, location, only_if_absent: *injection_policy == Some(InjectionPolicy::IfNotPresent) })
 }
 
-/// Compiles a tool or prompt selector. A list of exact names takes precedence over the patterns for the same side.
+/// Compiles a tool or prompt selector. If `include` is set, `includeRegex` is ignored. The same holds for `exclude` and
+/// `excludeRegex`.
 fn filter(selector: &NameSelector) -> Result<NameFilter, FieldError> {
     let NameSelector { include, include_regex, exclude, exclude_regex } = selector;
     let names = |field: &str, exact: &Option<Vec<String>>, patterns: &Option<Vec<String>>| {

@@ -34,7 +34,7 @@ pub(in crate::compile) struct BudgetSet {
     routed: OrdSet<Arc<str>>,
     /// The problems of each Budget, in the order of files and lines.
     problems: OrdMap<Position, Arc<[Problem]>>,
-    /// The tenants that have had a Budget.
+    /// The tenants that have a Budget. A tenant stays in the set after its last Budget is removed.
     tenants: OrdSet<String>,
 }
 
@@ -156,7 +156,7 @@ impl BudgetSet {
     ) -> Option<Arc<CompiledBudget>> {
         let position = Position(Arc::clone(loaded));
         let mut problems = Vec::new();
-        // One resource gives at most one budget. `Tier` determines its place in the order of all budgets.
+        // One resource gives at most one budget. `build` ranks it among all budgets by `position`, its file and line.
         let budget = budgets::compile(context, loaded, &mut problems)
             .build(&Tier::Budget(position.clone()))
             .into_iter()

@@ -57,7 +57,7 @@ impl<'a> BudgetContext<'a> {
 /// The fewest boundaries that define a calendar window: its start and its end.
 const ONE_WINDOW_BOUNDARIES: usize = 2;
 
-/// Compiles a Budget, or a placeholder for an invalid one.
+/// Compiles a Budget, or a placeholder for an invalid one. The builder that is returned holds at most one budget.
 pub(super) fn compile(
     context: &BudgetContext<'_>,
     loaded: &Loaded,
@@ -136,6 +136,7 @@ pub(in crate::compile) fn with_defaults(
         reserved: RegionReserves::new(),
         overrides: Arc::default(),
         is_invalid: false,
+        // `BudgetBuilder::build` sets the real rank, which is the position among all budgets.
         rank: (Tier::Policy, 0),
     }
 }
@@ -388,6 +389,7 @@ fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, Field
             expected: "an IANA time zone, such as Europe/Berlin".to_owned(),
         });
     }
+    // `CompiledBudget::definition` computes the boundaries, because they depend on the current time.
     Ok(Window::Fixed(Fixed { every, zone: start.append_to(zone), boundaries: Vec::new() }))
 }
 

@@ -174,7 +174,8 @@ fn read(
             objective: class.objective.as_deref().map(Arc::from),
         }
     };
-    // Limits that are learned from the provider's responses always apply per backend and per model.
+    // `per` says whether each backend, and each model, has a queue of its own. Both do if the limits are learned from
+    // the provider's responses.
     let is_per = |dimension| settings.is_learned() || per.contains(&dimension);
     let capacity = Capacity {
         name: loaded.name.to_string().into(),
@@ -216,6 +217,7 @@ fn backends(
     let mut found = Vec::new();
     for (i, pattern) in backends.iter().enumerate() {
         let full = covers::qualified(namespace, pattern);
+        // `short_name` is the name of the AIServiceBackend or InferencePool that a backend was compiled from.
         let is_match = |backend: &&Arc<Backend>| {
             is_own(backend) && short_name(&backend.name).is_some_and(|name| matches(&full, &name.to_string()))
         };

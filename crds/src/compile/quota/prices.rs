@@ -184,6 +184,7 @@ fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
         tiers: long_input_tiers("", tiers)?,
     };
     prices.check().map_err(|error| invalid("", &error.to_string()))?;
+    // A price's `overrides` are the prices of its service tiers. They are unrelated to the layer `Override`.
     let overrides = service_tiers.iter().enumerate().map(|(i, tier)| service_tier(&prices, i, tier));
     Ok(Price {
         version: String::new(),
@@ -223,7 +224,8 @@ fn effect(
             return Err(invalid(".discountPercent", "an entry without prices (put them into another entry)"));
         }
         Some(factor) => PriceChange::Discount(Discount { version: price.version, factor }),
-        // A patch has only the prices that the entry writes, because `price` has 0 for those that it omits.
+        // `price` has 0 for these five prices if the entry omits them. A patch must tell an omitted price from a
+        // written 0, so each is `Some` only if the entry writes it.
         None if entry.inherit == Some(true) => PriceChange::Patch(Box::new(Patch {
             input: tokens.and_then(|prices| prices.input.as_ref()).map(|_| rates.input),
             output: tokens.and_then(|prices| prices.output.as_ref()).map(|_| rates.output),
@@ -279,6 +281,8 @@ fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
     };
     ModelFacts {
         context_window: entry.context_window.map(u64::from),
+        // Only the operator's own value is trusted as a hard limit, because providers may offer larger context windows
+        // than the catalog lists.
         max_prompt: if layer == PriceLayer::Override { entry.context_window.map(u64::from) } else { None },
         max_output: entry.max_output_tokens.map(u64::from),
         hidden_reasoning: entry.hidden_reasoning,

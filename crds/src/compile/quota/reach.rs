@@ -1,5 +1,5 @@
-//! What a Budget's compilation knows about routes and prices, to report problems at load time instead of at the first
-//! request. It rarely changes with the routes, so that few Budgets have to be compiled again.
+//! The facts about routes and prices that Budgets are checked against, to report problems at load time instead of at
+//! the first request. Most edits of a route leave these facts unchanged, so no Budget has to be compiled again.
 //!
 //! The base is the compiled configuration without Consumers and Budgets. A candidate is one of the backends of a route
 //! rule. A tenant is a namespace that is not one of the platform's.
@@ -111,10 +111,12 @@ impl Base {
     /// The rules that the Consumers and routes of a tenant can reach.
     pub(super) fn tenant_rules(&self, namespace: &str) -> Arc<[usize]> {
         let Snapshot { routes, listeners, tenants, .. } = &self.snapshot;
+        // `tenants.admitted` has, for each listener, the tenants that it accepts.
         let admitting =
             listeners.iter().zip(&tenants.admitted).filter(|(_, admitted)| admitted.contains(namespace));
         let gateways: BTreeSet<_> = admitting.map(|(listener, _)| &listener.gateway).collect();
         // A tenant reaches its own routes and Gateways, and the platform's routes on the Gateways that accept it.
+        // `has_route` is true for the route of any tenant.
         let reachable = routes.rules().iter().filter(|rule| {
             [&rule.route, &rule.gateway].iter().any(|name| name.namespace == namespace)
                 || (gateways.contains(&rule.gateway) && !tenants.has_route(&rule.route))
@@ -165,7 +167,7 @@ fn can_match(covers: &BudgetSelector, dimension: &Dimension, value: &str) -> boo
     matchers.all(|matcher| matcher.patterns.iter().any(|pattern| selector::matches(pattern, value)))
 }
 
-/// The model names that a rule matches exactly.
+/// The model names that a rule matches exactly, for `Rule::models`. `conditions` has one list for each of its matches.
 pub(in crate::compile) fn exact_models(conditions: &[Vec<HeaderMatch>]) -> Vec<String> {
     let names: BTreeSet<&str> = conditions.iter().flatten().filter_map(HeaderMatch::exact_model).collect();
     names.into_iter().map(str::to_owned).collect()

@@ -65,6 +65,7 @@ struct CostGroup {
 
 /// Compiles every BackendTrafficPolicy.
 pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
+    // Each route rule is claimed by at most one policy: the one with the most specific target, and then the oldest.
     let claims = targets::claim(context, problems);
     for Entry { loaded, spec } in context.index.traffic_policies.iter() {
         report_unsupported(loaded, spec, problems);
@@ -377,7 +378,7 @@ fn rule_budget(rule: &PolicyRule<'_>, group: CostGroup) -> Result<CompiledBudget
         RateLimitUnit::Year => Period::Year,
     };
     let mut per = selected.per.clone();
-    // Each route of a Gateway has its own counters.
+    // If the target is a Gateway and the rule is not shared, each of its routes has its own counters.
     if !shared && label.starts_with("gateway/") {
         per.insert(0, Dimension::Route);
     }

@@ -41,7 +41,8 @@ pub(super) struct AccessPolicies {
     by_target: BTreeMap<Target, Arc<Access>>,
     /// The names of the policies that have a `mergeType`.
     merging: BTreeSet<String>,
-    /// The merged policies, by the names of both. Rules must share them, because policies are compared by address.
+    /// A cache of merged policies, by the names of the own and the parent policy. Policies are compared by address, so
+    /// all rules with the same pair must get the same `Arc`.
     merged: RefCell<BTreeMap<[String; 2], Arc<Access>>>,
     /// The JWT providers of all enforced policies.
     pub(super) issuers: Vec<Arc<Issuer>>,
@@ -122,7 +123,8 @@ impl AccessPolicies {
         Some(Arc::clone(access))
     }
 
-    /// Applies a policy to its targets. Returns false if a target cannot be resolved.
+    /// Applies a policy to its targets, and records its `mergeType` and its JWT providers. Returns false if a target
+    /// cannot be resolved.
     fn apply(
         &mut self,
         index: &Index<'_>,
@@ -146,6 +148,7 @@ impl AccessPolicies {
                     self.by_target.insert(target, Arc::clone(access));
                 }
                 Err((part, expected)) => {
+                    // `part` is the invalid field within the reference, such as `.sectionName`.
                     problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
                     all_resolved = false;
                 }

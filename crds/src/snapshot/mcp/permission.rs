@@ -1,5 +1,5 @@
 //! MCP authorization rules, which match on token scopes and claims, tools, and CEL expressions. The first matching rule
-//! applies. An expression that fails to evaluate denies the request.
+//! applies. An expression that fails to evaluate denies the request, except in `lenient_verdict` and `could_allow`.
 
 use std::fmt;
 
@@ -116,7 +116,8 @@ impl Permissions {
         self.default_verdict == Verdict::Allow
     }
 
-    /// Returns the scopes of the first allow rule that has scopes and whose tools and claims match.
+    /// The scopes to name in a refusal: all those of the first allow rule that has scopes and whose tools and claims
+    /// match. The caller may already have some of them.
     pub fn missing_scopes(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Vec<&str> {
         let would_allow = |rule: &&McpRule| {
             rule.verdict == Verdict::Allow

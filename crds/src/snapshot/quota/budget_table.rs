@@ -24,7 +24,7 @@ pub struct BudgetTable {
     /// unknown.
     invalid: BudgetIndex,
     names: Arc<Names>,
-    /// The number of budgets that depend on request attributes.
+    /// The number of budgets that depend on a request's headers, address, method, path or session.
     attribute_users: usize,
     /// The number of budgets that depend on the end user.
     end_user_users: usize,
@@ -37,7 +37,8 @@ pub struct BudgetTable {
     pub(crate) checked_count: Arc<std::sync::atomic::AtomicUsize>,
 }
 
-/// A budget that equals only itself. An unchanged budget is shared between snapshots.
+/// A budget that is compared by address. Snapshots share the `Arc` of an unchanged budget, so `changed_since` need not
+/// compare contents.
 #[derive(Clone, Debug)]
 struct Shared(Arc<CompiledBudget>);
 
@@ -142,6 +143,7 @@ impl BudgetTable {
         })
     }
 
+    /// The request's route, backend and client address, as the text that budgets match.
     fn names<'a>(&'a self, request: &BudgetRequest<'_>, address: &'a AddressText) -> FormattedValues<'a> {
         FormattedValues {
             route: self.names.routes.get(request.rule.index).map_or("", String::as_str),

@@ -38,7 +38,7 @@ pub struct CompiledBudget {
     pub(crate) missing_dimension: MissingDimension,
     /// How much an in-flight request reserves.
     pub reservation_mode: ReservationMode,
-    /// Whether requests always reserve their worst case.
+    /// Set by `reservation: Full`: the max cost that a request reserves is always its worst case, never an estimate.
     pub reserves_in_full: bool,
     /// The status of a refusal that the client should not retry.
     pub refusal_status: http::StatusCode,
@@ -48,7 +48,7 @@ pub struct CompiledBudget {
     pub overrides: Arc<Overrides>,
     /// Whether this only stands for an invalid budget, and refuses the requests that it covers.
     pub(crate) is_invalid: bool,
-    /// The budget's position among all budgets: the kind of resource that defines it, and then its number there.
+    /// The budget's position among all budgets: its [`Tier`], and then its number within that tier.
     pub(crate) rank: Rank,
 }
 
@@ -77,7 +77,7 @@ pub(crate) enum MissingDimension {
     RefuseWithoutSession,
 }
 
-/// Collects the budgets of one [`Tier`], which is the kind of resource that defines them.
+/// Collects the budgets of one [`Tier`]: those of one Budget, of one Consumer, or of all policies.
 #[derive(Debug, Default)]
 pub(crate) struct BudgetBuilder {
     all: Vec<CompiledBudget>,

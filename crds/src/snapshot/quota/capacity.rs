@@ -36,7 +36,7 @@ pub struct Capacity {
     pub(crate) models: Vec<String>,
     /// How tokens are counted. If `None`, the backend's schema decides.
     pub(crate) counting: Option<TokenCounting>,
-    /// The request attribute between whose values a class is shared fairly.
+    /// The request attribute, such as the consumer or the team, whose value is a request's owner.
     pub(crate) shared_by: Dimension,
     /// The selector of each class except the last.
     pub(crate) selectors: Vec<ClassSelector>,
@@ -138,7 +138,8 @@ impl Capacity {
         let Settings { per_minute, concurrency, .. } = &*self.settings;
         let limits_only_concurrency = concurrency.is_some() && per_minute.iter().all(Option::is_none);
         let default = match backend.schema {
-            // In these cases the schema does not decide, and tokens count as they are actually used.
+            // Tokens count as they are actually used if only concurrency is limited, or if the backend is an
+            // InferencePool. Only pools have a load balancing other than round-robin.
             _ if limits_only_concurrency || backend.load_balancing != LoadBalancing::RoundRobin => {
                 TokenCounting::Usage
             }

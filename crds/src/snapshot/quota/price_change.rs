@@ -18,15 +18,15 @@ pub(crate) enum PriceChange {
 #[derive(Debug)]
 pub(crate) struct Discount {
     pub(crate) version: String,
-    /// The fraction of the list price that is paid, in billionths. At most 1.
+    /// The fraction of the list price that is paid, in billionths: 800,000,000 for a discount of 20 percent.
     pub(crate) factor: Factor,
 }
 
 /// An entry with `inherit`, which replaces only the prices that it sets.
 #[derive(Debug)]
 pub(crate) struct Patch {
-    /// The entry's optional prices. The required ones are in the fields below, because a `Price` has 0 for one that is
-    /// omitted.
+    /// The entry as a `Price`. Five of its prices are 0 if the entry omits them, so they are read from the fields below
+    /// instead, where `None` means omitted.
     pub(crate) price: Price,
     pub(crate) input: Option<PerMillion>,
     pub(crate) output: Option<PerMillion>,
@@ -88,6 +88,7 @@ impl Patch {
         }
         Price {
             version: format!("{} with {version}", base.version),
+            // A patched fallback price is still only a guess. Any other counts as the operator's own.
             origin: if base.is_provisional() { base.origin } else { PriceOrigin::Own },
             prices,
             per_audio_minute: per_audio_minute.or(base.per_audio_minute),

@@ -113,7 +113,7 @@ impl PriceTable {
     /// Like `find`, for a request for `model` whose response names the model `served`.
     ///
     /// The operator's price for either name comes first. In the catalog, `served` is tried first, unless the requested
-    /// name is the more exact of the two.
+    /// name tells more about the price, as `us.anthropic.claude-…` does with its region.
     pub fn find_for_response<'m>(
         &self,
         backend: &Backend,
@@ -135,6 +135,7 @@ impl PriceTable {
     pub fn facts(&self, backend: &Backend, model: &str, day: u32) -> ModelFacts {
         let query = Query { backend, vendors: vendors::of(backend), model, day: Some(day) };
         let merge = |facts: ModelFacts, row: &PriceRow| facts.or(row.facts);
+        // `own` are the rows for this backend, as opposed to those of the model's maker below.
         let own =
             self.overrides.matching(query.own_vendor()).chain(self.in_catalog(query).map(|(row, _)| row));
         let facts = own.chain(self.fallback.matching(query.own_vendor())).fold(ModelFacts::default(), merge);
@@ -246,7 +247,8 @@ impl PriceTable {
         Some(FoundPrice { price, ..found })
     }
 
-    /// The catalog's price for the first name that has one: at the backend's vendors, or else at the maker of its API.
+    /// The catalog's price for the first name that has one. The backend's vendors are tried first, and then OpenAI or
+    /// Anthropic if the backend uses that vendor's API.
     fn list_price<'m>(&self, query: Query<'_>, names: &[&'m str]) -> Option<(&Arc<Price>, &'m str)> {
         let find = |vendors, model: &'m str| {
             let mut rows = self.in_catalog(Query { vendors, model, ..query });
