@@ -1,7 +1,8 @@
 //! Removes the secrets of a request from the errors in its response. Some backends quote the key that they reject.
 //!
-//! A response with a success status is changed only from its first error event on, because a key such as `not-needed`
-//! may also occur in a model's output. A mask has the length of its secret, so `Content-Length` stays true.
+//! A response with a success status is changed only from its first error event on, because a placeholder API key, such
+//! as `not-needed`, may also be ordinary text in a model's output. A mask has the length of its secret, so
+//! `Content-Length` stays true.
 
 use std::sync::LazyLock;
 use std::task::{Poll, ready};
@@ -43,7 +44,8 @@ impl UrlSecrets {
         (!all.is_empty()).then_some(Self(all))
     }
 
-    /// Marks the keys in a backend's path prefix.
+    /// Attaches the possible keys in a backend's path prefix to the request as an extension, so that they can be passed
+    /// to [`Redactor::new`].
     pub fn mark<B>(backend: &tollgate_crds::Backend, request: &mut http::Request<B>) {
         if let Some(secrets) = backend.prefix.as_deref().and_then(|prefix| Self::find(prefix, "")) {
             request.extensions_mut().insert(secrets);
@@ -77,7 +79,8 @@ impl Redactor {
         Self((!values.is_empty()).then(|| Box::new(State { values, ..State::default() })))
     }
 
-    /// Masks the headers of an error response. Its whole body then counts as an error.
+    /// Call this before reading a response's body. If the status is 300 or above, masks the headers at once and treats
+    /// the whole body as an error.
     pub fn begin<B>(&mut self, response: &mut Response<B>) {
         let Some(state) = &mut self.0 else { return };
         if response.status().as_u16() < 300 {
@@ -115,7 +118,7 @@ impl Redactor {
         self.0.as_ref().map_or(0, |state| state.held.len())
     }
 
-    /// Returns the next frame of the body that `poll` reads.
+    /// Returns the next frame of the body that `poll` reads, with secrets masked once an error has begun.
     pub fn poll_frame<E>(
         &mut self,
         mut poll: impl FnMut() -> Poll<Option<Result<Frame<Bytes>, E>>>,

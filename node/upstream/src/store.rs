@@ -19,7 +19,8 @@ use ring::digest::{Context, SHA256};
 
 use crate::outbound;
 
-/// Larger files are transferred in parts of this size. S3 requires at least 5 MiB, and the HTTP client accepts 8 MiB.
+/// Larger files are transferred in parts of this size. S3 requires at least 5 MiB per part, and `outbound::call`
+/// accepts responses of at most 8 MiB.
 pub const PART_BYTES: usize = 6 << 20;
 const CALL_TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -30,7 +31,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Like `open`, but creates a missing directory with the permissions `mode`.
+    /// Like `open`, but creates a missing directory with the permissions `mode`. If a file has that path, `open`
+    /// reports the error.
     pub fn create(location: &str, mode: u32) -> Result<Self, String> {
         if let Some(directory) = directory_of(location)
             && !std::path::Path::new(directory).is_file()
@@ -74,7 +76,8 @@ impl Store {
         })
     }
 
-    /// Whether a file of this size is known to exist. With write-only credentials, it never is.
+    /// Whether the file exists and has this size. Any error gives `false`, such as the denial that write-only
+    /// credentials get.
     pub fn has(&self, name: &str, size: u64) -> bool {
         self.size(name).is_ok_and(|found| found == Some(size))
     }

@@ -4,6 +4,7 @@
 //! that limit refills what it uses: at 60,000 tokens per minute, 500 tokens cost 500 ms. Charges make the balance
 //! negative, which is a debt. A *draw* spends from the node's leases to repay it, and a *step* is the max size of one
 //! draw. The leases come from a budget whose bucket holds at most one *burst*: the amount that may be sent at once.
+//! `real` converts an integer to a float, and `whole` rounds a float up to an integer.
 
 use super::{MINUTE_MS, Meter, UNITS_PER_MS, real, whole};
 use crate::time::NodeTime;
@@ -17,7 +18,7 @@ const RETRY_MS: u64 = 20;
 /// The largest draw while a burst is being discarded (see `discard_burst`). Discarding stops at the first denial, so up
 /// to this much may stay in the bucket.
 const MAX_DISCARD_STEP_MS: f64 = 3_000.0;
-/// How often the step may double.
+/// How many times the step may double.
 const MAX_DOUBLINGS: u8 = 6;
 /// A failed draw cuts the step to a quarter.
 const DOUBLINGS_LOST_ON_FAILURE: u8 = 2;
@@ -42,7 +43,8 @@ pub enum DrawResult {
     Granted,
     /// The bucket lacks the amount for now.
     Denied,
-    /// The leader gave no decision. The node then paces itself by the whole limit.
+    /// The leader gave no decision. The node then repays its debt as time passes, as if it had the provider's limit to
+    /// itself.
     Unreachable,
 }
 
@@ -79,7 +81,7 @@ impl DrawResult {
 pub(super) struct Balance {
     /// The balance. It is negative for a debt, and positive after a request has used less than it was charged.
     pub(super) ms: f64,
-    /// How often the step has doubled. It grows with each grant, and shrinks with each failed draw.
+    /// How many times the step has doubled. It grows with each grant, and shrinks with each failed draw.
     doublings: u8,
     /// Whether a draw is in flight.
     is_drawing: bool,
@@ -152,7 +154,7 @@ impl Balance {
         };
         // The bucket holds at most one burst, so a draw takes at most half of that.
         let draw_ms = wanted_ms.clamp(MIN_STEP_MS, step_ms).min(real(burst_ms) / 2.0);
-        // `real` converts to a float, and `whole` rounds up to an integer.
+        // Convert from milliseconds to the unit of the meter's budget.
         Some(whole(draw_ms * real(UNITS_PER_MS)))
     }
 

@@ -168,8 +168,9 @@ impl Provider {
         }
     }
 
-    /// The limit per minute, if one is known. If the configuration sets any limit, only configured limits apply. A 429
-    /// is weaker evidence: it may come from brief contention, and does not say which meter it is about.
+    /// The limit per minute, if one is known. It is the lower of the limit in the headers and the ceiling. If the
+    /// configuration sets any limit, both are ignored. A ceiling is less reliable than a configured limit: a 429 may
+    /// come from brief contention, and does not say which meter it is about.
     pub(super) fn limit(&self, meter: Meter, settings: &Settings) -> Option<f64> {
         if !settings.is_learned() {
             return settings.per_minute[meter as usize].map(real);
@@ -206,9 +207,9 @@ impl Provider {
         usable.clamp(MIN_USABLE, MAX_USABLE)
     }
 
-    /// The amount that the provider has just stated as remaining. After a 429, a request larger than this was merely
-    /// too large, and others need not pause. `None` if the status is stale, or if so little remains that the account is
-    /// really exhausted.
+    /// The amount that the provider has just stated as remaining. If a request larger than this gets a 429, its size
+    /// explains the refusal, so other requests need not pause. `None` if the status is stale, or if so little remains
+    /// that the account is really exhausted.
     pub(super) fn room(&self, meter: Meter) -> Option<f64> {
         let Observed { value: status, age_ms } = self.statuses[meter as usize]?;
         let remaining = real(status.remaining);

@@ -95,6 +95,7 @@ pub fn settle_previous_session(
 
     let numbered = (replayed.state.sent..).zip(contents);
     let unapplied = numbered.filter(|(sequence, _)| *sequence >= next_sequence).collect();
+    // Lease items start at batch n + 2, or at the next unapplied batch if that is later.
     let first_with_leases = next_sequence.max(replayed.state.sent.saturating_add(FIXED_BATCHES));
     let batches = build_batches(session, first_with_leases, unapplied, items);
     Ok((batches, PendingClose { session, forfeited }))
@@ -113,7 +114,8 @@ pub fn unreported_rows(replayed: &Replayed, last_applied: Option<u64>) -> Vec<Ve
         Some(last) if last.saturating_add(1) >= sent => last,
         Some(_) | None => sent,
     };
-    // Plan an ordinary recovery without leases, and keep only its rows. The session matches, so this cannot fail.
+    // Plan an ordinary recovery without leases, and keep only its rows, because there is no session left to close. The
+    // session matches, so this cannot fail.
     let unfinished = UnfinishedSession {
         session: opened.session,
         incarnation: opened.incarnation,
@@ -212,7 +214,8 @@ fn spent_by_source(replayed: &Replayed) -> BTreeMap<FundingSource, Spent> {
     spent
 }
 
-/// The items to report for the leases, and the amounts to forfeit.
+/// The items to report for the leases, and the amounts to forfeit. `complete` says that no record is missing from the
+/// end of the journal.
 fn lease_items(
     unfinished: &UnfinishedSession,
     replayed: &Replayed,

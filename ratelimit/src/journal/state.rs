@@ -144,10 +144,12 @@ impl JournalState {
                 let key = key.unwrap_or(open.intent.key);
                 self.rows.entry(key).or_default().merge(&row);
             }
+            // The request cost nothing, so its reservation is only dropped.
             Record::Released { hold } => {
                 self.remove(hold)?;
             }
             Record::Leased { bucket, lease } => self.move_to_lease(bucket.into_owned(), lease),
+            // The quota state has closed the lease, so recovery no longer needs its totals.
             Record::Ended { lease } => {
                 self.spent.remove(&FundingSource::Lease(lease));
             }
@@ -234,7 +236,8 @@ impl JournalState {
         if self.open.contains_key(&hold) {
             return Err(RecordOrderError::DuplicateReservation { hold });
         }
-        // Parts with the same source must be merged. Most reservations have none, and keep their vector as it is.
+        // Parts with the same source must be merged. In most reservations all sources differ, so the vector is kept as
+        // it is.
         let is_new_source =
             |index: usize| parts[..index].iter().all(|earlier| earlier.source != parts[index].source);
         let parts = if parts.len() <= MAX_PARTS && (1..parts.len()).all(is_new_source) {
@@ -328,7 +331,7 @@ impl JournalState {
         Ok(())
     }
 
-    /// All settled rows, assuming that the last batch was not applied.
+    /// The rows to send if the last batch was not applied: `rows` and `in_flight` together.
     fn unsent(&self) -> RowsByKey {
         let mut rows = self.rows.clone();
         merge(&mut rows, &self.in_flight);

@@ -1,5 +1,5 @@
 //! Operator adjustments: credits to buckets and corrections to rows. They are stored alongside the recorded usage,
-//! which is never edited.
+//! which is never edited. `slot` is the index of a bucket.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::{Occupied, Vacant};
@@ -12,7 +12,7 @@ use crate::key::MAX_KEY_BYTES;
 use crate::time::Timestamp;
 use crate::unit::MAX_AMOUNT;
 
-/// The bucket that a valid change refers to.
+/// What validation has found out about the bucket of one change.
 struct AdjustedBucket {
     window_start: Timestamp,
     /// The sum of its adjustments so far. `None` if the bucket must be opened.
@@ -38,8 +38,8 @@ impl QuotaState {
             let Ok(slot) = self.adjusted_bucket(change) else { continue };
             self.add_debt(slot, 0); // Brings the debt up to date before the free amount changes.
             self.buckets[slot].adjusted += change.amount;
-            // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`). If nothing is missing
-            // from the bucket, the adjustment has reset it to full.
+            // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`). An adjustment that
+            // leaves the bucket full counts as a reset, which drops that spend too.
             if self.excess.contains_key(&slot) && self.buckets[slot].missing(self.rule_of(slot)) == 0 {
                 self.excess.remove(&slot); // A reset forgives all spend.
             }

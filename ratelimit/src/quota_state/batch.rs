@@ -77,7 +77,7 @@ impl QuotaState {
         response
     }
 
-    /// Applies one item atomically.
+    /// Applies one item atomically: records its totals, and then closes the lease or decides what to grant.
     fn apply_item(
         &mut self,
         session: SessionId,
@@ -129,8 +129,8 @@ impl QuotaState {
                 check_new(item)?;
                 match item.keep {
                     Keep::Open => self.current_bucket(name)?,
-                    // The item only records spend and is sent once, so it needs a bucket even if the budget's calendar
-                    // has run out.
+                    // The item only records spend and is sent once, so it needs a bucket even if the budget's list of
+                    // windows has run out.
                     Keep::Close => self.bucket_to_charge(name)?,
                 }
             }
@@ -181,7 +181,8 @@ impl QuotaState {
         check_overrun(lease.overrun, item.overrun)
     }
 
-    /// Records the increase of the item's totals over the stored ones.
+    /// Refills the bucket up to now, and records the increase of the item's totals over the stored ones. Also marks a
+    /// pending recall as answered.
     fn apply_totals(&mut self, lease_slot: u32, item: &Item) {
         self.mint(self.leases[lease_slot].bucket);
         self.add_refilled(lease_slot, item.target.refilled());

@@ -25,12 +25,13 @@ pub(crate) struct Bucket {
     pub(crate) budget: BudgetId,
     pub(crate) key: Key,
     pub(crate) window: Span,
-    /// When the bucket may be closed: at its window's end, or when a rolling bucket is full again.
+    /// When to check next whether the bucket can be closed: at its window's end, when a rolling bucket is full again,
+    /// or after an idle timeout. `Timestamp::NEVER` if no check is scheduled.
     pub(crate) due: Timestamp,
     pub(crate) spent: Amount,
     /// The amount that is leased and neither spent nor returned yet.
     pub(crate) outstanding: Amount,
-    /// Net operator adjustments.
+    /// Operators' credits, minus their debits and any debt that was carried over from an earlier window.
     pub(crate) adjusted: i64,
     /// The allowed total, where it is not simply the limit: all refills of a rolling window, or in a regional quota
     /// state, what the global quota state has lent.
@@ -99,7 +100,8 @@ impl Bucket {
         BucketName { budget: self.budget, key: self.key.clone() }
     }
 
-    /// The amount that may be granted, given `free`.
+    /// Limits `free` to what may be granted. The caller passes it in, because a part of the free amount may be withheld
+    /// for regions.
     pub(crate) fn grantable(&self, free: i128) -> Amount {
         // Never grant beyond `MAX_AMOUNT`, so that sums fit in an `Amount`.
         let headroom = i128::from(MAX_AMOUNT) - i128::from(self.spent) - i128::from(self.outstanding);

@@ -1,6 +1,7 @@
 //! Overruns and debts. An overrun is spend beyond a lease. The part that the bucket can pay for is ordinary spend, and
-//! the rest is a debt that the next window pays. Debts are never forgiven. Spend that was allowed at the time never
-//! becomes a debt, so neither lowering a limit nor a shadow budget creates one.
+//! the rest is a debt that the next window pays. A debt is dropped only if its budget is deleted, or if the bucket of a
+//! per-session budget closes because it is idle. Spend that was allowed at the time never becomes a debt, so neither
+//! lowering a limit nor a shadow budget creates one.
 
 use super::QuotaState;
 use crate::budget::{BucketName, Enforcement};
@@ -8,8 +9,8 @@ use crate::fault::{self, PlantedFault};
 use crate::unit::{Amount, MAX_AMOUNT};
 
 impl QuotaState {
-    /// Records spend beyond the lease at `slot`, as a debt if necessary. The amount is capped at what a bucket can
-    /// count, so that an absurdly large usage figure from a provider does not block the rest of the report.
+    /// Records spend beyond the lease with the index `slot`, as a debt if necessary. The amount is capped at what a
+    /// bucket can count, so that an absurdly large usage figure from a provider does not block the rest of the report.
     pub(super) fn record_overrun(&mut self, slot: u32, amount: Amount) {
         if fault::planted(PlantedFault::OverrunForgotten) {
             return;
@@ -43,7 +44,8 @@ impl QuotaState {
         self.leases[slot].covered += uncovered - still_uncovered;
     }
 
-    /// A bucket's debt: its recorded overrun, but no more than its deficit.
+    /// The debt of the bucket with the index `slot`: its recorded overrun, but no more than the amount by which it is
+    /// overdrawn.
     pub(super) fn debt(&self, slot: u32) -> Amount {
         let Some(owed) = self.overruns.get(&slot) else { return 0 };
         let bucket = &self.buckets[slot];
@@ -57,8 +59,9 @@ impl QuotaState {
         deficit.min(*owed)
     }
 
-    /// Increases a bucket's debt. Call this, even with 0, before anything other than a grant reduces the free amount,
-    /// so that overrun which the bucket has already paid for does not turn into debt.
+    /// Stores a bucket's current debt plus `more`. That drops any recorded overrun which the bucket could pay for. Call
+    /// this, even with 0, before anything other than a grant reduces the free amount, so that overrun which the bucket
+    /// has already paid for does not turn into debt.
     pub(super) fn add_debt(&mut self, slot: u32, more: Amount) {
         let owed = self.debt(slot).saturating_add(more);
         if owed > 0 {
@@ -68,8 +71,8 @@ impl QuotaState {
         }
     }
 
-    /// Whether an expired bucket must stay open because no window can pay its debt: its calendar has run out and may
-    /// still be extended.
+    /// Whether an expired bucket must stay open because no window can pay its debt: its budget's list of windows has
+    /// run out, and may still be extended.
     pub(super) fn has_unpayable_debt(&self, slot: u32) -> bool {
         let bucket = &self.buckets[slot];
         let budget = self.budgets.get(&bucket.budget);
@@ -80,7 +83,7 @@ impl QuotaState {
     pub(super) fn carry_debt(&mut self, name: &BucketName, debt: Amount) {
         let Ok(window) = self.current_window(name) else { return };
         let open = self.find(name, window.start);
-        // The bucket limit does not apply, because a bucket was just closed.
+        // There is no need to check `MAX_BUCKETS`, because a bucket was just closed.
         let Some(slot) = open.or_else(|| self.open_bucket(name, window)) else { return };
         self.add_debt(slot, debt);
 

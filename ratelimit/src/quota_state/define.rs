@@ -130,8 +130,8 @@ impl QuotaState {
             let old_override = old_overrides.get(&self.buckets[slot].key);
             let old_limit = old_override.copied().unwrap_or(old_default);
             if self.resizing == Resizing::KeepsSpend {
-                // A rolling bucket's content changes along with its capacity. `old_rule` is reused for every bucket,
-                // and is given this bucket's old limit here.
+                // A rolling bucket keeps its spend, so its content (what is unspent) changes along with its capacity.
+                // `old_rule` is reused for every bucket, and is given this bucket's old limit here.
                 old_limit.apply_to(&mut old_rule);
                 self.resize(slot, &old_rule);
             } else if let Some(entry) = self.budgets.get(&id) {
@@ -159,6 +159,7 @@ impl QuotaState {
         let bucket = &self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         if bucket.free(entry.rule(&bucket.key)) < 0 {
+            // `None` means that no session is exempt from the recall.
             self.recall(slot, None::<SessionId>, notifications);
         } else {
             // The leases fit, but together with the regional groups' advances they may not.
@@ -209,6 +210,7 @@ impl QuotaState {
 
     /// The slots of a budget's open buckets. Scans the buckets until it has found them all.
     pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<u32> {
+        // Without the budget, the number of its buckets is unknown, so the scan does not stop early.
         let open = self.budgets.get(&id).map_or(usize::MAX, |entry| entry.open_buckets as usize);
         self.buckets
             .iter()

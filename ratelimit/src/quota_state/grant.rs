@@ -92,6 +92,7 @@ impl QuotaState {
             }
             Decision::Recall => {
                 self.remember_denied(slot, request.need);
+                // Make shares and groups leave room for the request, so that they do not take what the recall brings.
                 self.set_need(slot, request.need);
                 self.recall(bucket_slot, Some(session), notifications);
                 Verdict::Wait
@@ -148,6 +149,7 @@ impl QuotaState {
         }
 
         if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
+            // `NotKept` tells the node that the budget was deleted.
             return Decision::Deny(Verdict::NotKept);
         }
         if bucket.window.end <= now || is_superseded {
@@ -180,7 +182,8 @@ impl QuotaState {
         }
     }
 
-    /// Determines why `request` gets nothing, checking the most permanent reason first.
+    /// Determines why `request` gets nothing from the bucket at `slot`, checking the most permanent reason first. A
+    /// regional group uses `refuse_borrowed` instead.
     fn refuse(&self, slot: u32, request: GrantRequest, shortfall: Shortfall) -> Decision {
         let bucket = &self.buckets[slot];
         let rule = self.rule_of(slot);
@@ -248,7 +251,8 @@ impl QuotaState {
         }
     }
 
-    /// Records the denied amount, so that the holder is notified when it becomes available.
+    /// Records the amount that the lease at `slot` was denied, so that the holder is notified when it becomes
+    /// available.
     fn remember_denied(&mut self, slot: u32, need: Amount) {
         let lease = &mut self.leases[slot];
         lease.denied_need = need;

@@ -31,7 +31,7 @@ pub struct JobId(pub [u8; 16]);
 /// A change to one job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobCommand {
-    /// Reserves an amount from each bucket, or from none.
+    /// Reserves an amount from each bucket. If any bucket cannot pay, nothing is reserved.
     Reserve {
         /// The job.
         id: JobId,
@@ -105,10 +105,11 @@ impl Jobs {
     }
 }
 
-/// What happens to a job's refund if a late claim has reopened the bucket of its window.
+/// What happens to a job's refund if its bucket was closed and then reopened, because a regional group reported spend
+/// late. The job's reservation is then in the window's closed total, not in the reopened bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LateRefunds {
-    /// What the reopened bucket cannot take lowers the window's closed total.
+    /// The part of the refund that exceeds the reopened bucket's spend lowers the window's closed total.
     #[default]
     Recorded,
     /// That part is dropped. This is the effect up to data format 8, which every member must reproduce for the log
@@ -257,7 +258,7 @@ impl QuotaState {
         }
     }
 
-    /// Returns `unused` to the window of a part that was reserved `at`.
+    /// Refunds `unused` to the window from which `part` was reserved. `at` is the time of the reservation.
     fn refund(
         &mut self,
         part: &JobPart,
@@ -268,6 +269,7 @@ impl QuotaState {
         let slot = self.find(&part.bucket, part.start);
         let now = self.now;
         let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
+        // Work out how much goes back to the open bucket. `slot` is `None` if the bucket has closed.
         let unused = match (&entry.budget.window, slot) {
             // What has been refilled ("minted") since `at` is not returned a second time, and the refund does not fill
             // the bucket beyond its capacity.

@@ -9,7 +9,8 @@
 //!
 //! For each bucket, `spent + outstanding + free = allowed`. A grant moves an amount from free to outstanding, a
 //! settlement from outstanding to spent, and a return back to free. A job moves its reservation from free to spent, and
-//! its refund back. Nothing else moves amounts. In particular, a timeout never frees an amount.
+//! its refund back. Spend beyond a lease (an *overrun*) goes straight from free to spent. A timeout never frees an
+//! amount.
 //!
 //! # Terms
 //!
@@ -79,6 +80,7 @@ pub struct QuotaState {
     now: Timestamp,
     budgets: BTreeMap<BudgetId, BudgetEntry>,
     names: BTreeMap<String, BudgetId>,
+    /// The highest budget ID issued so far. The next budget gets this plus 1.
     next_budget: u32,
     buckets: Slab<Bucket>,
     leases: Slab<Lease>,
@@ -94,14 +96,15 @@ pub struct QuotaState {
     /// See `set_max_budgets`.
     max_budgets: Option<usize>,
     sessions: BTreeMap<SessionId, Session>,
+    /// The highest session ID issued so far. The next session gets this plus 1.
     next_session: u32,
     /// The latest incarnation of each node.
     incarnations: BTreeMap<NodeId, u64>,
     rows: Rows,
     adjustments: VecDeque<AppliedAdjustment>,
     regions: Regions,
-    /// Set once the cluster has data format 4. Until then, commands have the effects that they have in format 3,
-    /// because released versions apply the same log.
+    /// The settings of regional quota, which are set once the cluster has data format 4. Until then, commands have the
+    /// effects that they have in format 3, because released versions apply the same log.
     rules: Option<Rules>,
     /// The recent spend of each regional group.
     demand: BTreeMap<SessionId, GroupDemand>,
@@ -109,6 +112,7 @@ pub struct QuotaState {
     ended_groups: BTreeMap<SessionId, EndedGroup>,
     shares: Shares,
     jobs: Jobs,
+    /// The buckets of which regional groups take no advance.
     exemptions: Exemptions,
     /// Each node's region. See `set_node_regions`.
     node_regions: BTreeMap<NodeId, String>,
@@ -126,8 +130,8 @@ pub(crate) struct BudgetEntry {
     pub(crate) budget: Budget,
     pub(crate) deleted: bool,
     pub(crate) open_buckets: u32,
-    /// Whether the limit was ever lowered or an override changed. Only this or an overrun can make a bucket's free
-    /// amount negative.
+    /// Whether the limit was ever lowered, an override changed, or an operator debited a bucket. The invariant check
+    /// accepts a negative free amount only with this, with `overran`, or in a shadow budget.
     pub(crate) lowered: bool,
     /// Whether any of the budget's buckets ever had spend beyond a lease.
     pub(crate) overran: bool,
@@ -177,6 +181,7 @@ impl QuotaState {
     /// Applies one command from the log. `stamp` is the time at the leader that proposed it. Time never runs backwards:
     /// an older stamp is treated as the previous one.
     pub fn apply(&mut self, command: &Command, stamp: Timestamp) -> Applied {
+        // A planted fault is a deliberate bug, which only the simulator switches on.
         let backwards = fault::planted(PlantedFault::TimeRunsBack);
         self.now = if backwards { stamp } else { self.now.max(stamp) };
         // Whether a regional group counts as disconnected depends on the time, which has just advanced.

@@ -1,5 +1,6 @@
 //! The lifecycle of buckets and leases. A bucket opens on first use, and closes into its budget's history after its
-//! leases have ended.
+//! leases have ended. A *check* is a scheduled visit by `tick`, which closes the bucket if it can. A *calendar* is the
+//! list of a budget's window boundaries. `slot` is the index of a bucket, or of a lease in the functions that end one.
 
 use super::bucket::{Bucket, base_capacity};
 use super::command::SessionId;
@@ -140,8 +141,8 @@ impl QuotaState {
     }
 
     /// Opens a new lease on the bucket at the slot `bucket`, and returns the lease's slot. A session only requests a
-    /// lease by bucket name if it has no active lease on that bucket. It may still have a retired lease there, into
-    /// which running requests settle.
+    /// lease by bucket name if it has no active lease on that bucket. It may still have an older lease there, which
+    /// stays open until its running requests have settled.
     pub(super) fn open_lease(&mut self, bucket: u32, session: SessionId) -> Result<u32, Rejected> {
         let state = &self.buckets[bucket];
         let lease = Lease::new(bucket, session, state.first_lease);
@@ -212,8 +213,9 @@ impl QuotaState {
         self.close_if_over(lease.bucket);
     }
 
-    /// Closes a bucket without leases if its window has ended or it is equivalent to a new bucket. For a rolling bucket
-    /// that is still refilling, schedules another check.
+    /// Closes a bucket without leases if it is over: its window has ended, its budget is deleted, or it is equivalent
+    /// to a new bucket. Schedules another check for a rolling bucket that is still refilling, and for one with an idle
+    /// timeout.
     pub(super) fn close_if_over(&mut self, slot: u32) {
         if self.group_state().is_some() {
             return self.mark_changed(slot); // In a regional quota state, a report closes the bucket.

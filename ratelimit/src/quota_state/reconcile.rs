@@ -64,8 +64,9 @@ impl QuotaState {
         commands
     }
 
-    /// The next step in removing a budget that is no longer configured, if one is due. `surplus` is the number of
-    /// budgets that must go even if their windows have not ended, and is counted down.
+    /// The next step in removing a budget that is no longer configured, if one is due. One call retires the budget, and
+    /// a later one deletes it. `surplus` is the number of budgets that must go even if their windows have not ended.
+    /// Every call for an existing budget lowers it by 1, so the first budgets of a pass are the ones that go.
     pub fn reconcile_obsolete(&self, name: &str, surplus: &mut usize) -> Option<Command> {
         let (id, budget) = self.budget(name)?;
         let has_room = *surplus == 0 && self.buckets.len() < EVICTION_THRESHOLD;

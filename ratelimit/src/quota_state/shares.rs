@@ -183,7 +183,8 @@ impl QuotaState {
         delegated
     }
 
-    /// Grants a share what it lacks, as far as that is free, and recalls the rest from other holders.
+    /// Computes the size of a lease's share, grants what it lacks as far as that is free, and recalls the rest from
+    /// other holders.
     pub(super) fn grant_share(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) -> Verdict {
         let slot = self.leases[lease].bucket;
         let session = self.leases[lease].session;
@@ -258,7 +259,7 @@ impl QuotaState {
         matches!(self.budgets[&self.buckets[slot].budget].budget.window, Window::Rolling(_))
     }
 
-    /// Whether a holder has less than it both wants and may have.
+    /// Whether a holder has less than it wants, and also less than `share` allows.
     fn lacks(&self, lease: u32, share: Share) -> bool {
         let wanted = self.shares.holders[&lease].demand.wanted.saturating_add(self.need_of(lease));
         self.leases[lease].outstanding() < share.size.min(wanted)
@@ -360,7 +361,8 @@ impl QuotaState {
 
         // Half of what nobody wants is spread evenly. The other half stays free for ordinary leases and new shares.
         let extra = left / (2 * count);
-        // A holder keeps a surplus, unless the holders have too much in total or the free amount cannot serve the rest.
+        // A holder that has more than its share may keep it, unless the bucket is contended: the holders together have
+        // more than the pool, or the free amount does not cover what is still to be granted.
         let is_contended =
             already_held > pool || still_to_grant > self.grantable(slot, self.leases[any_lease].session);
         for (lease, share) in &mut shares {

@@ -20,7 +20,8 @@ use crate::wire::snapshot::{Chunk, Reader, SnapshotError, Writer};
 /// The quota state's section numbers always stay below this. Higher ones are for other data in the same snapshot.
 pub const SECTIONS: u8 = 100;
 
-/// Sections in write order. The numbers are part of the format and must never change.
+/// Sections in write order. Those named `EMPTY_` list the vacant slots of a table. The numbers are part of the format
+/// and must never change.
 const HEAD: u8 = 1;
 const BUDGETS: u8 = 2;
 const SESSIONS: u8 = 3;
@@ -92,7 +93,6 @@ impl QuotaStateRestorer {
 
     /// Checks and returns the quota state. Call this after the end of the snapshot was read.
     pub fn finish(self) -> Result<QuotaState, Violation> {
-        // Every field is named, so that a new one cannot be forgotten. Those with `_` are not stored in snapshots.
         let Self { mut quota_state, values } = self;
         quota_state.regions = read_value(&values, REGIONS)?;
         quota_state.rules = read_value(&values, RULES)?;
@@ -123,6 +123,7 @@ impl QuotaStateRestorer {
 impl QuotaState {
     /// Writes every section. Their numbers are below [`SECTIONS`].
     pub fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
+        // Every field is named, so that a new one cannot be forgotten. Those with `_` are not stored in snapshots.
         let Self {
             now,
             budgets,

@@ -21,6 +21,7 @@ impl QuotaState {
         self.fence_silent();
         self.expire_lost_groups();
         self.jobs.expire(self.now);
+        // The buckets that open jobs have reserved from. `close_if_idle` computes the set when it first needs it.
         let with_jobs = OnceCell::new();
         for slot in self.take_due() {
             self.close_or_wait(slot, &with_jobs, notifications);
@@ -29,7 +30,8 @@ impl QuotaState {
         Outcome::Done
     }
 
-    /// Removes and returns the buckets that are due for a check. Each check schedules the next one.
+    /// Returns the indexes of the buckets that are due for a check, and takes them off the schedule. `close_or_wait`
+    /// schedules another check where one is needed.
     fn take_due(&mut self) -> Vec<u32> {
         let mut due = Vec::new();
         while due.len() < MAX_CLOSED_PER_TICK
@@ -89,8 +91,8 @@ impl QuotaState {
             return;
         }
         if bucket.window.end > now {
-            // A rolling bucket, or that of a per-session budget, which has been leased from since the check was
-            // scheduled.
+            // The check was for a rolling bucket to be full, or for an idle timeout. A node has taken a lease since it
+            // was scheduled, so the bucket stays open.
             self.schedule_check(slot, bucket.window.end);
             self.notify_denied(slot, notifications);
             return;

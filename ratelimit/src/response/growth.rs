@@ -45,7 +45,8 @@ pub const fn lead_tokens(tokens_per_second: u64) -> u64 {
 }
 
 /// The node's lease should cover this much streaming time beyond a response's reservation, if no other node needs the
-/// amount. Getting a lease takes three disk flushes in a row, and a busy disk can need seconds for each.
+/// amount. Unlike the lead, this amount is not reserved. Getting a lease takes three disk flushes in a row, and a busy
+/// disk can need seconds for each.
 const LEASED_AHEAD_MS: u64 = 15_000;
 
 /// The tokens that the node's lease should cover beyond a response's reservation.
@@ -74,7 +75,8 @@ pub enum GrowthAction {
     Continue,
     /// Extend the reservation to this total of output tokens.
     Reserve(u64),
-    /// Pause the stream until the pending extension completes. Truncate the response if the refusal is final.
+    /// The reservation is about to run out, and an extension is pending. Pause the stream until it completes, or
+    /// truncate the response if a grant is unlikely.
     Wait,
     /// Truncate the response: the tokens already generated use up the reservation.
     Truncate,
@@ -135,7 +137,8 @@ impl Growth {
         self.max_tokens
     }
 
-    /// The tokens in flight, which cannot go beyond the maximum length of the response.
+    /// How far the provider is ahead of the received tokens. These are the tokens in flight, which cannot go beyond the
+    /// maximum length of the response.
     pub fn ahead(&self, progress: StreamProgress) -> u64 {
         if fault::planted(PlantedFault::EndedTooLate) {
             return 0;
@@ -144,7 +147,7 @@ impl Growth {
             .min(self.max_tokens.saturating_sub(progress.tokens))
     }
 
-    /// Decides the next action.
+    /// Decides the next action. After `Reserve`, report the result with `grown`, `refused` or `timed_out`.
     pub fn poll(&mut self, progress: StreamProgress, now: NodeTime) -> GrowthAction {
         if progress.tokens > self.max_tokens {
             // The maximum was wrong. Treat the response like one that has exceeded its output limit: it has no known

@@ -5,6 +5,7 @@
 //! *draws* on the node's leases repay. A *slot* is the right to run one request. A *flow* is the requests of one class
 //! and owner, and its *service* is the tokens that it has recently received. Requests wait in one *line* per flow and
 //! priority. Their *rank* is by priority, and then by the least service. Nodes exchange *reports* about their queues.
+//! `real` converts a count to a float.
 
 mod order;
 mod status;
@@ -203,7 +204,8 @@ impl Queue {
         self.lines.remove(ticket);
     }
 
-    /// Admits what can be admitted. Call it after every change, and every few milliseconds while the queue is busy.
+    /// Admits what can be admitted, evicts requests if the queue is full, and starts the draws that are due. Call it
+    /// after every change, and every few milliseconds while the queue is busy.
     pub fn poll(&mut self, mut supply: Supply, now: NodeTime) -> Vec<Event> {
         self.advance(now);
         let mut events = Vec::new();
@@ -211,6 +213,7 @@ impl Queue {
             && let Some(waiter) = self.lines.remove(ticket)
         {
             supply.slots = supply.slots.saturating_sub(1);
+            // This cannot underflow, because no request is admissible with a headroom of 0.
             supply.headroom = supply.headroom.map(|headroom| headroom - 1);
             events.push(Event::Admit(ticket, self.admit(waiter.request)));
         }
@@ -241,7 +244,7 @@ impl Queue {
         self.balances[meter as usize].end_draw(amount, result, self.provider.usable(meter), now);
     }
 
-    /// Corrects the charge of a request that has ended.
+    /// Stops counting a request as running, updates the averages, and corrects its charge to what it really used.
     pub fn finish(&mut self, admission: Admission, ending: Ending, now: NodeTime) {
         self.advance(now);
         let Admission { request, at, charged, charged_ms, markup, reserved_tokens } = admission;

@@ -14,7 +14,8 @@
 //! - half of that if it *leads* one, that is, has clearly less service. A starved class always gets this half.
 //!
 //! A *flow* is the requests of one class and owner, and a *line* is its waiting requests of one priority. A *meter* is
-//! something that the provider limits per minute. Each node reports the ranks of its first and last waiting request.
+//! something that the provider limits per minute. Each node reports the ranks of its first and last waiting request. A
+//! request is *new* until it has waited for `BACKLOG_MS`. `real` converts a count to a float.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -26,7 +27,7 @@ use super::super::{DrawResult, MINUTE_MS, Meter, Ticket, real};
 use super::{Queue, Supply};
 use crate::time::NodeTime;
 
-/// The ordinary overdraft is this, plus the time that two leases take to arrive.
+/// The ordinary overdraft is this, plus twice the time that a lease takes to arrive.
 const OVERDRAFT_MS: f64 = 200.0;
 /// The full overdraft on a token meter is this or half the burst, whichever is more.
 const PRIORITY_OVERDRAFT_MS: f64 = 5_000.0;
@@ -242,7 +243,8 @@ impl Queue {
         }
     }
 
-    /// The last failure to admit a request, as long as that request holds back other nodes.
+    /// The last failure to admit this node's first request, while other nodes should hold back for it. That ends when
+    /// its flow is served, or after `HOLD_BACK_MS`.
     pub(super) fn first_blocked(&self) -> Option<&Blocked> {
         let blocked = self.blocked.as_ref()?;
         if blocked.is_served || self.now.since(blocked.at) > HOLD_BACK_MS {
@@ -384,8 +386,8 @@ impl Queue {
         self.peer_last_ranks().chain(self.own_lasts())
     }
 
-    /// The ranks of the requests that were recently last on this node. A large request counts as waiting until its debt
-    /// is repaid.
+    /// The ranks of the requests that were recently last on this node. A large request that was admitted (`debtor`) is
+    /// included until its debt is repaid, so that higher priorities still outrank it.
     pub(super) fn own_lasts(&self) -> impl Iterator<Item = Rank> {
         let last_waiting = self.blocked.as_ref().map(|blocked| blocked.last);
         last_waiting.into_iter().chain(self.debtor)

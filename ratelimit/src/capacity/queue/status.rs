@@ -21,7 +21,8 @@ pub struct Status {
     pub clears_in_ms: u64,
     /// What the first request on this node waits for.
     pub obstacle: Option<Obstacle>,
-    /// The flow that goes first, or else the one that has used the most.
+    /// The flow that a new request would wait behind: the first one with a higher priority, or else the one that has
+    /// used the most.
     pub behind: Option<Flow>,
 }
 
@@ -56,7 +57,8 @@ impl Queue {
         };
         let queued_ms = for_rate_ms.max(for_slots_ms).min(real(max_wait_ms));
 
-        // Debts are repaid during a pause, so the two overlap.
+        // `idle_ms` is the time in which nothing is admitted: while the nodes repay their debts, and while the
+        // provider's pause lasts. The two overlap, so the longer one counts.
         let debt_ms = self.debt_ms() + self.peers.reports().map(|report| report.debt_ms).sum::<f64>();
         let idle_ms = (debt_ms / usable).max(real(self.provider.pause_ms));
 
@@ -112,7 +114,7 @@ impl Queue {
         self.provider.pause_ms
     }
 
-    /// Whether a limit is known that would have to be learned again without this queue.
+    /// Whether the queue has learned a limit from the provider's responses. Dropping the queue would lose it.
     pub fn has_learned(&self) -> bool {
         let is_learned = |meter: Meter| {
             self.provider.limit(meter, &self.settings).map(whole) != self.settings.per_minute[meter as usize]

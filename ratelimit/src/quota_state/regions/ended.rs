@@ -1,9 +1,10 @@
-//! Recovers the rows that a group did not report before it ended. Since data format 4.
+//! Recovers the rows (usage totals for the ledger) that a regional group did not report before it ended. Since data
+//! format 4.
 //!
 //! They are in two places. A surviving voter's log has the rows that the group had received, and each node's journal
-//! has those that it had not. The voter also lists the group's sessions, which tells each node whether its last batch
-//! is among the former. Budgets are not affected: a lost group's leases count as spent, because no log proves
-//! otherwise.
+//! has those that it had not. The voter also lists each session's last applied batch, so that a node can tell whether
+//! the group received the batch that it had in flight. Budgets are not affected: a lost group's leases count as spent,
+//! because no log proves otherwise.
 
 use std::collections::BTreeMap;
 
@@ -42,6 +43,8 @@ impl QuotaState {
         self.sessions.iter().map(|(id, session)| (*id, session.last_sequence)).collect()
     }
 
+    /// Remembers a group whose rows may still be recovered. Beyond `MAX_REGIONS` records, the oldest group's is
+    /// dropped.
     pub(super) fn record_ended(&mut self, group: SessionId, reports: u64, voters: Vec<NodeId>) {
         self.ended_groups.insert(group, EndedGroup { reports, voters, ..EndedGroup::default() });
         if self.ended_groups.len() > MAX_REGIONS {

@@ -60,7 +60,8 @@ impl Clocks {
 }
 
 impl LocalBucketState {
-    /// Acts on the result of a grant request. Denials are cached for at most `max_cache_ms`.
+    /// Acts on the leader's verdict. A granted amount needs no action here, because `install` has added it. Denials are
+    /// cached for at most `max_cache_ms`.
     pub(super) fn apply_verdict(
         &mut self,
         (item, context): (&Item, ItemContext),
@@ -122,7 +123,8 @@ impl LocalBucketState {
         }
     }
 
-    /// Whether the local bucket needs another report, although no request will notify the reporter of it.
+    /// Whether the local bucket needs another report after this response. These are the cases in which no request would
+    /// mark it as changed.
     pub(super) fn has_unreported(&self, context: ItemContext) -> bool {
         // A request for a new lease carries no totals, so spend from before that lease arrived is still unreported.
         let current = self.current();
@@ -137,7 +139,8 @@ impl LocalBucketState {
         has_earlier_spend || ended.any(can_return_or_close)
     }
 
-    /// Installs the leader's totals for a lease, and sets the period in which the lease may be spent.
+    /// Applies the leader's totals to a lease, which is first added to `leases` if it is new. Then sets the period in
+    /// which the lease may be spent, and records the grant for the sizing of later requests.
     pub(super) fn install(
         &mut self,
         (item, context): (&Item, ItemContext),
@@ -154,6 +157,7 @@ impl LocalBucketState {
             (None, ItemTarget::Lease(_)) => return, // The lease was dropped in the meantime.
         };
 
+        // This node's own reading of the cluster time. Only shares use it.
         let wall_clock =
             if self.is_sharing() { self.current().handle.shared.cluster_time(clocks.now) } else { None };
         let tracked = &mut self.leases[position];
@@ -171,7 +175,8 @@ impl LocalBucketState {
             Some(time) => (clocks.likeliest(window.start, time), clocks.likeliest(window.end, time)),
             None => (clocks.latest(window.start), clocks.earliest(window.end)),
         };
-        // The lease's role may have changed since the item was sent. A current lease is usable at once, from time 0.
+        // Set the period, depending on what the item asked for and on the lease's role now, which may have changed
+        // since. A current lease is usable at once, so its period starts at time 0.
         match (context.target, tracked.role) {
             (ItemTarget::Next, Role::Next) => balance.set_period(from, until),
             (ItemTarget::Current, Role::Current) => {
@@ -184,6 +189,7 @@ impl LocalBucketState {
                 }
                 balance.set_period(NodeTime(0), until);
             }
+            // An update for the current lease, or for a prefetched one that has become current.
             (ItemTarget::Lease(_) | ItemTarget::Next, Role::Current) => {
                 balance.set_period(NodeTime(0), until);
             }
@@ -207,6 +213,7 @@ impl LocalBucketState {
         if self.current().id().is_some() {
             let shared = Arc::clone(&self.current().handle.shared);
             self.retire_current();
+            // The allowance starts at 0, and `make_current` sets it.
             self.make_current(TrackedLease::new(self.local_bucket.new_handle(0, &shared), Role::Current));
             self.local_bucket.clear_denials();
         }
@@ -218,6 +225,7 @@ impl LocalBucketState {
     /// asked for, or 0 for an ordinary lease.
     fn install_next(&mut self, lease: LeaseId, window: Span, asked: Amount, asked_at: NodeTime) -> usize {
         let shared = Arc::clone(&self.current().handle.shared);
+        // The allowance starts at 0, and `adjust_allowances` sets it.
         let fresh = self.local_bucket.new_handle(0, &shared);
         fresh.id.set(lease).expect("a fresh balance has no lease");
         let current = self.current();
@@ -239,7 +247,8 @@ impl LocalBucketState {
         self.leases.len() - 1
     }
 
-    /// Records that the current lease has grown by `more`, which may be 0.
+    /// Records that the current lease has grown by `more`, which may be 0. `self.granted` updates the lease sizing, and
+    /// `local_bucket.granted` drops the cached denials that the grant disproves.
     fn on_grant(&mut self, context: ItemContext, more: Amount, now: NodeTime) {
         self.granted(more, context.request.map_or(0, |request| request.want));
         let Some(request) = context.request else { return };
@@ -266,7 +275,8 @@ impl LocalBucketState {
         } else {
             expires_at
         };
-        // Only a request that had a need, for a waiting request, can be denied. One that merely restocked has none.
+        // Cache the denial only if a client's request was waiting for the amount (`need`). A lease request that was
+        // made in advance has a need of 0.
         if let Some(request) = context.request.filter(|request| request.need > 0) {
             let query = DenialQuery { amount: request.amount, need: request.need };
             self.local_bucket.deny(query, reason, expires_at, now);

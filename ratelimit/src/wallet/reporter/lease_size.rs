@@ -9,6 +9,9 @@
 //! - To *restock* is to ask for more before any request has to wait.
 //! - The *target* is the unreserved balance that a lease of a slow bucket should have.
 //! - The *backlog* is the amount that requests are waiting for, and `typical` is the size of the last reservation.
+//!   `Sizing` holds both, with the available balance and the round-trip time.
+//! - `demand` measures the rate at which requests reserve, and `demand.want` is what the lease lacks for that rate.
+//!   `spend` measures the rate at which they spend.
 
 use super::local_bucket_state::{LeaseRequest, LocalBucketState, MINOR_DIVISOR};
 use crate::time::NodeTime;
@@ -89,6 +92,7 @@ impl LocalBucketState {
     /// The request for more, made before any request has to wait.
     fn restock_request(&self, sizing: Sizing, now: NodeTime) -> Option<LeaseRequest> {
         let tracked = self.current();
+        // The leader has recently recalled, granted nothing or denied, so it has nothing to spare.
         if tracked.recalled || now < self.quiet_until || self.local_bucket.has_denials(now) {
             return None;
         }
@@ -106,8 +110,8 @@ impl LocalBucketState {
 
         let below_min = self.min_for_distant_leader(now).saturating_sub(sizing.avail);
         let want = want.max(below_min);
-        // The lease is too small if more than half of the wanted balance is missing, as happens when spending rises.
-        // That does not count after a partial grant, because the leader had no more to give.
+        // The lease is too small if what is missing (`want`) exceeds what is left, as happens when spending rises. That
+        // does not count after a partial grant, because the leader had no more to give.
         let is_outgrown =
             self.last_shortfall == 0 && want > sizing.avail && self.local_bucket.refill().is_slow();
         let is_half_used = sizing.avail < self.last_grant.div_ceil(2);

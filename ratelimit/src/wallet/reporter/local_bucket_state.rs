@@ -81,7 +81,7 @@ pub(super) struct LocalBucketState {
     /// A lease for a waiting request is not requested again before this time.
     pub(super) retry_at: NodeTime,
     last_race: Race,
-    /// When to report unleased spend again, in case the leader had no window for it.
+    /// When to ask for a lease again if there is still spend without one, which can be reported only through a lease.
     pub(super) owed_at: Option<NodeTime>,
     /// When spend was last reported.
     pub(super) reported_at: Option<NodeTime>,
@@ -178,7 +178,8 @@ impl LocalBucketState {
         self.retire_share();
         let old = self.current_mut();
         old.role = Role::Ended;
-        // Withdraw the unused allowance. What is left was used, and is deducted from the successor's allowance.
+        // Withdraw the unused allowance, so that `allowance_size` is the part that was spent or reserved. That part is
+        // deducted from the allowance of later balances in the same window.
         old.handle.balance.allowance.withdraw(Amount::MAX);
         if let Some(window) = old.window {
             let used = old.allowance_size();
@@ -227,8 +228,10 @@ impl LocalBucketState {
         true
     }
 
-    /// Replaces the current balance with one that has no lease.
+    /// Gives up the current lease and any prefetched ones, which a later batch returns. The new current balance has no
+    /// lease.
     pub(super) fn release_lease(&mut self, shared: &Arc<SharedState>) {
+        // With time 0, sharing may start again without a pause.
         self.stop_sharing(NodeTime(0));
         self.retire_current();
         // End prefetched leases too. The new balance may be spent without a lease, and that spend could not be assigned
@@ -275,7 +278,8 @@ impl LocalBucketState {
         self.leases.iter().for_each(|tracked| tracked.handle.balance.clear_dirty());
     }
 
-    /// Updates the demand estimate with what was taken since the last call.
+    /// Updates `demand`, `spend` and `used_at` with what has happened since the last call, and marks the balances as
+    /// read.
     pub(super) fn sample_demand(&mut self, now: NodeTime) {
         self.clear_dirty();
         let taken = self.current().taken();

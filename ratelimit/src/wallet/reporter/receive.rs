@@ -57,6 +57,8 @@ impl Reporter {
         results
     }
 
+    /// Handles a batch that the leader has applied: extends the leases' validity, applies the response to each item,
+    /// and serves the waiting requests.
     fn on_applied(
         &mut self,
         flight: &InFlightBatch,
@@ -77,7 +79,7 @@ impl Reporter {
         }
 
         let valid_until = flight.sent_at.plus(self.settings.validity_ms);
-        // The validity never moves back, and never stays at `NO_RESPONSE_YET`.
+        // The validity never moves back. `EXPIRED` is the lowest value that differs from `NO_RESPONSE_YET`.
         self.shared.set_valid_until(valid_until.max(self.shared.valid_until()).max(EXPIRED));
         self.heartbeat_at = flight.sent_at.plus(self.settings.validity_ms / HEARTBEATS);
 
@@ -170,6 +172,7 @@ impl Reporter {
                     }
                     self.leases.insert(state.lease, context.index);
                 }
+                // A recall needs a prompt reply. For a share, the next draft decides whether an item is due.
                 if state.recalled || entry_is_sharing {
                     self.make_urgent(context.index);
                 } else if needs_report {

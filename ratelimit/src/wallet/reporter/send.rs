@@ -268,7 +268,8 @@ impl Reporter {
 }
 
 impl LocalBucketState {
-    /// Whether this node has neither a lease of the bucket nor spend in it.
+    /// Whether this node has neither a lease of the bucket nor spend in it, so that an item can only ask for a first
+    /// lease.
     fn has_nothing_to_report(&self) -> bool {
         self.leases.iter().all(|tracked| tracked.id().is_none()) && !self.has_unleased_spend()
     }
@@ -289,12 +290,14 @@ impl LocalBucketState {
         self.local_bucket.streams.clear_reported(); // Running streams may notify the reporter again.
         self.sample_demand(now);
         self.start_sharing(now);
+        // Its result says whether a batch is needed, which does not matter while one is being built.
         self.maintain_shares(now);
         self.give_back_recalled(now);
         self.shrink(now, round_trip_ms);
 
         let draining = self.current().handle.shared.is_draining();
         let request = if draining { None } else { self.lease_request(now, round_trip_ms) };
+        // `request` is what to ask the leader for. `request_size` is the amount that one client request needs.
         let request_size = self.request_size();
         let current_is_open = now < self.current().handle.balance.until();
 

@@ -50,7 +50,7 @@ pub(super) enum Sharing {
     Off {
         /// When a request last began to wait.
         waited_at: Option<NodeTime>,
-        /// Sharing is due until this time. It starts with the first batch that is built before then.
+        /// Sharing starts if a batch is built before this time. Repeated waits and contention move it into the future.
         start_before: NodeTime,
         /// Sharing does not start before this time.
         paused_until: NodeTime,
@@ -236,6 +236,7 @@ impl LocalBucketState {
 
         let wanted = match self.decide_share(fill_ms, now) {
             ShareDecision::Want(wanted) if may_continue => wanted,
+            // There is demand, but a share is no longer allowed, or the budget's refill has changed.
             ShareDecision::Want(_) => {
                 self.stop_sharing(now);
                 return true;
@@ -372,11 +373,12 @@ impl LocalBucketState {
         if backlog == 0 || !is_overloaded || recent.elapsed_ms < WARM_UP_MS {
             return None;
         }
+        // The refused request still counts as demand, although it never takes from the share.
         state.demand.add_past_demand(amount);
         Some(ms_to_serve(backlog.saturating_add(amount)).max(1))
     }
 
-    /// The start of each upcoming one-second window that has no share yet, and the size to ask for.
+    /// The start of each one-second window within the next `LEAD_MS` that has no share yet, and the size to ask for.
     pub(super) fn windows_to_request(&self, now: NodeTime) -> Vec<(Timestamp, Amount)> {
         let Some(state) = self.share_state() else { return Vec::new() };
         if state.refill != Refill::EverySecond {

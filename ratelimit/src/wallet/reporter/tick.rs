@@ -36,6 +36,8 @@ impl Reporter {
         // If the window has ended, the next window's lease takes over.
         let has_switched_lease = entry.roll(now);
         entry.sample_demand(now);
+        // These are not opposites. After a short time without requests, a lease is no longer used and gets no
+        // successor. After a longer time, it is idle and is returned.
         let is_used = entry.is_used(now, round_trip_ms);
         let is_idle = entry.is_idle(now, round_trip_ms);
         let must_report_unleased = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
@@ -48,8 +50,7 @@ impl Reporter {
             is_urgent = true;
         }
         if entry.prefetch_at().is_some_and(|at| at <= now) {
-            // An unused lease needs no successor.
-            // `Due` requests the next window's lease with the next report.
+            // `Due` makes the next batch ask for the next window's lease. If this one is unused, decide again later.
             entry.next = if is_used { NextLease::Due } else { entry.postpone_prefetch(now) };
             is_urgent |= is_used;
         }
@@ -66,7 +67,8 @@ impl Reporter {
         self.reschedule(index, now);
     }
 
-    /// Refuses new reservations, and returns the leases as the open ones end.
+    /// Begins the shutdown: refuses new reservations, and has each lease given back once its open reservations have
+    /// ended. Returns the results of the requests that were waiting.
     pub(in crate::wallet) fn drain(&mut self, now: NodeTime) -> Vec<WaitResult> {
         self.shared.start_draining();
         let results = self.finish_all_waits(now);

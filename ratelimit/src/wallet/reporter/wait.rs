@@ -1,5 +1,5 @@
-//! Requests that wait for a lease, in a FIFO queue per local bucket. They are served under the reporter's lock, so that
-//! other requests cannot take their grants first.
+//! Requests that wait for a lease, in a FIFO queue per local bucket. They are served under the reporter's lock, as soon
+//! as a grant is installed. New requests take no lock, so a part of each grant is set aside for the first waiter.
 //!
 //! The reporter is the part of the wallet that talks to the leader, and `index` identifies a local bucket in it. A
 //! request has one *part* per budget. A local bucket is *short* if it has less available than the part needs.
@@ -183,7 +183,8 @@ impl Reporter {
         }
     }
 
-    /// Serves a local bucket's waiters in order, until the balance is too low for the next one.
+    /// Serves a local bucket's waiters in order, until the balance is too low for the next one. Then schedules a lease
+    /// request for those that remain.
     pub(super) fn serve(&mut self, index: u32, now: NodeTime, results: &mut Vec<WaitResult>) {
         loop {
             let Some(entry) = self.entry(index) else { return };
@@ -250,7 +251,8 @@ impl Reporter {
         }
     }
 
-    /// Ends all waits, because the node is shutting down or has lost its session. Each request gets one last try.
+    /// Ends all waits, because the node is shutting down or has lost its session. Each request gets one last try, whose
+    /// refusal is then `Draining` or `Unreachable`.
     pub(super) fn finish_all_waits(&mut self, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
         while let Some((ticket, waiter)) = self.waiters.first_key_value() {

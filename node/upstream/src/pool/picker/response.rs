@@ -24,7 +24,8 @@ pub(crate) enum PickError {
     Unavailable(String),
 }
 
-/// The endpoints that a picker selected and its changes to the request.
+/// A picker's response so far. It arrives in several messages: one for the request's headers, and one or more for its
+/// body.
 #[derive(Debug, Default)]
 pub(super) struct PickerResponse {
     /// In the picker's format: `ip:port,ip:port`.
@@ -33,10 +34,11 @@ pub(super) struct PickerResponse {
     pub(super) remove: Vec<HeaderName>,
     /// Whether the picker has responded to the request's headers.
     has_headers: bool,
+    /// The pieces of the rewritten body that have arrived.
     body: BytesMut,
     /// Whether the picker returned a body, which replaces the request's.
     is_changed: bool,
-    /// Whether the picker's response to the body is complete.
+    /// Whether the picker has finished with the request's body, whether or not it has changed it.
     has_body: bool,
     max_bytes: usize,
 }
@@ -99,6 +101,7 @@ impl PickerResponse {
         Ok(())
     }
 
+    /// Collects the header changes, except for invalid and protected headers. Also reads the destination from them.
     fn apply_headers(&mut self, HeaderMutation { set_headers, remove_headers }: HeaderMutation) {
         for header in set_headers.into_iter().filter_map(|item| item.header) {
             // The protocol has two fields for a header's value, and a picker sets one of them.

@@ -78,7 +78,7 @@ struct Borrowed {
     returned: Amount,
     /// Total returned since the claim.
     returned_ever: Amount,
-    /// The bucket's spend that is already reported, and the part of it that lost nodes forfeited.
+    /// The bucket's total spend as of the last report, and the part of it that lost nodes forfeited.
     spent: Amount,
     forfeited: Amount,
     /// Reported spend beyond what the group had borrowed, as far as the global bucket has not paid for it yet.
@@ -92,6 +92,7 @@ struct Borrowed {
     /// The earliest time to ask for the rest of a full advance again, and the current backoff between such requests.
     quiet_until: Timestamp,
     pause_ms: u64,
+    /// The last recall for which the group passes on what its nodes return.
     recalled: Option<Recalled>,
 }
 
@@ -120,7 +121,8 @@ impl GroupState {
         self.report.is_some() && now.since(self.drafted_at) >= PARTITIONED_AFTER_MS
     }
 
-    /// Whether the group's grant permit has expired. Nodes' leases must not be renewed after that.
+    /// Whether the group's grant permit has expired. It counts as expired `SKEW_MS` early, because the group's clock
+    /// may be behind. Nodes' leases must not be renewed after that.
     pub fn is_grant_permit_expired(&self, now: Timestamp) -> bool {
         self.until <= now.plus(SKEW_MS)
     }
@@ -253,6 +255,7 @@ impl QuotaState {
     /// the spend that it may refill. That part refills in proportion to its size: a fifth of the burst gets a fifth of
     /// the rate.
     fn refill_fast(&mut self, slot: u32) {
+        // `headroom` is the most that this refill may add. `capacity` is the size of the group's part.
         let headroom = if self.has_lost_grant_permit() { 0 } else { self.unrefilled(slot) };
         let capacity = headroom.saturating_add(self.unlent(slot));
         let bucket = &mut self.buckets[slot];

@@ -95,6 +95,7 @@ impl QuotaState {
             }
         }
 
+        // `notify_denied` also divides the group's new share among its nodes.
         for slot in resized_buckets {
             self.notify_denied(slot, notifications);
         }
@@ -102,8 +103,9 @@ impl QuotaState {
             self.apply_changed_terms(&changed_budgets, notifications);
         }
 
-        // A closing group reports at once. Its time may be standing still after a wrong clock moved it ahead, so the
-        // report interval might never pass. With `Timestamp::NEVER`, the end of time, it has always passed.
+        // A closing group does not wait for the report interval. If a wrong clock has moved the group's time ahead,
+        // that time stands still, and the interval might never pass. `Timestamp::NEVER` is the latest possible time, so
+        // `is_due` sees the interval as over.
         let is_closing = self.rules.is_some() && self.group_state_mut().is_closing;
         let now = if is_closing { Timestamp::NEVER } else { self.now };
         if self.group_state_mut().is_due(now) {
@@ -163,7 +165,7 @@ impl QuotaState {
     }
 
     /// Adds two amounts to a bucket: `granted` is newly lent, and `covered` pays for earlier spend beyond what the
-    /// group had borrowed.
+    /// group had borrowed. Also stores the new availability, and notifies or recalls nodes accordingly.
     fn apply_grant(
         &mut self,
         slot: u32,

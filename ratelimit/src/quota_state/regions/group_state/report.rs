@@ -39,6 +39,7 @@ impl QuotaState {
         }
         let rows = self.take_unreported_rows();
         let now = self.now;
+        // A closing group's report is its last once no bucket, session or row is left.
         let is_empty = self.buckets.len() == 0 && self.sessions().next().is_none();
         let group_state = self.group_state_mut();
         group_state.drafted_at = now;
@@ -66,7 +67,8 @@ impl QuotaState {
         rows
     }
 
-    /// What has changed in a bucket since the last report. Marks those changes as reported.
+    /// What has changed in a bucket since the last report. Marks those changes as reported, and closes the bucket if
+    /// the delta's request is `Close`.
     fn bucket_delta(&mut self, slot: u32) -> BucketDelta {
         let request = self.bucket_request(slot);
         let idle = self.unlent(slot);

@@ -42,7 +42,8 @@ pub(super) struct AdvanceState {
 }
 
 impl QuotaState {
-    /// A bucket's advances that groups may have taken but have not claimed.
+    /// A bucket's advances that groups may have taken but have not claimed. A claim opens a lease, so a group with a
+    /// lease on the bucket has none. Neither has one whose grant permit ends before the window begins.
     pub(in crate::quota_state) fn unclaimed(&self, slot: u32) -> impl Iterator<Item = (SessionId, Amount)> {
         let bucket = &self.buckets[slot];
         self.groups().iter().filter_map(move |(id, group)| {
@@ -55,7 +56,8 @@ impl QuotaState {
         })
     }
 
-    /// Sends a changed budget to all groups. Unresponsive groups receive it when they return.
+    /// Sends a changed budget to all groups. A group that is unresponsive, or has not reported yet, receives it after
+    /// its next report.
     pub(in crate::quota_state) fn broadcast_terms(&mut self, budget: BudgetId) {
         for id in self.groups().keys().copied().collect::<Vec<_>>() {
             let is_active = self.is_active(id);
@@ -231,7 +233,7 @@ impl QuotaState {
         for (budget, advance) in terms {
             self.send_terms(id, budget, advance);
         }
-        // A disconnected group refills at the rate in its advances, which may have just changed.
+        // A disconnected (`is_alone`) group refills at the rate in its advances, which may have just changed.
         if self.group_mut(id).is_alone {
             self.cede_rates(self.now);
         }
@@ -336,7 +338,8 @@ impl QuotaState {
         let mut earliest_change = None;
         for group in self.regions.groups.values_mut() {
             let disconnected_at = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
-            // A group stops refilling when its grant permit ends.
+            // `is_alone` means that the group is disconnected and refills on its own. That stops when its grant permit
+            // ends.
             let is_alone = disconnected_at < now && now < group.until;
             if group.is_alone != is_alone {
                 group.is_alone = is_alone;

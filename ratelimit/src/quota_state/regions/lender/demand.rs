@@ -32,8 +32,8 @@ pub(in crate::quota_state) struct GroupDemand {
 }
 
 impl QuotaState {
-    /// Records what a group has spent from a lease, and what its requests are waiting for. Returns the budget if that
-    /// justifies another advance.
+    /// Records what a group has spent from a lease, and what its requests are waiting for. Returns the lease's budget
+    /// if that changes the size of the advance that the group should have.
     pub(super) fn record_demand(&mut self, lease: u32, spent: Amount, need: Amount) -> Option<BudgetId> {
         let id = self.leases[lease].session;
         let budget = self.buckets[self.leases[lease].bucket].budget;
@@ -50,7 +50,8 @@ impl QuotaState {
         *peak = total.saturating_add(need).max(*peak);
 
         let has_changed = self.demanded(id, budget) != before;
-        // Before data format 8, which allows more budgets, released versions update all advances.
+        // A lower max number of budgets means that the cluster's data format is below 8. Released versions then
+        // recompute all of the group's advances, and this version must reach the same state.
         if has_changed && self.max_budgets() < MAX_BUDGETS {
             self.invalidate_advances_of(id);
         }

@@ -1,9 +1,9 @@
 //! Tracks the buckets that are exempt from advances. Since data format 7.
 //!
 //! Advances are sized for the budget's limit, so together they could exceed a lower override. A group therefore takes
-//! no advance of such a bucket. An exemption is a smaller advance and its end a larger one, so both follow the rules in
-//! `regions`: the advance is withheld until the group has confirmed the exemption, and again before it is told of its
-//! end.
+//! no advance of such a bucket. A new exemption works like a smaller advance (see `regions`): the advance stays
+//! withheld from other holders until the group has confirmed it. When an exemption ends, the advance is withheld again
+//! before the group is told.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,8 @@ impl QuotaState {
         })
     }
 
-    /// Call this before sending a budget's terms and raising its advance. Returns whether an exemption has ended.
+    /// Records which of a budget's buckets are exempt in the terms that the group is about to get. Call this before
+    /// sending those terms and raising the advance. Returns whether an exemption has ended.
     pub(super) fn announce_exemptions(&mut self, group: SessionId, budget: BudgetId) -> bool {
         let announced: BTreeSet<Key> = match self.budgets.get(&budget) {
             Some(entry) if !entry.deleted => {
@@ -89,7 +90,7 @@ impl QuotaState {
         }
     }
 
-    /// Call this before a group is removed.
+    /// Drops a group's exemptions. Call this before the group is removed.
     pub(super) fn forget_exemptions(&mut self, id: SessionId) {
         for budget in self.exemptions.keys().map(|(_, budget)| *budget).collect::<BTreeSet<_>>() {
             self.mint_buckets_of(budget);

@@ -397,8 +397,8 @@ impl QuotaState {
         self.groups().get(&self.leases[lease].session)?.leases.get(&lease)
     }
 
-    /// What remains of a bucket beyond its free amount: the groups' idle balances, minus the advances of unresponsive
-    /// groups.
+    /// What to add to a bucket's free amount to get all that no node has leased: the groups' idle amounts, minus the
+    /// advances of unresponsive groups, which may be spent. The result can be negative.
     pub(in crate::quota_state) fn left_in_groups(&self, slot: u32) -> i128 {
         let idle = self
             .leases_of_groups(slot)
@@ -432,7 +432,7 @@ impl QuotaState {
         }
     }
 
-    /// Sends groups the bucket's new availability after an adjustment.
+    /// Tells groups how much they can now get of a bucket, after an adjustment or a job has changed that.
     pub(in crate::quota_state) fn send_availability(&mut self, slot: u32) {
         self.leases_of_groups(slot).into_iter().for_each(|lease| self.lend(lease, 0));
     }
