@@ -31,7 +31,7 @@ use tollgate_pipeline::{ResponseBody, quota};
 
 /// Stands for the models that a rule matches by a pattern.
 const ANY_MODEL: &str = "*";
-/// The path that conditions on the path are checked with.
+/// The request path to assume for budgets that match on the path.
 const CHAT_PATH: &str = "/v1/chat/completions";
 
 /// The response body.
@@ -181,7 +181,8 @@ fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) 
         }
     };
     let resets_at = |until_ms: u64| {
-        // Windows end on whole seconds. Rounding hides the time between the two reads of the clock.
+        // `until_ms` is the time from now until the reset. Windows end on whole seconds. Rounding hides the time
+        // between the two reads of the clock.
         let at_s = i64::try_from(clock::unix_ms().checked_add(until_ms)?.checked_add(500)? / 1_000).ok()?;
         Some(jiff::Timestamp::from_second(at_s).ok()?.to_string())
     };

@@ -1,7 +1,8 @@
 //! Serves model lists and lookups from the configuration and the catalog.
 //!
 //! A list has the models that rules name, then the known models behind wildcards. A lookup finds any model that the
-//! caller can request. Limits, prices and the models behind wildcards need the authentication of their own rule.
+//! caller can request. A model's limits and prices, and the models behind a wildcard, are shown only if the client
+//! passes the authentication of the rule that serves them.
 //!
 //! A *grant* is the result of authenticating the client for some rules: its identity there, and the rules that it may
 //! use.
@@ -76,7 +77,7 @@ impl<'a> View<'a> {
         context: &mut RequestContext,
     ) -> Result<Self, Refusal> {
         // A failure only leaves the client without grants. The listener's own authentication below decides whether it
-        // is refused. That includes external authorization only if no grant has passed already.
+        // is refused. That step calls external authorization only if the client has no grant.
         let grants = ingress.grants(call, Wanted::ALL, context).await.unwrap_or_default();
         let check = if grants.is_empty() { ExternalCheck::Now } else { ExternalCheck::Skipped };
         let identity = Box::pin(ingress.authenticate(call, check)).await?;
@@ -119,7 +120,8 @@ impl<'a> View<'a> {
         Some(self.complete(model))
     }
 
-    /// The models that rules name, within the client's restrictions. Their rules may need further headers.
+    /// The models that rules name, within the client's restrictions. A model is included even if its rule matches only
+    /// with headers that this request lacks.
     fn named(&self) -> Vec<ListedModel> {
         let Ingress { config, listener, .. } = self.ingress;
         let named = listener.map(|listener| config.snapshot.routes.models(listener, &self.call.host));

@@ -111,6 +111,7 @@ fn format_table(month: &str, total: &str, parts: &[Part]) -> String {
 
 /// Returns one bill for each provider account, with the amount that the provider has billed.
 fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String> {
+    // The first value is the response's unparsed text.
     let (_, result) = reconcile::request(&args.query_args.target, &args.invoice, times)?;
     reconcile::check_compared(&result)?;
     reconcile::print_notes(&result);

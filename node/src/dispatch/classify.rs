@@ -104,8 +104,8 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
     let route = listener.and_then(|listener| http_route(config, listener, request, &target));
     let cors = cors::allowed_origin(config, listener, route.as_ref(), request.headers());
 
-    // The second value is `None` without a matching rule, and otherwise that rule's optional MCP endpoint.
     let mut mcp_errors = None;
+    // The tuple's second value is `None` without a matching rule, and otherwise that rule's optional MCP endpoint.
     let target = match (&cors, route.as_ref().map(|route| &route.rule.mcp)) {
         (Some(cors), _) if cors::is_preflight(request.method(), request.headers()) => {
             Ok(Target::Preflight(Box::new(cors.preflight_response())))
@@ -133,7 +133,8 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
     Classified { listener, target, dialect, cors, mcp_errors }
 }
 
-/// The HTTPRoute or MCPRoute rule that serves the request, if any.
+/// The HTTPRoute or MCPRoute rule that serves the request, if any. `model_api` is the result of `model_endpoint`, which
+/// may take precedence over such a rule.
 fn http_route<B>(
     config: &ActiveConfig,
     listener: ListenerId,

@@ -34,6 +34,7 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A running node.
 pub(super) struct Node {
     tasks: Tasks,
+    /// The request pipeline together with the MCP state. It dereferences to the pipeline's `Gateway`.
     gateway: Arc<McpGateway>,
     workers: Workers,
     telemetry: Arc<Telemetry>,
@@ -103,12 +104,14 @@ impl Node {
         };
         let gateway = Arc::new(McpGateway { pipeline: Arc::new(Gateway::new(parts)), mcp });
 
+        // How the node's ports can be reached, which the admin API and peers can ask for.
         let exposure = exposure(settings, &admin_port);
         spawn_background_tasks(&gateway, &workers, breakers);
         let handler = peer_handler(&gateway, differences.clone(), exposure.clone());
         gateway.member.node.peer_query().set_handler(handler);
 
         let (drain, draining) = watch::channel(false);
+        // `serve_clients` sets this to true at the end of startup.
         let (serving, is_serving) = watch::channel(false);
         let admin_state = Admin {
             commit: crate::settings::COMMIT,

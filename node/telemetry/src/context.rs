@@ -108,11 +108,12 @@ pub struct RequestContext {
     /// The kind of operation, for logs and metrics. Empty until the endpoint is known.
     pub operation: &'static str,
     pub consumer: Option<Consumer>,
+    /// The name of the client's API key, never the secret.
     pub api_key: Option<Arc<str>>,
     /// Identifies the consumer and the session, such as an agent's run, that the request names. It is set only if a
     /// feature such as a per-session budget needs it.
     pub session: Option<Arc<str>>,
-    /// The same value when no feature needs it. It then serves only the request log.
+    /// The session that the request's headers name, for the request log. It is set only if `session` is not.
     pub named_session: Option<Arc<str>>,
     /// The user that a trusted application acts for, if it was read.
     pub end_user: Option<String>,
@@ -197,7 +198,8 @@ impl RequestContext {
         std::mem::replace(self, placeholder)
     }
 
-    /// Creates the context of one message in a batch, which is recorded like a request of its own.
+    /// Creates the context for a part of this request that is recorded like a request of its own, such as one message
+    /// of an MCP batch or a background response.
     #[must_use]
     pub fn for_part(&self) -> Self {
         let mut part = Self::empty(new_request_id(), Instant::now(), self.dialect, self.peer);

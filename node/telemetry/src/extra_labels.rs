@@ -17,7 +17,7 @@ use super::context::RequestContext;
 const MAX_LABEL_SETS: usize = 1_000;
 /// Ends each value. Header values cannot contain it.
 const END: char = '\0';
-/// The labels that request metrics already have, by their start or in full.
+/// The prefixes and the full names of the built-in labels, which an extra label must not use.
 const TAKEN_PREFIXES: [&str; 3] = ["gen_ai_", "mcp_", "capability_"];
 const TAKEN: [&str; 4] = ["error_type", "status", "reason", "le"];
 
@@ -74,7 +74,8 @@ impl ExtraLabels {
         Self { others: format!("_other{END}").repeat(sources.len()), sources, ..Self::default() }
     }
 
-    /// The request's values in one string, which is empty if there are no extra labels.
+    /// The request's value for each extra label, each followed by `END`. The string is empty if there are no extra
+    /// labels.
     pub(super) fn values(&self, context: &RequestContext) -> String {
         let mut values = String::new();
         let consumer = context.consumer.as_ref();
@@ -97,9 +98,9 @@ impl ExtraLabels {
         values
     }
 
-    /// Returns the values to use for the extra labels, within the limit on label sets. `other` stands for the metric's
-    /// remaining labels, which are part of the set. If there is no room for `values`, those from headers become
-    /// `_other`. If there is no room for that either, all do.
+    /// Returns the values to use for the extra labels, within the limit on label sets. `other` is the metric's built-in
+    /// labels, which are part of the set. It is unrelated to the value `_other`. If there is no room for `values`,
+    /// those from headers become `_other`. If there is no room for that either, all do.
     pub(super) fn admit<'a>(
         &'a self,
         other: &impl Hash,

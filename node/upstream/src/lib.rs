@@ -6,7 +6,8 @@
 //! ```
 //!
 //! An *endpoint* is one address of a backend. A backend is a *pool* if its endpoints are model servers that are chosen
-//! by their load, either by this node or by an external *endpoint picker*.
+//! by their load, either by this node or by an external *endpoint picker*. That is unrelated to connection pools, which
+//! the code calls `transports` or `clients`.
 //!
 //! Each endpoint has a circuit breaker. It is *closed* while the endpoint is healthy, and *open* after failures. A
 //! *half-open* breaker lets one request through as a *probe*.
@@ -144,7 +145,8 @@ pub struct Endpoint {
     distance: Distance,
     /// The endpoint's circuit breaker.
     pub breaker: Arc<Breaker>,
-    /// Whether the last response came from a server that keeps its connections open after a stream.
+    /// Whether the last response came from a server that keeps its connections open after a stream. llama.cpp does not,
+    /// so its connections must not be reused.
     pub keeps_connections: Arc<AtomicBool>,
 }
 
@@ -326,7 +328,8 @@ impl Upstream {
     }
 
     /// Returns the next healthy endpoint, or else one for which only other nodes report failures (`Suspect`). Returns
-    /// `None` if every breaker is open, or paused by a `Retry-After`.
+    /// `None` if every breaker is open, or paused by a `Retry-After`. A half-open endpoint is returned only if this
+    /// call claims its probe.
     fn healthy_endpoint(&self, model: &str, now_ms: u64) -> Option<&Endpoint> {
         let mut suspect = None;
         let healthy = self.round_robin().find(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
@@ -350,6 +353,7 @@ impl Upstream {
     }
 
     /// Returns the endpoint at an address from the endpoint picker, which may know of a new pod before this node does.
+    /// `selection` calls this for each address that the picker returns.
     fn endpoint_at(&self, address: &str) -> Option<Cow<'_, Endpoint>> {
         if let Some(known) = self.endpoints.iter().find(|known| known.authority == address) {
             return Some(Cow::Borrowed(known));

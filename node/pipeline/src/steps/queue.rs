@@ -73,6 +73,8 @@ pub(crate) async fn enter(
     for claim in claims {
         let capacity = claim.capacity;
         let class = claim.capacity.settings.class(&claim.flow);
+        // The client's headers may lower the priority of its class. The objective is the InferenceObjective that a
+        // pool's endpoint picker is told.
         let (priority, objective) =
             requested_priority(&call.headers, quota, &candidate.backend, class.priority, claim.objective)?;
         let queue = gateway.queues.open(&claim, candidate, &candidate.model(&call.peek.model));
@@ -111,6 +113,7 @@ pub(crate) fn preview(
     let preview = |claim: Claim<'_>| {
         let capacity = claim.capacity;
         let class = claim.capacity.settings.class(&claim.flow);
+        // A preview does not report the InferenceObjective.
         let (priority, _) =
             requested_priority(&call.headers, quota, &candidate.backend, class.priority, None)?;
         let queue = gateway.queues.find(&claim, candidate, &candidate.model(&call.peek.model));
@@ -189,6 +192,7 @@ async fn wait(
         since: Some(Instant::now()),
     }));
 
+    // This counts the request as waiting, and records its `outcome` in the metrics when it is dropped.
     let mut gauge = telemetry::Waiting::start(record);
     client.is_queued.store(true, Ordering::Relaxed);
     let result =

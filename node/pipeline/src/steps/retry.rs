@@ -43,7 +43,7 @@ pub(crate) enum Cause {
     Spilled,
     /// The request cannot be translated for this backend, or paid for there. Nothing was sent.
     Unfit,
-    /// The attempt was given up before its full timeout, because another backend was left to try.
+    /// The response headers missed the shorter timeout that applies while another backend is left to try.
     Slow,
     /// The same backend may succeed later.
     Transient,
@@ -88,7 +88,7 @@ pub(crate) struct Alternatives {
     pub(crate) may_change_key: bool,
     /// The best candidate that has not been tried.
     pub(crate) backend: Option<usize>,
-    /// The best context window fallback, unless they are in use already.
+    /// The best context window fallback. `None` if the call has already moved to those fallbacks.
     pub(crate) larger_context: Option<usize>,
 }
 
@@ -209,7 +209,7 @@ impl Retries {
         max_retries.is_some_and(|max| self.attempts < max)
     }
 
-    /// Decides, and counts the decision.
+    /// Decides what follows a failure, and updates the counts and the deferred retry accordingly.
     pub(crate) fn next(&mut self, cause: Cause, remedy: Option<Remedy>, alternatives: Alternatives) -> Next {
         let next = self.decide(cause, remedy, alternatives);
         if next.ends_attempt() {
@@ -265,7 +265,7 @@ impl Retries {
         }
         let has_more = self.has_more(max_retries) || cause.is_skip();
         // A new connection or another key will probably succeed at the same backend. A key that failed within a
-        // response may have been charged, so that case is repeated only after the first attempt.
+        // response may have been charged, so that case is retried only if this was the call's first attempt.
         let is_quick_fix =
             cause == Cause::StaleConnection || (cause == Cause::KeyInResponse && self.attempts == 0);
         if has_more && is_quick_fix {

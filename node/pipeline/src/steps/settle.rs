@@ -49,8 +49,8 @@ impl SettlementGuard {
         }
     }
 
-    /// Charges a request without tokens as soon as its cost is final, so that other requests do not wait for its stream
-    /// to release quota before an exhausted budget refuses them.
+    /// Settles a tool call as soon as `charge` is known, before its stream ends. Otherwise its quota would look merely
+    /// reserved, and other requests would wait for it instead of being refused at once.
     pub(crate) fn decide(&mut self, charge: Charge) {
         let Some(admission) = &mut self.admission else { return };
         if let Charge::Waived(state) = charge {
@@ -82,8 +82,8 @@ impl SettlementGuard {
         funds
     }
 
-    /// Settles the reservation with the metered usage. Later calls do nothing. The response should not end before the
-    /// result is written.
+    /// Settles the reservation with the metered usage. Later calls do nothing. Returns the settlement's journal write,
+    /// for which the end of the response should wait.
     pub(crate) fn finish(&mut self, metered: &Metered) -> Option<PendingWrite> {
         self.finish_with(metered.response.processor.stats(), metered.timing)
     }

@@ -337,6 +337,7 @@ impl ObjectRequest<'_> {
     ) -> Result<Response<ResponseBody>, Refusal> {
         admitted.start_attempt();
         let response = async { relay(self.send(input).await?, &self.account, self.route.action).await }.await;
+        // These name the call's Guardrails, so that they also apply to the later parts of a resumable upload.
         let upload_parameters = admitted.upload_parameters();
         let mut response = admitted.respond(response, context).await?;
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = self;
@@ -387,8 +388,8 @@ fn not_found(route: &Route, model: Option<String>) -> Refusal {
     first_id(route).map_or_else(no_storage, |id| Refusal::unknown_object(id, None))
 }
 
-/// Checks that a body is JSON. If it names an object, adds the owner's `name_prefix` to that name, by which the owner's
-/// objects are later found in the provider's lists.
+/// Checks that a body is JSON, except for a new batch, which is parsed later. If the body sets an object's name, adds
+/// `name_prefix` to it. That prefix identifies the owner in the provider's lists.
 fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Refusal> {
     let is_new = first_id(route).is_none();
     let result = if route.action == Action::StartUpload {

@@ -26,7 +26,8 @@ const QUEUED_CHUNKS: usize = 2;
 
 /// A file that has started to arrive.
 pub(super) struct Upload {
-    /// The start of a multipart form, up to the file's content. `None` if the body is not a form.
+    /// The part of a multipart form that has been read: at least its headers up to the file's content, and more if
+    /// Guardrails have read it. `None` if the body is not a form.
     head: Option<Head>,
     /// What Guardrails have read of a body that is not a form.
     start: Bytes,
@@ -56,6 +57,7 @@ impl Upload {
         }
         let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
 
+        // `unchanged` is used only to wrap the body in its limits.
         let mut rest = Self::unchanged(gateway, body).rest;
         let mut reader = HeadReader::new(content_type.unwrap_or_default()).map_err(Refusal::Malformed)?;
         while let Some(chunk) = rest.next().await? {
@@ -140,7 +142,8 @@ impl Upload {
         }
     }
 
-    /// Passes the form to `send`, with `prefix` before the file's name.
+    /// Streams the body through the request that `send` makes, and returns its result. In a form, `prefix` is put
+    /// before the file's name.
     pub(super) async fn send<T, F>(self, prefix: &str, send: impl FnOnce(Payload) -> F) -> Result<T, Refusal>
     where
         F: Future<Output = Result<T, Refusal>>,

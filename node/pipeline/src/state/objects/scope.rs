@@ -36,7 +36,8 @@ pub struct Scope {
     known: Vec<(String, String)>,
     /// The account that can serve the request.
     pub(crate) pin: Option<Pin>,
-    /// The request names an object by the provider's ID, so its owner is unknown.
+    /// The request names an *unowned* object, directly or through another object. That is one that a client named by
+    /// the provider's ID, so that it may belong to anybody.
     has_unowned: bool,
     /// The request adds to a conversation that this gateway created.
     has_conversation: bool,
@@ -134,7 +135,8 @@ impl Scope {
         [Some(self.consumer), self.team].into_iter().flatten()
     }
 
-    /// The owner of the objects that the request creates.
+    /// The owner of the objects that the request creates: the caller's team if `sharing` says so and it has one, and
+    /// otherwise its consumer.
     pub(crate) fn owner_with(&self, sharing: ObjectSharing) -> Owner {
         match self.team {
             Some(team) if sharing == ObjectSharing::Team => team,
@@ -142,8 +144,8 @@ impl Scope {
         }
     }
 
-    /// Decrypts a gateway ID, and returns the object's origin and the provider's ID. Fails unless the caller owns the
-    /// object. `param` is the request field to name in that error.
+    /// Decrypts a gateway ID, and returns the object's origin and the provider's ID. Remembers the pair of IDs for the
+    /// response. Fails unless the caller owns the object. `param` is the request field to name in that error.
     pub fn open(&mut self, id: &str, param: Option<&str>) -> Result<(Origin, String), Refusal> {
         let opened = self.cipher.decrypt(id);
         let owned = opened.filter(|(origin, _)| self.owners().any(|owner| owner == origin.owner));
@@ -187,6 +189,7 @@ impl Scope {
             // Anthropic's messages keep the provider's IDs, unless they are part of a thread.
             Role::Comparison if key == "previous_message_id" => return Ok(None),
             Role::Reasoning => Need::Reasoning,
+            // Any other `Comparison` has a provider's ID, which is checked below like that of a reference.
             Role::Reference | Role::Comparison => Need::Object,
             Role::History | Role::Compaction => Need::History,
         };
@@ -294,6 +297,7 @@ impl Rewriter {
         let Scope { known, cipher, .. } = &self.scope;
         let known_index = known.binary_search_by(|(known, _)| known.as_str().cmp(value));
         match (role, known_index) {
+            // The gateway marked the name with its owner's prefix, which the client must not see.
             (Role::Name, _) => ids::without_name_prefix(value).map(str::to_owned),
             (Role::Reasoning | Role::Compaction, _) => Some(self.origin.account.mark_reasoning(value)),
             // The request named this object, so the client gets back the ID that it sent.

@@ -25,7 +25,8 @@ impl CostEstimate<'_> {
         let account = Arc::clone(&self.account);
         let bound = self.bound;
         // `Capped` reserves less than the max length, and sends that as the cap. `Growing` extends the reservation as
-        // the response streams. `Full` reserves the max length, or has no budget that limits the length.
+        // the response streams. `Full` reserves the max length, and sends it as the cap only if a budget requires a
+        // guaranteed worst case and the client's own cap does not provide it.
         let cap = match control {
             OutputControl::Capped => Some(length),
             OutputControl::Growing => self.cap_of_growing_response(length),
@@ -35,8 +36,9 @@ impl CostEstimate<'_> {
         let max_length = cap.unwrap_or(self.max_length).saturating_mul(bound.outputs);
         let reserved = length.saturating_mul(bound.outputs);
         let member = &self.routed.gateway.member;
-        // This tracks the output against the reservation. It is `None` if no budget limits the output. If a cap may
-        // truncate the response, `exhausted_budget` is the budget that the client is then told about.
+        // `growing` tracks the output against the reservation, even one of a fixed size. It is `None` if no budget
+        // limits the output. If a cap may truncate the response, `exhausted_budget` is the budget that the client is
+        // then told about.
         let growing = match control {
             OutputControl::Growing => {
                 let mut growing = ReservationGrowth::new(member, reserved, max_length, &account.usage_stats);
@@ -103,6 +105,7 @@ impl CostEstimate<'_> {
 
     /// Caps a growing response at what the cluster has not spent, if the gateway might stop it too late. A model whose
     /// output rate is unknown might send its whole response at once, and a slow cluster refuses an extension late.
+    /// Returns `None` if there is no such risk, or if the budgets can pay for the max length.
     fn cap_of_growing_response(&self, reserved: u64) -> Option<u64> {
         if self.account.usage_stats.model.has_rate() && self.routed.gateway.slow_lease_time().is_none() {
             return None;

@@ -41,7 +41,7 @@ const CAP_DIVISOR: u64 = 8;
 const CAP_DIVISOR_ALONE: u64 = 2;
 /// A growing reservation gets as much lead as keeps its output within 1/N of the remaining budget.
 const LEAD_DIVISOR: u64 = 64;
-/// A request keeps its own max length if that costs at most 1/N of the remaining budget.
+/// A request is sent without a lower cap if its max length costs at most 1/N of the remaining budget.
 const UNCHANGED_DIVISOR: u64 = 4;
 /// The safe length while response lengths are unknown. OpenAI advises to leave this much for reasoning and output.
 /// <https://developers.openai.com/api/docs/guides/reasoning>
@@ -89,7 +89,7 @@ pub(super) struct Demand {
     pub(super) history: Option<History>,
 }
 
-/// What the enforced budgets limit. Each level includes those before it.
+/// What the enforced budgets count: only requests, also input tokens, or also output tokens.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Limited {
     Requests,
@@ -175,7 +175,7 @@ pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> ReservationSizes
     }
 }
 
-/// The sizes for a response that the gateway can stop.
+/// The sizes for a response that the gateway can stop: the first row of the table above.
 fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> ReservationSizes {
     // Every size also covers the output that arrives while the response is stopped or its reservation is extended.
     let margin = history.tokens_in_flight.saturating_add(history.min_lead_tokens);
@@ -202,7 +202,7 @@ fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reserva
     sizes
 }
 
-/// The sizes for a response that cannot be stopped, or that competes with large reservations.
+/// The sizes for the other two rows of the table. Despite the name, a stoppable response may get a growing size here.
 fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> ReservationSizes {
     let (min, safe) = min_and_safe_length(history, budgets);
     // The min length is tried even if it seems unaffordable, because only the leader's refusal is final.
@@ -246,7 +246,7 @@ fn min_and_safe_length(history: &History, budgets: &Budgets<'_>) -> (u64, u64) {
     // Lengths vary widely, so a higher min length avoids truncated responses. But a remainder of the budget below the
     // min length is never used. A length is therefore chosen only if it costs a small part of the budget's limit.
     let is_small = |length: u64| budgets.can_afford(length.saturating_mul(CAP_DIVISOR), Balance::Limit);
-    // If too much is reserved for the input, a short cap would truncate the response while the budget still has quota.
+    // A loose input bound makes the budget look emptier than it is, so do not accept less than the safe length.
     let min = if history.has_loose_input && is_small(safe) {
         safe
     } else if is_small(p90) {

@@ -50,8 +50,8 @@ pub(super) enum Stage {
     UpperBound,
     /// Counted with a tokenizer, where that is possible.
     Counted {
-        /// The longest response to consider. It is lowered when the cluster refuses a longer one, because the balance
-        /// is lower than this node believed.
+        /// A ceiling on the sizes to try, in addition to `CostEstimate::max_length`. It is lowered when the cluster
+        /// refuses a longer one, because the balance is lower than this node believed.
         max_length: u64,
     },
 }
@@ -71,7 +71,7 @@ pub(crate) struct CostEstimate<'a> {
     pub(super) max_length: u64,
     /// Whether a budget is configured to reserve the worst case, which is called a *full* reservation.
     pub(super) is_full: bool,
-    /// Whether `refine` has run.
+    /// Whether `refine` has run, which happens only if the cheap upper bound was not reserved.
     is_refined: bool,
 }
 
@@ -236,7 +236,8 @@ impl<'a> CostEstimate<'a> {
         self.counts_usage() && !self.is_refined
     }
 
-    /// Replaces the cheap bounds of the input with counts.
+    /// Replaces the cheap bounds of the input with counts. `counter` asks the provider for its count, which takes
+    /// effect when the caller next calls `update_bound`.
     pub(super) async fn refine(&mut self, counter: InputCounter) -> Result<(), Refusal> {
         self.is_refined = true;
         let Kind::Model(endpoint) = self.routed.call.kind else { return Ok(()) };

@@ -78,7 +78,8 @@ pub(crate) async fn reserve(
     Ok(admission)
 }
 
-/// Moves the reservation to `candidate` for the next attempt.
+/// Moves the reservation to `candidate` for the next attempt. `keep_for` keeps an unused reservation at the same
+/// candidate, and otherwise ends it, so that a new one is needed.
 pub(crate) async fn switch_candidate(
     admission: &mut Admission,
     routed: Routed<'_>,
@@ -188,6 +189,7 @@ pub(crate) async fn scarce_budget(
         return Ok(None);
     }
     let estimate = reserve::estimate(routed, candidate).await?;
+    // The second value is the cap of a full reservation, which does not matter here.
     let (longest, _) = estimate.longest();
     let mut parts = estimate.account.buckets.iter().zip(estimate.amounts(longest)?);
     let scarce = parts.position(|(bucket, amount)| {

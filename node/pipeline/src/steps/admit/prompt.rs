@@ -54,7 +54,8 @@ impl Prompt {
                 reported: Some(tokens),
             };
         }
-        // Without budgets, only an estimate of the input is needed. The size of a file does not indicate its tokens.
+        // If no budget covers the request, the body's size is a good enough estimate. The exceptions are forms and
+        // attachments, because the size of a file does not indicate its tokens.
         let needs_parsing =
             || !account.covering.is_empty() || peek.form.is_some() || bound::may_have_attachments(body);
         let request = match call.kind.endpoint() {
@@ -93,6 +94,7 @@ impl Prompt {
         let model = model.to_owned();
         let images = account.facts.images();
         let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES && !self.request.attachments.has_documents;
+        // The account's key identifies its ledger row. Only its consumer is needed, to select the cached counts.
         let row = Arc::clone(&account.key);
         let count = move || {
             let cache = CacheScope { cache: &COUNTS, owner: &row.consumer };
@@ -152,7 +154,8 @@ impl Prompt {
     /// Whether the prompt has content whose size cannot even be estimated.
     pub(super) fn is_unknown(&self) -> bool {
         let best = self.best();
-        // A document whose pages were not counted is still estimated by its size.
+        // The unknown content is a conversation that this node did not serve, or a reference such as a file ID. A
+        // document whose pages were not counted is excepted, because its size still gives an estimate.
         self.reported.is_none()
             && (self.stored.is_none() || (best.has_references && !best.attachments.has_documents))
     }

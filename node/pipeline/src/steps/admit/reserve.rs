@@ -15,7 +15,8 @@
 //! *large* one is far above what its request is likely to use.
 //!
 //! A denial is *final* if the budget cannot pay in this window, *temporary* if other requests have reserved the quota,
-//! and *inconclusive* if the cluster gave no decision.
+//! and *inconclusive* if the cluster gave no decision. One attempt waits up to `admission_wait` for a lease. After a
+//! temporary denial, attempts are repeated for up to `contention_wait`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -104,7 +105,7 @@ pub(crate) async fn reserve_for(
     pending.final_deadline += counting;
     match Box::pin(pending.try_all(others, deadline)).await? {
         Ok(active) => Ok(active),
-        // If the second attempt only timed out, the first refusal is more informative.
+        // If this only timed out, the temporary denial of the max cost (`contention`) is more informative.
         Err(denial) => {
             let last_denial = match contention {
                 Some(contention) if denial.is_inconclusive() => contention,
@@ -283,9 +284,9 @@ impl PendingReservation<'_> {
             && self.routed.gateway.member.partition_reason().is_none()
     }
 
-    /// Decides again after the cluster refused `size`, which means that this node's balance was outdated. While
-    /// `outdated_reads` is set, the balance is read again and any shorter length may be chosen. After that, each
-    /// refusal halves the length.
+    /// Decides again after the cluster refused `size`, which means that this node's balance was outdated.
+    /// `outdated_reads` is how often the balance has been read again so far, and any shorter length may be chosen. It
+    /// is `None` once those reads are used up, and each refusal then halves the length.
     async fn shorter_sizes(&self, size: ReservationSize, outdated_reads: Option<u32>) -> ReservationSizes {
         let max_length =
             if outdated_reads.is_some() { size.length.saturating_sub(1) } else { size.length / 2 };
@@ -303,8 +304,8 @@ impl PendingReservation<'_> {
         decide()
     }
 
-    /// Whether an exhausted budget may still admit the request soon. Without statistics, the size was based on default
-    /// response lengths. Requests that are in flight will provide real lengths, which may be shorter.
+    /// Whether a denial for an exhausted budget should count as temporary. Without statistics, the size was based on
+    /// default response lengths. Requests that are in flight will provide real lengths, which may be shorter.
     fn is_provisional(&self, denial: &Denial) -> bool {
         let is_exhausted = matches!(denial.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_)));
         let has_no_statistics =
@@ -445,7 +446,7 @@ impl PendingReservation<'_> {
         self.estimate.account.buckets.iter().filter(|bucket| group(bucket) == Some(refused_group)).count() > 1
     }
 
-    /// Translates the wallet's refusal of `amount`.
+    /// Translates the wallet's refusal of `amount`. `Ok(Err(_))` allows further attempts, and `Err(_)` ends them.
     fn denial(
         &self,
         Refused { part: index, reason: refusal_reason }: Refused,

@@ -78,7 +78,7 @@ impl CostEstimate<'_> {
             has_uniform_lengths: usage_stats.has_uniform_lengths(),
             has_loose_input,
             ceiling,
-            // Some chunks are longer than the average one.
+            // The 1 is added to the average chunk size, because some chunks are longer.
             tokens_in_flight: tokens_in_flight(
                 usage_stats.model.rate(),
                 usage_stats.model.chunk_tokens() + 1,
@@ -91,7 +91,8 @@ impl CostEstimate<'_> {
         }
     }
 
-    /// Whether this request or a recent one reserves far more of its budgets than it is likely to use.
+    /// Whether this request or a recent one reserves far more of its budgets than it is likely to use. If this one
+    /// does, it is also recorded for later requests to see.
     pub(super) fn has_large_reservations(&self) -> bool {
         let large = &self.routed.gateway.large_reservations;
         let is_large =
@@ -105,7 +106,8 @@ impl CostEstimate<'_> {
         is_large || large.has_recent(self.enforced())
     }
 
-    /// Whether other requests have reserved far more than they use, for another reason than a slow cluster.
+    /// Like `has_large_reservations`, but false if the cluster is too slow for a reservation to grow. That alone would
+    /// make this request unstoppable, and so count as large.
     pub(super) fn has_large_competitors(&self) -> bool {
         self.can_grow() && self.has_large_reservations()
     }

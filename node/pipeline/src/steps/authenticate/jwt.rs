@@ -86,7 +86,8 @@ pub(super) async fn verify_jwt<'t>(
 /// Refuses a verified token if its person is offboarded. This also applies if the token's subject maps to a Consumer
 /// that does not name the person as its user.
 pub(super) fn check_person(config: &ActiveConfig, token: &Token<'_>) -> Result<(), Refusal> {
-    // The claims are read only if anybody has ever been offboarded.
+    // The claims are read only if there are *leavers*: people who were offboarded. `None` means that the person has not
+    // chosen a team to act for.
     if !config.people.has_no_leavers()
         && let Ok(Some(sign_in)) = config.snapshot.sign_in_for(token.issuer())
         && let Ok(person) = sign_in.person(token.claims(), None)
@@ -111,8 +112,9 @@ pub(super) fn consumer_of_token<'c>(
     consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
 }
 
-/// The identity of a verified token: the Consumer that names its subject, else that of the client's API key, else the
-/// person. Only a subject to whom no SignIn applies gets an identity of its own, which has no restrictions.
+/// The identity of a verified token. The first of these that exists is used: the Consumer that names the token's
+/// subject, the identity of the client's API key (`of_key`), the person that a SignIn finds in the claims, and a new
+/// identity for the subject, which has no restrictions.
 fn identity(
     Realm { config, scope }: Realm<'_>,
     issuer: &Issuer,
@@ -134,7 +136,7 @@ fn identity(
     Ok(person.unwrap_or_else(|| subject_identity(config, issuer, subject)))
 }
 
-/// Applies the SignIn's rules to a token from its provider.
+/// Applies the SignIn's rules to a token. Returns `None` if the token is not from the SignIn's identity provider.
 fn person_identity(
     config: &ActiveConfig,
     issuer: &Issuer,
@@ -144,7 +146,7 @@ fn person_identity(
     if config.snapshot.tenants.has_issuer(issuer) {
         return Ok(None);
     }
-    // The token's own claim decides, because a policy need not name the issuer.
+    // The SignIn is found by the token's `iss` claim, because a policy need not state which `iss` it expects.
     let sign_in =
         config.snapshot.sign_in_for(token.issuer()).map_err(|reason| Refusal::BadToken { reason })?;
     let Some(sign_in) = sign_in else { return Ok(None) };

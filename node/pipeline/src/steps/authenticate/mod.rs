@@ -113,6 +113,7 @@ fn is_own_credential(consumers: &ConsumerTable, text: &str) -> bool {
         || (consumers.keys().next().is_some() && consumers.find(text.as_bytes(), 0).is_ok())
 }
 
+/// Applies [`Authentication::headers`] to a request's headers.
 pub(crate) fn set_headers(headers: &mut HeaderMap, updates: &[(HeaderName, Option<HeaderValue>)]) {
     for (name, value) in updates {
         headers.remove(name);
@@ -260,6 +261,7 @@ fn authenticate_person(gateway: &Gateway, config: &ActiveConfig, token: &str) ->
     let refusal = |reason| Refusal::BadToken { reason };
     let sign_in = config.snapshot.sign_in.as_ref().ok_or(refusal("sign-in is not configured"))?;
     match TokenCipher::new(&gateway.member, sign_in).decrypt(TokenKind::Model, token) {
+        // The first value is the token's expiry, which `decrypt` has checked.
         Ok((_, person)) => {
             config.people.check_session(&person)?;
             person::consumer(&config.snapshot, sign_in, &person)

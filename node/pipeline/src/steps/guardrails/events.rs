@@ -4,7 +4,8 @@
 //! A *text* is one string that the response streams in pieces, such as a message or a tool call's arguments. A
 //! *fragment* is the piece that one event carries. Text is *final* once later fragments cannot change what the rules
 //! find in it. A *service* is an external check that a rule calls. Services see a text in *windows* of several
-//! fragments, so that they are not called for each event.
+//! fragments, so that they are not called for each event. Text that has arrived is *pending* until it is final. On the
+//! way, it is first *decided* by the built-in scanners, and then *cleared* by the services.
 //!
 //! For example, an email address may arrive as `bob@exa` and `mple.com`. The first event is held until the address is
 //! complete, so that it can be masked in both.
@@ -201,11 +202,12 @@ impl<T> EventFilter<T> {
             open.shown = open.shown.saturating_sub(text.len());
         }
         let span = Span { text, message: None, is_signed: id.kind == TextKind::Signed, is_keyword: false };
-        // `decide` refuses the response, or returns the replacements for the final text. Text that the provider has
-        // signed cannot be changed.
+        // `decide` refuses the response, or returns the replacements for `text`, and `replace` makes it final with
+        // them. Text that the provider has signed cannot be changed.
         open.text.replace(text.len(), self.guard.decide(Phase::Response, span, findings)?);
 
-        // Each fragment that is now final goes back into its event.
+        // Each fragment that is now final goes back into its event. `take` returns the fragment with its replacements,
+        // or `None` if a part of it is still pending.
         while let Some(new) = open.fragments.front().and_then(|fragment| open.text.take(&fragment.text))
             && let Some(old) = open.fragments.pop_front()
         {

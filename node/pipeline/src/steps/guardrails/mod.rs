@@ -111,7 +111,8 @@ impl Guard {
         let replacements =
             spans.iter().zip(findings).map(|(span, findings)| self.decide(phase, *span, findings));
         let replacements = replacements.collect::<Result<Vec<_>, _>>()?;
-        // Record which rules have run. A rule with a service has not run if external checks are left out.
+        // Record which rules have run. `Passed` never overwrites another outcome of the same rule. A rule with a
+        // service has not run if external checks are left out.
         for (_, rule) in self.rules_of(phase) {
             let is_checked = rule.service.is_none() || self.services.is_some();
             if is_checked {
@@ -165,8 +166,8 @@ impl Guard {
         all
     }
 
-    /// Adds the services' findings to each span's, and the later occurrences of values that will be restored. Services
-    /// are not asked about content that is blocked anyway.
+    /// Completes the scanners' `findings` for each span. It adds those of the services, and every repetition of a value
+    /// that will be restored. Services are not asked about content that is blocked anyway.
     async fn complete(
         &self,
         phase: Phase,
@@ -278,6 +279,7 @@ impl Guard {
         })
     }
 
+    /// Records that `rule` has blocked the content, and returns the refusal.
     fn block(&self, rule: &GuardrailRule, phase: Phase, cause: Cause) -> Refusal {
         self.note(rule, phase, Outcome::Blocked);
         GuardrailRefusal::of(&rule.name, phase, cause)

@@ -211,6 +211,8 @@ impl ModelStream {
         }
     }
 
+    /// Passes an upstream chunk through the processor into `buffer`, and ends the response if it is complete, late or
+    /// malformed.
     fn on_chunk(&mut self, chunk: Bytes) {
         let result = self.metered.response.processor.feed(chunk, &mut self.scratch);
         let now = Instant::now();
@@ -237,6 +239,7 @@ impl ModelStream {
         self.upstream.is_end_stream() || self.upstream.size_hint().exact() == Some(0)
     }
 
+    /// Buffers the processor's last output. The response fails if the processor finds it incomplete or malformed.
     fn on_upstream_end(&mut self) {
         let finished = self.metered.response.processor.finish(&mut self.scratch);
         self.buffer.extend(self.scratch.drain(..));
@@ -246,6 +249,7 @@ impl ModelStream {
         }
     }
 
+    /// Ends the response normally, and settles it.
     fn complete(&mut self) {
         self.state = State::Ended;
         self.settlement.context().end = EndReason::Complete;
@@ -258,8 +262,8 @@ impl ModelStream {
         self.buffer.close();
     }
 
-    /// Names the budget that truncated the response in an SSE comment. SDKs ignore it, but it is visible in the raw
-    /// stream.
+    /// Names the budget that truncated the response in an SSE comment, whose text the settlement has put into the
+    /// request context. SDKs ignore it, but it is visible in the raw stream.
     fn write_truncation_comment(&mut self) {
         if self.metered.response.processor.client_stream().is_some_and(ClientStream::allows_comments) {
             self.scratch.push(Bytes::from(format!(": {}\n\n", self.settlement.context().client_message)));

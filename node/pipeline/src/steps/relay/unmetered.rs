@@ -22,7 +22,7 @@ pub type NextFrame = Poll<Option<Result<Frame<Bytes>, EndReason>>>;
 /// Completes when the client's credential is revoked.
 pub(crate) type Revoked = BoxFuture<'static, ()>;
 
-/// The outcome of a response that ends for that reason.
+/// How a response ends if the client's credential is revoked.
 pub(crate) const REVOKED: EndReason = EndReason::Refused("revoked");
 
 /// A response body without token usage, before the settle step attaches the reservation.
@@ -39,11 +39,12 @@ pub enum Source {
     Mcp(Box<dyn ToolStream>),
 }
 
-/// The response to an MCP message. It decides itself whether its call ran.
+/// The response to an MCP message. Only its content shows whether the server ran the call, so the stream decides
+/// whether the call is charged.
 pub trait ToolStream: Send {
     fn poll(&mut self, cx: &mut Context<'_>) -> NextFrame;
 
-    /// Returns a new decision about the charge.
+    /// Returns whether the call is charged, if that was decided since the last call of this method.
     fn take_charge(&mut self) -> Option<Charge>;
 
     /// Records how the response ended.

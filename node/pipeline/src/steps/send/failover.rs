@@ -38,7 +38,8 @@ impl<'a> Failover<'a> {
     /// Starts at the candidate `index`, and never goes to those in `skipped`.
     pub(crate) fn new(routed: Routed<'a>, client: &'a ClientLink, index: usize, mut skipped: Tried) -> Self {
         let fallbacks = choice::fallbacks(routed.plan, &skipped);
-        // If the call starts at a fallback, remember a primary that it passed over. `choose_any` ignores health.
+        // If the call starts at a fallback, remember a primary that it passed over. `choose_any` skips the candidates
+        // that are set in `fallbacks`, and ignores health.
         let avoided_primary =
             if fallbacks[index] { choice::choose_any(routed.plan, &fallbacks) } else { None };
         skipped[index] = true;
@@ -121,7 +122,7 @@ impl<'a> Failover<'a> {
         if error.cause == Cause::Backend && error.is_unfit() {
             return Cause::Unfit;
         }
-        // The attempt was given up before its full timeout, because another backend was left to try.
+        // `headers_timeout` is the shorter timeout that applies only while another backend is left to try.
         if let Refusal::UpstreamTimeout { timeout, .. } = error.refusal
             && Some(timeout) == policy.headers_timeout
         {
@@ -159,7 +160,7 @@ impl<'a> Failover<'a> {
             && self.routed.plan.rule.candidates.iter().any(|candidate| candidate.is_context_fallback)
     }
 
-    /// The candidates to skip once the prompt has exceeded a context window.
+    /// The candidates to skip once the prompt has exceeded a context window: all except the context window fallbacks.
     fn without_context_fallbacks(&self) -> Tried {
         self.routed.plan.rule.candidates.iter().map(|candidate| !candidate.is_context_fallback).collect()
     }

@@ -45,7 +45,8 @@ impl Attempt<'_> {
         mut response: ModelResponse,
         admission: &mut Admission,
     ) -> Result<ModelResponse, AttemptError> {
-        // A response that is already complete is returned as it is.
+        // A response that is already complete is returned as it is. The ignored part of `Streaming` is the output so
+        // far, which is empty in this mode.
         let ModelResponse {
             content: Content::Streaming(_, body),
             processor,
@@ -61,7 +62,8 @@ impl Attempt<'_> {
         let read = async {
             loop {
                 let stats = processor.stats();
-                // If a budget is exhausted instead, the response is ended here, with the usage so far.
+                // Read the next frame. If a budget is exhausted, the `else` branch ends the response with the usage so
+                // far.
                 let BodyEvent::Frame(frame) = poll_fn(|cx| poll_next(cx, body, admission, stats)).await
                 else {
                     let counted = admission.count(processor.stats());

@@ -1,7 +1,8 @@
 //! Updates a backend's health from its response, and finds the cause of a failure.
 //!
-//! Rate limits and overloads are recorded per model, and other failures per endpoint. Health moves everybody's calls,
-//! so nothing is recorded that one caller can bring about alone.
+//! Rate limits and overloads are recorded per model, and other failures per endpoint. Health affects the routing of all
+//! callers, so a failure that one caller can provoke, for example with its own provider key, must not mark the backend
+//! as unhealthy for the others.
 //!
 //! An endpoint that responds with a rate limit or a client error is working, so its circuit breaker records a success.
 //!
@@ -56,7 +57,8 @@ impl Attempt<'_> {
         breaker.models.record_success(self.health_name(), self.gateway.elapsed_ms());
     }
 
-    /// Records an error status in the circuit breaker and returns the cause.
+    /// Records an error status in the circuit breaker and returns the cause. The arms that do not return early count as
+    /// a success for the endpoint.
     pub(crate) fn record_error_status(
         &self,
         call: &UpstreamCall<'_>,
@@ -119,8 +121,9 @@ impl Attempt<'_> {
         AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) }
     }
 
-    /// The cause to report for a prompt that exceeds the context window. If the rule has no context window fallback, a
-    /// policy that retries this status still applies.
+    /// The cause to report for a prompt that exceeds the context window. `status_cause` is what the status alone gave.
+    /// It is kept only if it allows a retry, because a policy lists the status, and the rule has no context window
+    /// fallback left.
     pub(crate) fn retry_on_overflow(&self, status_cause: Cause) -> Cause {
         if status_cause == Cause::Request || self.failover.has_context_fallback() {
             Cause::ContextOverflow
@@ -129,7 +132,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Avoids a provider account that has no credit or has reached a spend limit.
+    /// Pauses the key of a provider account that has no credit or has reached a spend limit. If the backend has no key,
+    /// pauses the model at this endpoint.
     pub(crate) fn record_account_limit(&self, breaker: &Breaker, key: Option<&KeyGuard>) -> Cause {
         let candidate = self.candidate();
         let now_ms = self.gateway.elapsed_ms();
@@ -149,7 +153,8 @@ impl Attempt<'_> {
         if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key }
     }
 
-    /// Records a rate limit that waiting can overcome.
+    /// Like `record_rate_limit`, and also tells the backend's capacity queue, in which the request may wait for the
+    /// limit to pass.
     fn record_throttle(
         &self,
         breaker: &Breaker,
@@ -194,6 +199,7 @@ impl Attempt<'_> {
         self.record_failure(&breaker.models.entry(self.health_name(), self.gateway.elapsed_ms()))
     }
 
+    /// Counts a failure against `breaker`, which also notes the caller, in case it is the only one affected.
     pub(crate) fn record_failure(&self, breaker: &Breaker) -> Cause {
         // A backend whose token counting fails may still serve model calls.
         if !self.endpoint.only_counts() {

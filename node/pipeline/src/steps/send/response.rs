@@ -163,8 +163,8 @@ impl Attempt<'_> {
         Ok(is_open)
     }
 
-    /// Fails if a 200 response reports a failure and the client has received no output, so that the request fails over
-    /// or gets an error status.
+    /// Turns a 200 response that reports a failure into an error, so that the request fails over or gets an error
+    /// status. A stream that already has output for the client is passed on.
     pub(crate) fn reject_failure(
         &self,
         response: ModelResponse,
@@ -183,6 +183,7 @@ impl Attempt<'_> {
         Err(if has_usage || stats.has_output() { failure.mid_response() } else { failure })
     }
 
+    /// Assembles the response. `Attempt::request` fills in `key` and `guards` afterwards.
     fn build_response(
         &self,
         head: Parts,

@@ -31,7 +31,8 @@ enum Wake {
 }
 
 impl Attempt<'_> {
-    /// Reads until the stream has output, ends or fails.
+    /// Reads until the stream has output, ends or fails. It returns earlier if holding the events back is of no use, or
+    /// if they become too large.
     pub(crate) async fn await_output(
         &self,
         mut response: ModelResponse,
@@ -65,6 +66,7 @@ impl Attempt<'_> {
             });
             match wake.await {
                 Wake::TimedOut => return Err(self.timed_out_after(breaker, *idle_timeout).mid_response()),
+                // The relay polls the budgets again, and truncates the stream.
                 Wake::Upstream(BodyEvent::BudgetExhausted) => break,
                 Wake::Upstream(BodyEvent::Frame(frame)) => {
                     timeout.record_activity(Instant::now());

@@ -38,7 +38,8 @@ pub(crate) struct ProviderSocket {
 }
 
 impl AccountClient {
-    /// Connects to `path`, which includes the query. `timeout` is the rule's.
+    /// Connects to `path`, which includes the query. `timeout` is the time that the route rule allows, and can only
+    /// shorten `HANDSHAKE_TIMEOUT`.
     pub(crate) async fn open_websocket(
         &self,
         path: &str,
@@ -47,7 +48,8 @@ impl AccountClient {
         let backend = &self.candidate().backend;
         let timeout = timeout.map_or(HANDSHAKE_TIMEOUT, |timeout| timeout.min(HANDSHAKE_TIMEOUT));
         // The handshake is built and authenticated as an HTTP request with an empty body. Its scheme then changes from
-        // `http` to `ws`, or from `https` to `wss`.
+        // `http` to `ws`, or from `https` to `wss`. The endpoint that `begin` returns is ignored, because its
+        // connection pool is not used.
         let (upstream, _, mut head) = self.begin(Method::GET, path)?;
         head.headers_mut().remove(header::CONTENT_TYPE);
         let credential = self.authenticate(upstream, &mut head, Some(&Bytes::new().into())).await?;
@@ -109,8 +111,8 @@ impl AccountClient {
     }
 }
 
-/// Avoids a key that the backend has refused, for the Realtime API. A lack of credit concerns all APIs.
-/// Pauses are recorded per model, and `REALTIME` takes the place of a model's name.
+/// Pauses a key that the backend has refused: for all APIs if it has no credit, and otherwise only for the Realtime
+/// API. Pauses are recorded per model, and `REALTIME` takes the place of a model's name.
 fn pause(key: &KeyGuard, response: &http::Response<Option<Vec<u8>>>, now_ms: u64) {
     let status = response.status();
     let body = response.body().as_deref().unwrap_or_default();

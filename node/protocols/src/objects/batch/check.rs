@@ -26,7 +26,7 @@ pub(super) struct Checker<'a> {
     call: &'a Call,
     account: ProviderAccount,
     pub(super) endpoint: Endpoint,
-    /// Gemini's model.
+    /// The model in the URL path, which Gemini uses for all lines. `None` for other APIs.
     path_model: Option<&'a str>,
     models: Vec<Model>,
     /// The number of requests that have been checked.
@@ -38,13 +38,13 @@ pub(super) struct Checker<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct LineApi<'a> {
     pub(super) endpoint: Endpoint,
-    /// Gemini's model.
+    /// The model in the URL path, which Gemini uses for all lines. `None` for other APIs.
     pub(super) path_model: Option<&'a str>,
 }
 
 /// What the lines for one model share.
 struct Model {
-    /// The latest line that named this model.
+    /// The latest line that named this model. `authorize_next` replaces it with the next one.
     line: Authorized,
     /// The model's name at the provider.
     upstream: String,
@@ -118,6 +118,7 @@ impl<'a> Checker<'a> {
         } else if self.path_model.is_some() {
             check_named_models(&line.call().body, upstream)?;
         }
+        // This also returns the line's body as the provider must get it.
         line.add_to_batch(self.candidate(line)?, &mut self.cost).await
     }
 

@@ -43,6 +43,7 @@ pub(crate) struct Viewer<'a> {
 
 /// The model that decides where a batch is created. `None` for an OpenAI batch, which is created where its file is.
 pub(super) fn model(route: &Route, body: &[u8]) -> Result<Option<String>, Refusal> {
+    // The first value is the endpoint that the batch calls.
     let (_, input) = batches::input(route.dialect, body).map_err(Refusal::Malformed)?;
     let Input::Inline(requests) = input else { return Ok(None) };
     let first = requests.into_iter().next().ok_or_else(|| invalid("the batch has no requests"))?;
@@ -64,7 +65,8 @@ impl NewBatch<'_> {
         admitted: Admitted,
         context: &mut RequestContext,
     ) -> Result<Bytes, Refusal> {
-        // The lines are logged when the batch is settled.
+        // The batch's requests are logged when it is settled, so they are checked with a context that records nothing.
+        // Only what Guardrails and ContentLogs did is copied to this request's context.
         let mut lines = context.unrecorded();
         let checked = self.check(ingress, &mut lines).await;
         context.guardrails.extend(&lines.guardrails);
@@ -73,7 +75,7 @@ impl NewBatch<'_> {
         admitted.submit_batch(submission, cost, context).await
     }
 
-    /// Checks every request. Returns what to send to the provider, and the max cost.
+    /// Checks every request, with `lines` as their context. Returns what to send to the provider, and the max cost.
     async fn check(
         self,
         ingress: Ingress<'_>,
@@ -81,6 +83,7 @@ impl NewBatch<'_> {
     ) -> Result<(Submission, BatchCost), Refusal> {
         let Self { route, call, account, scope, origin, body } = self;
         let gateway = ingress.gateway;
+        // This fails if the cluster could not settle a batch in this account later.
         account.check_batches()?;
         let (endpoint, input) = batches::input(route.dialect, &body).map_err(Refusal::Malformed)?;
         let model = path_model(route);

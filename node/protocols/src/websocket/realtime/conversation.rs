@@ -47,7 +47,8 @@ impl AudioFormat {
 pub(super) struct Conversation {
     /// The model that the provider reported.
     pub(super) model: Option<String>,
-    /// The most tokens that a response has read and written. The next one reads them again.
+    /// The size of the conversation: the largest total of input and output that a response has reported. The next
+    /// response reads it as input.
     known_tokens: u64,
     /// An upper bound on the input that no finished response has read.
     pub(super) new_tokens: u64,
@@ -75,8 +76,8 @@ impl Conversation {
         Self { is_timed, ..Self::default() }
     }
 
-    /// The audio that the session's model has to be paid for. A session that only transcribes names no model, and
-    /// reports the duration with each transcription.
+    /// The unsettled input audio, if the session's model is billed by duration. It is 0 for a session that only
+    /// transcribes, which names no model, because each transcription reports its own duration.
     pub(super) fn timed_audio_ms(&self) -> u64 {
         if self.is_timed && (self.model.is_some() || !self.is_transcribing) {
             self.unsettled_audio_ms

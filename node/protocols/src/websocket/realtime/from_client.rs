@@ -24,7 +24,7 @@ const STANDBY_TOKENS: u64 = 600;
 /// What to send to the provider.
 pub(super) enum Forward {
     Event(Cleared, String),
-    /// A closing session lets the client only stop a response.
+    /// Cancels a response, by its ID if the client gave one. A closing session forwards nothing else.
     Cancel(Option<String>),
 }
 
@@ -124,6 +124,7 @@ impl Session<'_> {
         self.release_standby();
 
         let (mut turn, cleared) = self.admit(demand, text).await?;
+        // `start` marks the request as sent, and returns the output limit if a budget imposes one.
         if let Some(max_output) = turn.start() {
             response.set("max_output_tokens", &max_output);
         }
@@ -190,7 +191,7 @@ impl Session<'_> {
         self.release_standby();
 
         let demand = TurnSize { input_tokens: demand.input_tokens.saturating_add(STANDBY_TOKENS), ..demand };
-        // No client event requests this turn, so its body is empty.
+        // No client event requests this turn, so its body is empty, and the `Cleared` for sending it is not needed.
         let standby = self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn);
         self.standby = Some(standby.map_err(|failure| failure.closing(CloseCode::Policy))?);
         Ok(())

@@ -31,6 +31,7 @@ impl Session<'_> {
                 self.conversation.record_settings(&event["session"]);
             }
             "response.created" => {
+                // This assigns the response to a turn.
                 self.turn_of(response_id).await?;
             }
             // The provider started this response and no budget admitted it, but its usage must still be charged.
@@ -88,8 +89,8 @@ impl Session<'_> {
         Ok(text)
     }
 
-    /// Settles transcriptions, and more than `kept_ms` of audio that is billed by duration, as a request of their own,
-    /// unless a response will take them.
+    /// Settles finished transcriptions, and input audio that is billed by duration, as a request of their own. Audio
+    /// alone is settled only if it exceeds `kept_ms`. While a turn exists, its settlement covers both instead.
     pub(super) async fn settle_transcriptions(&mut self, kept_ms: u64) -> Result<(), End> {
         let is_due =
             !self.conversation.transcriptions.is_empty() || self.conversation.timed_audio_ms() > kept_ms;
@@ -115,7 +116,8 @@ impl Session<'_> {
         }
     }
 
-    /// The index of a response's turn. A new response belongs to the oldest request, if there is one.
+    /// Returns the index of a response's turn. A new response is assigned to the oldest turn that has none, or else
+    /// gets a new turn. If that is refused, the response is cancelled and the session ends.
     async fn turn_of(&mut self, response_id: &str) -> Result<usize, End> {
         // A turn without a response ID has been requested, but the provider has not created its response yet.
         let find = |id| self.turns.iter().position(|turn| turn.response_id.as_deref() == id);
@@ -140,6 +142,7 @@ impl Session<'_> {
     async fn unrequested_turn(&mut self, demand: TurnSize) -> Result<Turn, End> {
         let turn = match self.standby.take() {
             Some(standby) => Ok(standby),
+            // No client event is sent, so the body is empty and the `Cleared` is not needed.
             None => self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn),
         };
         let mut turn = turn.map_err(|failure| End::Local(Some(failure.closing(CloseCode::Policy))))?;

@@ -114,7 +114,8 @@ impl<'a> Turn<'a> {
         }
         let response = authorized.admit(context).await?.call_model(context).await;
         response.map_err(|refusal| match stored_id {
-            // A client that has reconnected sends its history again only after this error.
+            // Report the missing response as an unknown object, because only that error makes a client send its history
+            // again after it has reconnected.
             Some(id) if is_previous_missing(&refusal) => Refusal::unknown_object(&id, Some(PREVIOUS)),
             Some(_) | None => refusal,
         })
@@ -167,6 +168,7 @@ impl<'a> Turn<'a> {
     /// The conversation including `response`. Returns `None` if the provider has stored the response.
     fn history(&mut self, response: &Object) -> Option<History> {
         let is_stored = self.may_be_stored && response.get("store") != Some(false);
+        // The turn's memory permit is released, because `into_history` takes one of its own.
         let (mut conversation, _) = self.conversation.take()?;
         if is_stored {
             return None;
