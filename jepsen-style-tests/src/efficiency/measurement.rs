@@ -38,6 +38,7 @@ pub(super) struct Measurement {
 
 impl Measurement {
     pub(super) fn new(scenario: Scenario, world: &World) -> Self {
+        // Only the budget's ID is needed, not its definition.
         let (organisation, _) =
             world.global().budget(ORGANISATION).expect("the world has the scenario's budgets");
         Self {
@@ -165,7 +166,8 @@ impl Measurement {
         }
     }
 
-    /// Remembers new leases of the organisation's bucket. Returns whether the item is for that bucket.
+    /// Remembers new leases of the organisation's bucket. Returns whether the item is for that bucket. The ID of a new
+    /// lease is in `item_response`.
     fn track_organisation(&mut self, log: LogId, item: &Item, item_response: &ItemResponse) -> bool {
         match &item.target {
             // The item updates an existing lease.

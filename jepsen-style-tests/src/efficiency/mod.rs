@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Each request reserves from two strict per-minute token budgets: its user's and the organisation's. The first minute
-//! is a warm-up. The second is measured in full, including the burst at its start and the last tenth of the budget.
+//! is a warm-up. One later minute is measured in full, including the burst at its start and the last tenth of the
+//! budget. It is the second minute or, if a region is partitioned, the last minute of the partition.
 
 mod bucket_usage;
 mod load;
@@ -166,7 +167,8 @@ impl Scenario {
                 group_ms: QUORUM_MS,
                 ..Commit::INSTANT
             },
-            // Only the design that Tollgate uses has shares. The other designs have plain leases.
+            // A share is a lease that refills without a request to the leader. Only the design that Tollgate uses has
+            // them.
             uses_shares: has_groups,
             first_lease_factor: if self.design() == Design::LongLeases { 10 } else { 1 },
             ..Config::new(self.seed, node_regions)
@@ -188,7 +190,8 @@ impl Scenario {
         if self.regions.is_some() { 2 * REGION_LATENCY_MS } else { 0 }
     }
 
-    /// The admission timeout. As in the gateway, it is ten round trips longer when the voters are in different regions.
+    /// The admission timeout that `Load` gives each request. As in the gateway, it is ten round trips longer when the
+    /// voters are in different regions.
     const fn timeout_ms(&self) -> u64 {
         ADMISSION_TIMEOUT_MS + 10 * self.round_trip_between_regions_ms()
     }

@@ -49,7 +49,8 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
                 && truth.spent.iter().zip(&truth.highest).any(|(spent, limit)| spent >= limit)
         }),
         // The scope bounds how often each event may occur. Some state must have reached the last clock value and used
-        // up all crashes, forgotten nodes and limit changes. If there are several windows, each must have spend.
+        // up all crashes, forgotten nodes and limit changes. It must be at rest, unless the scope forgets a node. If
+        // the clock has left the first window, each window must have spend.
         Property::sometimes("every event in the scope has occurred", |model: &QuotaModel, state: &State| {
             let scope = &model.scope;
             let world = &state.world;
@@ -69,8 +70,8 @@ fn runs(world: &World) -> impl Iterator<Item = &Run> {
     world.nodes.iter().filter_map(|node| node.run.as_ref())
 }
 
-/// Whether each window's spend is within its limit. Open reservations count as spent, because nothing can prevent a
-/// node from spending them.
+/// Whether each window's spend is within its limit, apart from overruns, which are costs that no lease covered. Open
+/// reservations count as spent, because nothing can prevent a node from spending them.
 fn within_limits(world: &World) -> bool {
     let mut used = world.truth.spent;
     for (window, reserved) in runs(world).flat_map(Run::open_reservations) {

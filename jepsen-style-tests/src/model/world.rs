@@ -89,6 +89,7 @@ impl World {
     /// Creates the budget and starts the nodes.
     pub(super) fn new(nodes: usize, limit: Amount, at: Timestamp) -> Self {
         let mut world = Self {
+            // The 0 only seeds a hash index.
             quota_state: SharedQuotaState::new(QuotaState::new(0)),
             nodes: vec![Node::default(); nodes],
             network: Vec::new(),
@@ -120,6 +121,7 @@ impl World {
 
     /// The sequence number of the session's last applied batch, or `None` if the session is not open.
     fn last_sequence(&self, session: SessionId) -> Option<u64> {
+        // Each entry is (session, node, incarnation, last sequence number, is inactive).
         self.quota_state.sessions().find(|(id, ..)| *id == session).map(|(_, _, _, sequence, _)| sequence)
     }
 
@@ -224,7 +226,8 @@ impl World {
         }
     }
 
-    /// Opens a session for a node's next run, which learns about its unfinished sessions.
+    /// Starts a node's next run with a new session. If the node has a journal from a crash, this notes in it which
+    /// batch the quota state applied last, for `settle`.
     pub(super) fn restart(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         self.nodes[node].incarnation += 1;
         let Some((session, earlier)) = self.open_session(node, at, fault) else { return };
@@ -254,8 +257,8 @@ impl World {
         }
     }
 
-    /// Performs the next step of crash recovery: first resends the in-flight batch, then sends the final batch and
-    /// closes the session.
+    /// Performs one step of crash recovery. If the batch that was in flight at the crash was never applied, the first
+    /// call resends it. The next call sends the final batch and closes the crashed run's session.
     pub(super) fn settle(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         let Some(journal) = self.nodes[node].journal.clone() else { return };
         // With this planted bug, the node skips the resend and repeats the batch's usage in its final batch.

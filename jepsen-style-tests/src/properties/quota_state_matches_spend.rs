@@ -1,7 +1,10 @@
-//! At the end of a run no lease is outstanding, and the global quota state matches the actual spend in each window. If
-//! a journal was lost, the quota state may count more than was spent. For a strict budget, it never counts less than
-//! was spent from leases, except for a forfeited share's unreported refills. The budgets of a Capacity are exempt,
-//! because nodes do not journal what they draw from them.
+//! At the end of a run no lease is outstanding, and the global quota state matches the actual spend in each window.
+//!
+//! Crashes make the match inexact, so each window's recorded spend must lie in a range. The quota state may count more
+//! than was spent, because it counts open reservations and forfeited leases in full. It may count less if a journal was
+//! lost: see `min_recorded`.
+//!
+//! The budgets of a Capacity are exempt, because nodes do not journal what they draw from them.
 
 use std::collections::BTreeMap;
 
@@ -41,6 +44,7 @@ struct Comparison {
     has_losses: bool,
 }
 
+/// Checks the property, after all nodes were told to stop.
 pub(super) fn check(world: &World) -> Result<(), Violation> {
     let global = world.global();
     let failed = |detail| Err(Violation::new("quota state matches spend", detail));
@@ -70,7 +74,8 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The amount that the quota state counts if it gets every report.
+/// The amount that the quota state counts if it gets every report: the spend that journals can prove, plus the unspent
+/// reservations of requests that never ended (`unknown`).
 const fn certain(spent: Spent) -> u64 {
     spent.provable() + spent.unknown
 }
@@ -108,6 +113,7 @@ pub(super) fn recorded_totals(world: &World) -> BTreeMap<BudgetWindow, Recorded>
         add(bucket.name.budget, bucket.window.start, bucket.spent, bucket.forfeited);
     }
     for &budget in world.truth.budgets.keys() {
+        // The oldest closed windows exist only as one sum, which belongs to no single window.
         let (_oldest, recent) = world.global().closed(budget);
         for closed in recent {
             add(budget, closed.window.start, closed.spent, closed.forfeited);

@@ -31,7 +31,8 @@ struct Comparison {
     max: Sums,
 }
 
-/// Checks that the global quota state has each request once that any quota state accepted. This holds while nodes run.
+/// Checks that the global quota state's rows count as many requests as all quota states together have accepted from
+/// nodes, plus one for each settled job. This holds even while nodes run.
 pub(super) fn check_accepted(world: &World) -> Result<(), Violation> {
     let rows = world.global().rows().entries(&mut Cursor::default(), usize::MAX);
     let recorded: u64 = rows.iter().map(|entry| entry.row.requests).sum();
@@ -44,7 +45,8 @@ pub(super) fn check_accepted(world: &World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Compares the rows with the requests that were sent. This holds once all nodes have stopped.
+/// Compares the rows with the requests that were sent, and then with the operators' corrections. This holds once all
+/// nodes have stopped.
 pub(super) fn check_sent(world: &World) -> Result<(), Violation> {
     let mut by_key: BTreeMap<RowKey, Comparison> = BTreeMap::new();
     for (key, row) in world.global().rows().rows() {
@@ -67,7 +69,7 @@ pub(super) fn check_sent(world: &World) -> Result<(), Violation> {
             comparison.min.add(sums);
         }
     }
-    // These rows are known to be lost, so they are expected in neither bound.
+    // These rows can no longer reach the global quota state, so their requests are taken out of both bounds.
     for (key, row) in &world.truth.unreported_rows {
         let comparison = by_key.entry(RowKey { hour: 0, ..key.clone() }).or_default();
         comparison.min.subtract(Sums::of(row));

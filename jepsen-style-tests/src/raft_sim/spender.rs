@@ -73,6 +73,8 @@ impl Spender {
         let name = format!("client {number}");
         let member = Member { name: name.clone(), address: name.clone(), ..Member::default() };
         let registration = Registration { request: [number; 16], member };
+        // `propose` returns the entry's log index, which is not needed, and its result. It passes the time to the
+        // closure.
         let (_, applied) = propose(&world, |_| Proposal::Register(Box::new(registration.clone()))).await?;
         let Applied::Registered { node } = applied else { return unexpected(&world, &applied) };
         let open = Command::OpenSession { node: NodeId(node), incarnation: 1 };
@@ -87,7 +89,7 @@ impl Spender {
         Some(Self { world, name, session, sequence: 0, leases, row, now })
     }
 
-    /// Simulates up to one request for each lease.
+    /// Simulates up to one request for each lease, and records its cost in the ground truth, which checks the limit.
     fn spend(&mut self) {
         for (budget, local) in &mut self.leases {
             let remaining = local.state.granted - local.settled - local.returned;
@@ -107,7 +109,8 @@ impl Spender {
         }
     }
 
-    /// Builds the next batch. `keep` is `Keep::Close` for the last one, which closes all leases.
+    /// Builds the next batch, and records its usage row in the ground truth. `keep` is `Keep::Close` for the last
+    /// batch, which closes all leases.
     fn batch(&mut self, keep: Keep) -> Batch {
         let budgets: Vec<BudgetId> = self.world.with(|world| world.truth.limits.keys().copied().collect());
         let mut items = Vec::new();

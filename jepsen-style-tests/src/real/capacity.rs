@@ -88,7 +88,7 @@ pub(super) async fn main(args: &[String]) -> Result<u8, String> {
     };
     let outcome = run(&scenario, &testbed).await?;
     let vendor = &args[1];
-    // Only the goal `shares` gives the first team a higher weight.
+    // The scenario does not store the goal, but only the goal `shares` gives the first team a weight above 1.
     let measures_shares = scenario.teams[0].weight > 1;
     let row = if measures_shares {
         let first_team_share = outcome.share(0);
@@ -126,6 +126,7 @@ fn parse(args: &[String]) -> Result<(Scenario, String), String> {
 async fn run(scenario: &Scenario, testbed: &Testbed) -> Result<Outcome, String> {
     let tokens_per_s = (1_000 / MS_PER_OUTPUT_TOKEN).to_string();
     let rate_limit = rate_limit_argument(scenario);
+    // The provider and the relay (which delays packets) are killed when these handles are dropped.
     let _provider = testbed.start_provider(&["--rate", &tokens_per_s, "--rate-limit", &rate_limit])?;
     let (fleet, _relay) =
         startup::start_nodes(testbed, Vec::new(), resources(scenario), Endpoints::Local).await?;

@@ -102,7 +102,7 @@ pub(super) async fn reported_leader(index: usize) -> Option<(u64, usize)> {
 }
 
 impl Testbed {
-    /// Starts the mock provider.
+    /// Starts the mock provider. It accepts any API key, and `--accounts` makes it store objects such as files.
     pub(super) fn start_provider(&self, extra_args: &[&str]) -> Result<Child, String> {
         let listen = provider_address().to_string();
         let args =

@@ -64,7 +64,10 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
         reads.spawn(pollers::read(load, kind, first_node));
     }
     reads.spawn(pollers::read(load, ReadKind::Replica, 0));
+    // These batches are jobs, which clients create through `/v1/batches`.
     let batches = tokio::spawn(batches::create_all(load));
+    // Run everything until the end of the run. Each result is named after what it records: `changes` are the raises of
+    // the scarce budget's limit, and `spendings` are samples of its spend at the provider.
     let (
         footprints,
         faults,
@@ -154,6 +157,7 @@ async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String>
 /// Waits until a node serves requests, and has loaded its tokenizer.
 async fn warm_up(index: usize) -> Result<(), String> {
     for budget in [Budget::Scarce, Budget::Ample] {
+        // Usage is checked per model name, so the warm-up has names of its own.
         let model = format!("{}.start", budget.name());
         wait_for("each node to serve", async || {
             matches!(chats::send_plain(index, budget, &model, PROMPT).await, RequestOutcome::Served(_))
@@ -173,7 +177,8 @@ async fn wait_for_groups(testbed: &Testbed) -> Result<(), String> {
     wait_for("the regional groups to open", async || testbed.nodes_without_group().await.is_empty()).await
 }
 
-/// Polls the provider and the ledger until they agree or the timeout expires, and records the last result of each.
+/// Polls the provider and the ledger until they agree or the timeout expires. Records the provider's last result as
+/// `history.truth`, and the ledger's as `history.ledger`.
 async fn record_usage(history: &mut History) {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     let mut correct_polls = 0;

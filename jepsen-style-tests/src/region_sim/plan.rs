@@ -23,12 +23,12 @@ const FIRST_FAULT_MS: u64 = 8_000;
 const LAST_FAULT_MS: u64 = 70_000;
 /// How long a request retries while other nodes or requests hold the rest of the budget.
 const RETRY_MS: u64 = 5_000;
-/// The max time that a node takes to stop.
+/// A node that has not finished a graceful stop after this time is killed.
 const STOP_MS: u64 = 10_000;
 /// As in the gateway, a request waits for a lease for this time, plus `WAIT_ROUND_TRIPS` between regions.
 const WAIT_MS: u64 = 250;
 const WAIT_ROUND_TRIPS: u64 = 10;
-/// A concurrency limit is a rolling budget with this period, in which the slots of a lost node are refilled.
+/// A concurrency limit is a rolling budget. Its refill, over this period, restores the slots of a lost node.
 const SLOT_REFILL_MS: u64 = 60_000;
 /// A `SetLimit` fault lowers the limit to this percentage of the initial limit.
 const LOWERED_LIMIT_PERCENT: u64 = 20;
@@ -181,9 +181,9 @@ impl Plan {
         }
     }
 
-    /// Whether a fault can be injected in this plan. The only one that cannot is a new reserve that the gateway's
-    /// configuration would reject. A reserve needs a long window, and must not be combined with an override below the
-    /// budget's limit. Faults change limits, so a plan with any override gets no reserve.
+    /// Whether a fault can be injected in this plan. All can, except a new reserve that the gateway's configuration
+    /// would reject. The gateway accepts a reserve only with a long window, and without an override below the budget's
+    /// limit. Faults change limits, so a plan with any override gets no reserve.
     pub(super) const fn allows(&self, fault: Fault) -> bool {
         let is_reserve = matches!(fault, Fault::Budget(_, BudgetChange::Reserve(_)));
         let can_have_reserves =
@@ -230,6 +230,7 @@ fn draw_faults(rng: &mut Rng) -> Vec<(u64, Fault)> {
             0..4 => (in_region(RegionFault::Partition), Some(in_region(RegionFault::Heal))),
             4 => (in_region(RegionFault::Crash), Some(in_region(RegionFault::Start))),
             5 => (in_region(RegionFault::Crash), None),
+            // Two of the region's nodes die for good.
             6 => (in_region(RegionFault::LoseTwo), None),
             7 if rng.chance(1, 2) => (in_region(RegionFault::Stop), Some(in_region(RegionFault::Start))),
             7 => (in_region(RegionFault::Stop), None),

@@ -151,7 +151,8 @@ impl<'a> Service<'a> {
         Ok(())
     }
 
-    /// "Never overspent", and "current window": a request is paid from the window in which it is admitted.
+    /// Records an admission and checks two properties. "Never overspent": the admitted requests stay within the limit.
+    /// "Current window": `window`, from which the request is paid, contains the time of admission.
     fn check_admission(&mut self, world: &World, arrival: &Arrival, window: Span) -> Result<(), Violation> {
         let limit = self.plan.limit;
         let arrived_ms = arrival.arrived_ms;
@@ -180,7 +181,8 @@ impl<'a> Service<'a> {
         Ok(())
     }
 
-    /// "Room is used": a connected cluster does not refuse a request that has room.
+    /// Records a refusal and checks "room is used": a cluster that has recovered from all faults does not refuse a
+    /// request that has room.
     fn check_refusal(
         &mut self,
         world: &World,
@@ -348,6 +350,7 @@ impl<'a> Service<'a> {
 
         let global = world.global();
         let mut stranded: Amount = global.buckets().map(|bucket| bucket.forfeited).sum();
+        // Add the leases of the sessions that can no longer spend or return them.
         for (session, node, ..) in global.sessions() {
             let is_gone = world.nodes.iter().any(|host| host.id == node && host.life != Life::Running);
             if is_gone || !global.is_active(session) {
@@ -369,7 +372,7 @@ impl<'a> Service<'a> {
     }
 }
 
-/// The bucket that all requests use, if the budget exists.
+/// The name of the bucket that all requests use, or `None` if the global quota state lacks the budget.
 fn bucket_name(world: &World) -> Option<BucketName> {
     let (budget, _) = world.global().budget(BUDGET_NAME)?;
     Some(BucketName { budget, key: Key::default() })

@@ -85,6 +85,7 @@ impl Parameters {
             .map(|index| Definition { budget: budget(rng, index, boundary), overrides: Overrides::new() })
             .collect();
 
+        // The latency is 1 ms plus jitter, both within a region and between regions.
         let mut network = Network::reliable(1, 1, Jitter::LongTail { mean_ms: rng.pick(&[1, 5, 30]) });
         if is_lossy {
             network.lost_per_mille = rng.pick(&[5, 30, 150]);
@@ -97,6 +98,8 @@ impl Parameters {
             network,
             commit: Commit { batch_interval_ms: 5, global_ms: 1, group_ms: 1, jitter, ticks_at_once: false },
             poll_interval_ms,
+            // A cluster in one region follows the rules of data format 3. `combined::widen` switches to the current
+            // ones.
             version: Version::Format3,
             detail: Detail::Full,
             ..Config::new(seed, vec![0; nodes])
@@ -123,6 +126,7 @@ impl Parameters {
                 Window::Rolling(rolling) => rolling.period_ms,
                 Window::Fixed(_) | Window::Lifetime => length_ms,
             };
+            // The number of buckets that share the load.
             let keys = match budget.per.first() {
                 Some(Dimension::User | Dimension::Session { .. }) => load.users,
                 Some(_) => load.users.div_ceil(TEAM_USERS),
@@ -229,7 +233,7 @@ impl Load {
         }
     }
 
-    /// Draws an arrival time: uniform, or in a burst around the start of a window.
+    /// Draws an arrival time: uniform, or in a burst around a multiple of 1 or 10 seconds, where windows start.
     pub(super) fn arrival_ms(&self, rng: &mut Rng, length_ms: u64) -> u64 {
         let at_ms = rng.below(length_ms);
         if !self.bursts || rng.chance(1, 2) {

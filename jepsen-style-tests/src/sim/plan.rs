@@ -27,7 +27,7 @@ pub struct Plan {
     pub config: Config,
     /// The time at which the load and the faults end.
     pub length_ms: u64,
-    /// The number of events after which they end early.
+    /// The load and the faults end before `length_ms` if the world has processed this many events.
     pub max_events: u64,
     /// The external actions, sorted by time.
     pub actions: Vec<Planned>,
@@ -56,6 +56,7 @@ impl Plan {
         let mut rng = Rng::new(seed, 1);
         let mut parameters = Parameters::new(&mut rng, seed, events);
         if cluster == Cluster::Combined {
+            // Spread the cluster over three regions, and give it regional groups and a Capacity.
             combined::widen(&mut Rng::new(seed, 7), &mut parameters);
         }
 
@@ -71,6 +72,7 @@ impl Plan {
         }
         actions.sort_by_key(|planned| planned.at_ms);
 
+        // Only `length_ms` ends a combined run.
         let max_events = match cluster {
             Cluster::OneRegion => events,
             Cluster::Combined => u64::MAX,

@@ -141,7 +141,7 @@ impl World {
         }
     }
 
-    /// Submits a command to the global leader after a delay.
+    /// Submits a command to the global leader after a delay. It bypasses the network, and gets no response.
     pub(super) fn submit_later(&mut self, delay_ms: u64, command: Command) {
         let received = LogEvent::Received { command, sender: None };
         self.events.push(self.now_ms + delay_ms, Event::Log(GLOBAL, received));
@@ -162,7 +162,8 @@ impl World {
     fn removal_step(&self, name: &str) -> Option<Command> {
         let global = self.global();
         let (_, budget) = global.budget(name)?;
-        // Data format 3 deleted a budget without open buckets even if groups held advances of it.
+        // Reproduce a bug of data format 3: it deleted a retired budget once the global quota state had no open bucket,
+        // even if regional groups still held advances of it.
         if self.config.version == Version::Format3 && budget.is_retired() && global.buckets().next().is_none()
         {
             return Some(Command::DeleteBudget { name: name.to_owned() });

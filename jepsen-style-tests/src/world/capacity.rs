@@ -2,7 +2,8 @@
 //! the gateway, what the queue draws from a wallet is not journaled.
 //!
 //! A Capacity describes a provider's rate and concurrency limits, which are enforced as budgets. A draw is the queue's
-//! request to the wallet for an amount from one of them. A slot is one unit of the concurrency limit.
+//! request to the wallet for an amount from one of them. A slot is one unit of the concurrency limit. An account is a
+//! node's wallet and journal for one Raft log, and `account` is its index in `World::accounts`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -124,6 +125,7 @@ impl World {
             counting: config.counting,
             // The input is estimated at four characters per token.
             size: Size { input: demand.characters / 4, max_output: demand.max_tokens },
+            // The memory that the request takes in the queue. With 1, the queue's `max_bytes` is a number of requests.
             bytes: 1,
         };
         let ticket = capacity.queue.enqueue(request, now);
@@ -131,7 +133,8 @@ impl World {
         self.poll_capacity(node);
     }
 
-    /// Lets a node's capacity queue admit requests and draw from the wallet that pays.
+    /// Polls a node's capacity queue and carries out its decisions: draws from the paying account's wallet, sends the
+    /// admitted requests to the provider, and refuses those that were evicted or have waited for too long.
     pub(super) fn poll_capacity(&mut self, node: usize) {
         if self.nodes[node].capacity.is_none() {
             return;
@@ -144,6 +147,7 @@ impl World {
         let mut admitted = Vec::new();
         let mut refused = Vec::new();
         let mut draws = Vec::new();
+        // Only a pool of model servers reports `headroom`, and the simulated provider is not one.
         let supply = Supply { slots: capacity.slots.len() as u64, headroom: None, latency_ms };
         for event in capacity.queue.poll(supply, now) {
             match event {
@@ -220,7 +224,8 @@ impl World {
         local_bucket
     }
 
-    /// Gives the wallet's decision about a draw to the queue.
+    /// Gives the wallet's decision about a draw to the queue. A granted slot is kept for the next poll. Granted
+    /// requests or tokens are spent at once, and recorded in the ground truth.
     pub(super) fn end_draw(
         &mut self,
         account: usize,
@@ -283,6 +288,7 @@ impl World {
     pub(super) fn receive_report(&mut self, node: usize, from: usize, report: Report) {
         let now = self.clock(node);
         let Some(one_way_ms) = self.latency_ms(Endpoint::Node(from), Endpoint::Node(node)) else { return };
+        // The queue needs an upper bound on the time that the report took to arrive.
         let delay_ms = 2 * one_way_ms + self.config.poll_interval_ms;
         if let Some(capacity) = &mut self.nodes[node].capacity {
             capacity.queue.receive(from as u64, report, delay_ms, now);

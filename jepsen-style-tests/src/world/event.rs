@@ -1,4 +1,7 @@
 //! The events in the world's queue, and the code that each one runs.
+//!
+//! A *log* is a simulated Raft log with its quota state: the global one, or a regional group's. An *account* is a
+//! node's wallet and journal for one log. An `AccountRun` identifies an account from its opening until it is closed.
 
 use tollgate_ratelimit::capacity::Report;
 use tollgate_ratelimit::quota_state::command::{Command, SessionId};
@@ -56,7 +59,7 @@ pub(super) enum ProcessEvent {
 pub(super) enum AccountEvent {
     /// The wallet is polled early.
     UrgentPoll,
-    /// A slow flush of a batch ends.
+    /// A slow journal flush ends, so the batch that waited for it can be sent.
     Flushed,
     /// A message from the leader arrives.
     Message(LeaderMessage),

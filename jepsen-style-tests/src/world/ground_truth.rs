@@ -1,6 +1,10 @@
 //! The ground truth, tracked outside the system under test: the actual spend at providers, and the outcome of each
 //! request. Spend belongs to the window of the lease that paid for it, whichever quota state granted that lease. The
 //! properties compare the quota states with these records.
+//!
+//! A *session* is a node's session with one quota state, unless it is called an agent session. A *journal offset*
+//! counts the bytes that a session has written, so a record is lost if its offset is above the bytes that survive.
+//! `Spent` describes the kinds of spend, such as `unknown` and `unproven`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +26,9 @@ use super::spend::{Bucket, Lease, LeaseOrigin, RollingLease, Session, SpendSourc
 /// that may happen to a bucket, and how much it may have forgotten.
 #[derive(Clone, Copy, Debug)]
 pub struct Expiry {
-    /// Its latest spend plus the idle timeout.
+    /// When the bucket may expire: the time of its latest spend plus the idle timeout.
     pub at: Timestamp,
-    /// The leased spend before the last time that it could have expired.
+    /// The most that the quota state may have forgotten: all leased spend before the last possible expiry.
     pub forgotten: Amount,
     /// How often it could have expired.
     pub count: u64,
@@ -43,7 +47,7 @@ pub struct LimitChange {
     pub burst: Amount,
 }
 
-/// A batch that a client has created.
+/// A batch job that a client has created.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CreatedJob {
     pub(super) job: Job,
@@ -122,7 +126,8 @@ pub struct GroundTruth {
     pub(super) jobs: BTreeMap<JobId, CreatedJob>,
     /// All admitted requests.
     pub requests: Vec<SentRequest>,
-    /// The number of requests in the rows that any quota state has accepted, unless all copies of a row are gone.
+    /// The number of requests in the rows that any quota state has accepted. `lose_rows` subtracts those that are lost
+    /// with a regional group.
     pub reported_requests: u64,
     /// Rows that can no longer reach the global quota state.
     pub unreported_rows: Vec<(RowKey, Row)>,
@@ -138,11 +143,12 @@ impl GroundTruth {
         Self { start, ..Self::default() }
     }
 
-    /// Records spend from `source`.
+    /// Records spend from `source`. Spend from a lease goes to the lease's bucket. Other spend waits in `unleased`.
     pub(super) fn spend(&mut self, source: &SpendSource, spent: Spent) {
         match source {
             SpendSource::Lease(lease) => {
                 let Some(origin) = self.leases.get(lease) else { return };
+                // Whether every field but `leased` is 0.
                 let is_all_leased = spent == Spent { leased: spent.leased, ..Spent::default() };
                 if !is_all_leased {
                     self.overran.insert(origin.name.budget);
@@ -172,6 +178,7 @@ impl GroundTruth {
             self.spend(&SpendSource::Lease(lease), spent);
         }
 
+        // The records of single requests must name the lease too, in case `truncate_journal` reads them.
         let unleased = SpendSource::Unleased(session, name);
         for request in self.requests.iter_mut().filter(|request| request.session == session) {
             for source in request.sources_mut().filter(|source| **source == unleased) {
@@ -229,12 +236,14 @@ impl GroundTruth {
         }
     }
 
-    /// Records that a process died and its journal kept `kept` bytes. Open requests may count in full, and requests
-    /// that ended in the lost part have an unknown outcome.
+    /// Records that a session has ended abruptly, and that its journal kept `kept` bytes. For each request whose end is
+    /// not in those bytes, the quota state may count the reservation instead of the cost. The difference is recorded as
+    /// a *remainder* (reserved but not spent) or an *excess* (spent but not reserved).
     pub(super) fn truncate_journal(&mut self, session: Session, kept: usize) {
         let mut remainders = Vec::new();
         let mut excesses = Vec::new();
         for request in self.requests.iter_mut().filter(|request| request.session == session) {
+            // `truncate` updates the request's expected record, and returns whether the journal lacks its end.
             if !request.truncate(kept) {
                 continue;
             }

@@ -1,6 +1,7 @@
 //! Regional groups. The real code decides when a group is created and closed. This file carries those decisions out,
 //! and forwards each group's reports and notices. A report goes from a group to the global quota state, with the
-//! group's usage. Notices are the numbered messages in the other direction.
+//! group's usage. Notices are the numbered messages in the other direction. Each group has a simulated Raft log, whose
+//! `LogId` is also the group's id.
 
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::quota_state::command::NodeId;
@@ -80,7 +81,7 @@ impl World {
         }
     }
 
-    /// Whether a node could vote in its region's group now, later (`Away`), or never.
+    /// Whether a node could vote in its region's group now (`Ready`), later (`Away`), or never (`Ineligible`).
     fn state_as_voter(&self, node: usize) -> NodeState {
         if self.nodes[node].is_leaving {
             NodeState::Ineligible
@@ -111,7 +112,8 @@ impl World {
         Ok(())
     }
 
-    /// Advances a group's time, gives up the sessions of forgotten nodes, and replaces a voter if necessary.
+    /// The periodic work of a group's leader: advances the group's time, gives up the sessions of forgotten nodes, asks
+    /// to close the group if its time is wrong, and replaces a voter if necessary.
     fn tick_group_leader(&mut self, id: LogId) {
         let Some(now) = self.leader_time(id) else { return };
         self.propose(id, Command::Tick);
@@ -142,7 +144,8 @@ impl World {
         }
     }
 
-    /// Removes the log of a group that has ended. A surviving voter first submits the rows that it never reported.
+    /// Removes the log of a group that has ended, and closes the nodes' accounts with it. A surviving voter first
+    /// submits the rows that the group never reported. Without a survivor, those rows are lost.
     fn remove_group(&mut self, id: LogId) -> Result<(), Violation> {
         let Log { quota_state, voters, .. } = &self.logs[&id];
         // `None` if the global quota state expects no more rows from this group.
@@ -158,7 +161,8 @@ impl World {
             Some(&Node { id: by, .. }) if ended.is_some() => {
                 let sessions = quota_state.last_sequences();
                 self.apply_now(GLOBAL, &RegionCommand::ListSessions { group: id, by, sessions }.into())?;
-                // The second copy is a retry, which must change nothing.
+                // `source: None` means that the rows come from the group's log, and they all go into part 0. The
+                // command is applied twice: the second copy is a retry, which must change nothing.
                 let recover = RegionCommand::RecoverRows { group: id, source: None, part: 0, rows }.into();
                 self.apply_now(GLOBAL, &recover)?;
                 self.apply_now(GLOBAL, &recover)?;

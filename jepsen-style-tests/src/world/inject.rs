@@ -125,14 +125,16 @@ impl World {
             }
         }
         let mut own = Reading { wall: now.plus(ahead_ms), cluster: now.plus(ahead_ms), is_verified: false };
-        // Only the current version compares its clock with its peers'. All other nodes count as asked.
+        // Only the current version compares its clock with its peers'. The last argument is the number of nodes that
+        // were asked, which includes those that did not respond.
         if self.config.version == Version::Current {
             own = compare(own, &peers, self.nodes.len() - 1);
         }
 
         let host = &mut self.nodes[node];
         host.wall_ahead_ms = ahead_ms;
-        // Without a peer the node has no quorum either, and it compares clocks again before it gets one.
+        // A real node without a reachable peer has no quorum either, and compares clocks again before it gets one. The
+        // simulation skips that second comparison, and gives such a node the correct time at once.
         host.cluster_ahead_ms = if peers.is_empty() { 0 } else { own.cluster.since(now) };
         self.start(node);
     }
@@ -144,8 +146,8 @@ impl World {
         }
     }
 
-    /// Ends all faults, and drops the actions that are still scheduled. Every node that can run does so. Groups are
-    /// turned off, so that all spend reaches the global quota state.
+    /// Ends all faults, and starts every node that is down. Setting `is_healed` makes `execute` drop the actions that
+    /// are still scheduled. Groups are turned off, so that all spend reaches the global quota state.
     pub fn heal(&mut self) {
         self.trace(|| "all faults have ended".to_owned());
         self.is_healed = true;

@@ -1,5 +1,5 @@
-//! Batches: jobs that are reserved in the global quota state and settled by whichever leader sees them end. Their
-//! commands are repeated, and lost with a leader.
+//! Batch jobs, which outlive a request. A job is reserved in the global quota state, and settled by whichever leader
+//! sees it end. The commands for both steps are sent more than once, and may be lost when the leader changes.
 
 use tollgate_ratelimit::quota_state::command::{Command, SessionId};
 use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
@@ -22,7 +22,7 @@ const NO_SESSION: Session = Session { log: GLOBAL, id: SessionId(0) };
 const RECEIPT_MS: u64 = 3_600_000;
 
 impl World {
-    /// Reserves the max cost of a job in all of its user's budgets.
+    /// Submits the commands that reserve the max cost of a job in all of its user's budgets.
     pub(super) fn start_job(&mut self, job: Job) {
         let mut parts = Vec::new();
         for budget in self.budget_terms() {
@@ -33,13 +33,15 @@ impl World {
         // The number of events scheduled so far is unique, because each job schedules more.
         let id = JobId(u128::from(self.events.pushed()).to_le_bytes());
         self.truth.jobs.insert(id, CreatedJob { job, ends_at_ms: None });
+        // `task` tells a real node how to finish the job. The quota state does not read it.
         let command = Command::Job(Box::new(JobCommand::Reserve { id, parts, task: String::new() }));
         for delay_ms in PROPOSALS_MS {
             self.submit_later(delay_ms, command.clone());
         }
     }
 
-    /// Records the spend of a job. The provider runs a job once, when it is first reserved.
+    /// Records a job's spend in the ground truth, after the quota state has applied `command`. The provider runs a job
+    /// once, so only the first `Reserve` has an effect.
     pub(super) fn observe_job(&mut self, command: &JobCommand) {
         let JobCommand::Reserve { id, .. } = command else { return };
         let Some(created) = self.truth.jobs.get_mut(id) else { return };

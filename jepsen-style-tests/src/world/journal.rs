@@ -1,5 +1,6 @@
-//! A simulated disk with the journals of an account's sessions. Each new journal file starts with a checkpoint, and a
-//! process may die while it writes the checkpoint. A power failure may lose or corrupt unflushed data.
+//! A simulated disk with the journals of an account's sessions. An account is a node's wallet and journal for one Raft
+//! log. A journal's later files each start with a checkpoint, which is a copy of the state so far, and a process may
+//! die while it writes one. A power failure may lose or corrupt unflushed data.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ struct File {
     bytes: Vec<u8>,
     /// The number of bytes that are durable.
     flushed: usize,
-    /// The offset from which the contents are lost or corrupt.
+    /// The offset from which the contents are lost or corrupt. It is `usize::MAX` until the first power failure.
     corrupt_at: usize,
     /// The bytes that the session wrote to earlier files. Journal offsets continue across files.
     base: usize,
@@ -87,7 +88,8 @@ impl Disk {
         self.current = Some(ActiveJournal { session, writer, state });
     }
 
-    /// Starts a new session's journal from the current one, after the quota state has closed the old session.
+    /// Starts a new session's journal from the current one, after the quota state has closed the old session. `last`
+    /// says whether the old session's last batch may have been applied. The old journal is deleted.
     pub(super) fn resume(&mut self, opened: Opened, last: LastBatch) {
         let Some(ActiveJournal { session: old, state, .. }) = self.current.take() else { return };
         let state = state.resumed(opened, last);
@@ -115,6 +117,7 @@ impl Disk {
     pub(super) fn close(&mut self, rng: &mut Rng) {
         let Some(ActiveJournal { session, state, .. }) = self.current.take() else { return };
         if rng.chance(1, 4) {
+            // The process died in the middle of a rotation, so nothing continues the file and its writer is dropped.
             let (_, mut bytes) = self.checkpoint(&state);
             bytes.truncate(rng.index(bytes.len()));
             let files = self.files.entry(session).or_default();

@@ -1,5 +1,5 @@
 //! The leader of a log: it collects batches, proposes and commits commands, and sends the responses. Also simulates
-//! leader changes.
+//! leader changes. A log is a simulated Raft log with its quota state: the global one, or a regional group's.
 
 use tollgate_ratelimit::quota_state::command::Command;
 use tollgate_ratelimit::quota_state::outcome::{Applied, LeaseNotification, Outcome};
@@ -38,6 +38,7 @@ impl World {
     /// The global leader's periodic work on time, budgets and jobs.
     pub(super) fn tick_global_leader(&mut self) -> Result<(), Violation> {
         let Some(now) = self.leader_time(GLOBAL) else { return Ok(()) };
+        // A tick advances cluster time. Some scenarios skip its commit delay, so that cluster time lags less.
         if self.config.commit.ticks_at_once {
             let applied = self.apply(GLOBAL, &Command::Tick, now)?;
             self.notify(GLOBAL, applied.notifications);
@@ -56,6 +57,7 @@ impl World {
     pub(super) fn receive_at_leader(&mut self, id: LogId, command: Command, sender: Option<AccountRun>) {
         let Some(now) = self.leader_time(id) else { return };
         let Some(sender) = sender else { return self.propose(id, command) };
+        // The message is lost if its sender was cut off while it was in transit.
         if self.is_cut_off(self.accounts[sender.account].node) {
             return;
         }
@@ -65,6 +67,7 @@ impl World {
 
         let log = self.log_mut(id);
         // A regional group may renew leases only for a limited time after it last heard from the global quota state.
+        // After that, it drops batches without a response.
         if log.quota_state.group_state().is_some_and(|group| group.is_grant_permit_expired(now)) {
             return;
         }
@@ -122,6 +125,7 @@ impl World {
         Ok(())
     }
 
+    /// Sends each notification to the account that holds its session.
     fn notify(&mut self, id: LogId, notifications: Vec<LeaseNotification>) {
         for notification in notifications {
             if let Some(&account) = self.logs[&id].holders.get(&notification.session) {
@@ -166,6 +170,7 @@ impl World {
         Ok(())
     }
 
+    /// Ends the election that `depose` began.
     pub(super) fn elect(&mut self, id: LogId, skew_ms: i64) {
         self.trace(|| format!("leader elected, clock offset {skew_ms} ms"));
         let log = self.log_mut(id);

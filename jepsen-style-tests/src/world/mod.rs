@@ -11,6 +11,9 @@
 //!
 //! A scenario (`sim`, `region_sim`, `capacity_sim` or `efficiency`) chooses a [`Config`], schedules requests and
 //! faults, and watches the [`Observation`]s. Any fault can be scheduled in any configuration.
+//!
+//! A `Log` is a simulated Raft log with its quota state. An `Account` is a node's wallet and journal for one log. Most
+//! modules here add methods to `World`, whose `node` and `account` arguments are indexes into its lists.
 
 pub mod account;
 pub mod action;
@@ -106,7 +109,7 @@ pub struct World {
     last_request: u64,
     /// Whether all faults have ended.
     is_healed: bool,
-    /// Whether every node stops as soon as it runs.
+    /// Whether the run is ending, so that each running node begins a graceful stop when it next reads the global state.
     is_shutting_down: bool,
 }
 
@@ -211,8 +214,8 @@ impl World {
         self.is_shutting_down = true;
     }
 
-    /// Whether all nodes have stopped and all their sessions are closed. The session of a lost regional group may
-    /// remain.
+    /// Whether all nodes have stopped and all their sessions are closed. A regional group also has a session with the
+    /// global quota state, which may remain if the group was lost.
     pub fn is_settled(&self) -> bool {
         let global = self.global();
         let is_lost_group =

@@ -1,4 +1,6 @@
 //! A simulated node: a machine with its own clock, and a process that starts, stops gracefully, or dies at any time.
+//!
+//! A node has one *account*, which is a wallet and a journal, for each Raft log that it leases from.
 
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::journal::BootId;
@@ -98,6 +100,7 @@ impl Node {
     /// The id of the machine's current boot. It differs between nodes, and changes with each power loss.
     pub(super) fn boot(&self) -> BootId {
         let NodeId(number) = self.id;
+        // The first half numbers the boot from 1, and the second half is the node's id.
         let mut id = [0; 16];
         id[..8].copy_from_slice(&(1 + self.power_losses).to_le_bytes());
         id[8..].copy_from_slice(&number.to_le_bytes());
@@ -161,7 +164,7 @@ impl World {
         self.events.push(first_poll_ms, Event::PeriodicPoll(node));
     }
 
-    /// Starts a process on a node that is down. Its first poll opens its sessions.
+    /// Starts a process on a node that is down. The process opens its sessions later, in `periodic_poll`.
     pub(super) fn start(&mut self, node: usize) {
         if self.nodes[node].life != Life::Down {
             return;
@@ -174,7 +177,7 @@ impl World {
         host.capacity = capacity;
     }
 
-    /// Begins a graceful stop.
+    /// Begins a graceful stop. A stopping node wants no accounts, so `update_accounts` starts to close them.
     pub(super) fn stop(&mut self, node: usize, downtime: Downtime) {
         if self.nodes[node].life == Life::Running {
             self.nodes[node].life = Life::Stopping { since_ms: self.now_ms, downtime };
@@ -182,7 +185,8 @@ impl World {
         }
     }
 
-    /// Ends a graceful stop once the node's accounts are closed and its group can do without it.
+    /// Ends a graceful stop once the node's accounts are closed and its group can do without it. If that takes longer
+    /// than `Config::stop_timeout_ms`, the node is killed.
     pub(super) fn finish_stop_if_due(&mut self, node: usize) {
         let Life::Stopping { since_ms, downtime } = self.nodes[node].life else { return };
         let is_leaving = self.nodes[node].is_leaving;
@@ -270,6 +274,7 @@ impl World {
         sessions
     }
 
+    /// Marks a node as down, clears its process's state, and schedules the next start if `downtime` has an end.
     fn end_process(&mut self, node: usize, downtime: Downtime) {
         let host = &mut self.nodes[node];
         host.life = Life::Down;

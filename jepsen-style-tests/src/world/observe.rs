@@ -1,5 +1,5 @@
-//! Updates the ground truth from applied commands: each lease's bucket, the limits in force, and the forgotten
-//! sessions.
+//! Updates the ground truth from the commands that quota states apply: leases, reported rows, limits, adjustments,
+//! jobs, and sessions that are forgotten or inactive. Also notes which account holds each new session.
 
 use std::collections::BTreeSet;
 
@@ -64,6 +64,7 @@ impl World {
         for (item, item_response) in batch.items.iter().zip(&response.items) {
             self.observe_rolling_lease(log, item, item_response);
             let ItemResponse::Lease(state) = item_response else { continue };
+            // Only a request for a new lease names its bucket.
             let (Target::Current(name) | Target::Next(name) | Target::Ahead { bucket: name, .. }) =
                 &item.target
             else {
@@ -100,8 +101,8 @@ impl World {
         }
     }
 
-    /// Records the sessions that the quota state has declared inactive. Without rules, as in data format 3, such a
-    /// session forfeits nothing, so none is recorded.
+    /// Records the sessions that the quota state has declared inactive (fenced), which makes them forfeit their leases
+    /// on rolling buckets. Data format 3, in which `rules` is `None`, has no such forfeits, so nothing is recorded.
     fn observe_fenced(&mut self, log: LogId) {
         let quota_state = &self.logs[&log].quota_state;
         if quota_state.rules().is_none() {
@@ -141,6 +142,7 @@ impl World {
         self.truth.budgets.entry(id).or_insert(budget);
     }
 
+    /// Records an operator's credits, debits and row corrections. A repeated id is ignored, as in the quota state.
     fn observe_adjustment(&mut self, adjustment: &Adjustment) {
         let is_new = self.truth.adjustment_ids.insert(adjustment.id.clone());
         if !is_new {

@@ -16,7 +16,8 @@ use super::event::{AccountEvent, LeaderMessage};
 use super::spend::Lease;
 
 impl World {
-    /// Does an account's periodic work.
+    /// Does an account's periodic work: repeats unanswered session requests, settles earlier sessions, polls the
+    /// wallet, and closes the session once it is drained.
     pub(super) fn poll_account(&mut self, account: usize) {
         self.resend_if_due(account);
         if self.accounts[account].serving().is_none() {
@@ -42,7 +43,8 @@ impl World {
         }
     }
 
-    /// Advances the wallet's time and sends its batch, if it has one.
+    /// Advances the wallet's time and sends its batch, if it has one. A new batch is journaled first. On a slow disk,
+    /// it is sent only once the flush has ended, by `on_flushed`.
     pub(super) fn poll(&mut self, account: usize) {
         let now = self.account_clock(account);
         let Some(wallet) = self.accounts[account].wallet() else { return };
@@ -89,7 +91,7 @@ impl World {
         }
 
         let command = Command::Batches(vec![batch.clone()]);
-        // The flush time has passed, so the journal is now durable.
+        // The first send must follow a flush. Its duration has already passed, so only its effect remains to apply.
         if own.send_count == 0 {
             own.disk.flush();
         }
@@ -151,7 +153,8 @@ impl World {
         }
     }
 
-    /// Writes a response to the journal before its leases can be spent.
+    /// If this is the response to the batch in flight, ends the wait for it, and journals the leases that it opens and
+    /// closes. This must happen before the wallet can spend them.
     fn journal_response(&mut self, account: usize, response: &BatchResponse) {
         let own = &mut self.accounts[account];
         let is_awaited = own.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);

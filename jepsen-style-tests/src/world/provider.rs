@@ -43,7 +43,7 @@ pub(super) struct ProviderResponse {
     turn: Turn,
     /// The wait that a 429 states. `None` if the request was served.
     retry_after_ms: Option<u64>,
-    /// The state of each of the provider's limits, as in its response headers.
+    /// The state of the provider's limits on requests, tokens and output tokens, as in its response headers.
     headers: [Option<Standing>; 3],
 }
 
@@ -98,7 +98,8 @@ impl World {
         self.events.push(self.now_ms + duration_ms, event);
     }
 
-    /// Tells the node's capacity queue how a request ended, and queues the request again after a 429.
+    /// Gives the node's capacity queue a response's rate limit headers, and tells it how the request ended. After a
+    /// 429, the request is queued again, up to `MAX_RETRIES` times.
     pub(super) fn end_provider_call(&mut self, response: ProviderResponse) {
         let ProviderResponse { call, turn, retry_after_ms, headers } = response;
         let now = self.clock(call.request.node);
@@ -119,7 +120,7 @@ impl World {
             queue.finish(turn.admission, Ending::Used(Usage { input, output, ..Usage::default() }), now);
             return;
         }
-        // The request can never fit into the provider's limit, so a retry would be useless.
+        // The response is a 429. If the request can never fit into the provider's limit, a retry would be useless.
         if queue.is_too_large(&turn.admission) {
             queue.finish(turn.admission, Ending::NotSent, now);
             self.observations.push(Observation::NoCapacity(call));

@@ -1,5 +1,8 @@
 //! Admits a request at a node. The request reserves budget, may wait for a lease or retry, and may extend its
 //! reservation. Requests that reach the provider are recorded in the ground truth.
+//!
+//! `account` is the index of the paying account, which is a node's wallet and journal for one Raft log. `number`
+//! identifies a request in `Account::running`.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -99,6 +102,7 @@ impl World {
                 self.finish_admission(account, Waiting { arrival, payers, initial_tokens }, result);
             }
             Enqueued::Pending(ticket) => {
+                // The efficiency scenario counts the waits for its last budget, the organisation's.
                 let lacks_last_budget =
                     parts.last().is_some_and(|last| last.local_bucket.avail(now) < last.amount);
                 self.observations.push(Observation::Queued { lacks_last_budget });
@@ -116,6 +120,7 @@ impl World {
         deadline_ms.saturating_sub(self.now_ms)
     }
 
+    /// One payer for each budget that the request's node knows.
     fn payers(&self, request: &Request, wallet: &Wallet) -> Vec<Payer> {
         let mut payers = Vec::new();
         for budget in &self.nodes[request.node].view.budgets {
@@ -158,7 +163,8 @@ impl World {
         }
     }
 
-    /// As in the gateway, a request retries for a while if others hold the bucket, or if its node has failed over.
+    /// Schedules a retry of a refused request, or makes the refusal final. As in the gateway, a request retries for a
+    /// while if others hold the bucket (`Contended`), or if its node has failed over to another account.
     fn retry_or_refuse(&mut self, account: usize, mut arrival: Arrival, refused: Refused) {
         let Request { node, user, retry_for_ms, .. } = arrival.request;
         let retries_since_ms = arrival.retries_since_ms.unwrap_or(self.now_ms);
@@ -178,7 +184,8 @@ impl World {
         self.observations.push(Observation::Refused(arrival, refused));
     }
 
-    /// Journals the reservation of an admitted request, and sends the request.
+    /// Journals the reservation of an admitted request, records the request in the ground truth, and schedules the
+    /// events of its response. No provider is called.
     fn send_request(&mut self, account: usize, waiting: Waiting, reservation: WalletReservation) {
         let Waiting { arrival, payers, initial_tokens } = waiting;
         let request = arrival.request;
@@ -221,7 +228,7 @@ impl World {
         Some(self.truth.leases.get(&Lease { log: session.log, id })?.window)
     }
 
-    /// Returns the journal offset at which the record ends.
+    /// Journals a request's reservation. Returns the offset at which the record ends, or 0 if the run has no journals.
     fn journal_reservation(&mut self, account: usize, running: &Running) -> usize {
         if self.config.detail == Detail::Light {
             return 0;
@@ -235,6 +242,7 @@ impl World {
         };
         let parts = running.reservation.reserved_parts().map(|part| journal_part(&part, &running.payers));
         let record = Record::Reserved {
+            // The journal calls a reservation a hold.
             hold: running.reservation.id(),
             parts: parts.collect(),
             intent: Cow::Owned(intent),

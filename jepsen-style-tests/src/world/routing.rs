@@ -30,7 +30,7 @@ pub(super) struct ClusterView {
 }
 
 impl ClusterView {
-    /// Forgets what only the process knew. The rest comes from the node's replica, which is on disk.
+    /// Resets the fields that a real node loses in a restart. The others come from its replica, which is on disk.
     pub(super) const fn restart(&mut self) {
         self.preferred = GLOBAL;
         self.next_sync_ms = 0;
@@ -56,7 +56,8 @@ impl World {
         self.choose_preferred_log(node);
     }
 
-    /// Reads the global state if the node can reach it, and acts on what the node knows.
+    /// Updates the node's view if it can reach the global leader. Then opens and closes accounts to match the view, and
+    /// begins or finishes a graceful stop if one is due.
     fn sync(&mut self, node: usize) {
         if self.reaches_global(node) {
             let budgets = self.budget_terms();
@@ -81,7 +82,8 @@ impl World {
         self.finish_stop_if_due(node);
     }
 
-    /// Tells an account's wallet what it needs to hold shares, if the run uses them.
+    /// Enables shares in an account's wallet, if the run uses them. The wallet needs the cluster time and the number of
+    /// nodes for that.
     pub(super) fn configure_shares(&self, account: usize) {
         let Some(serving) = self.accounts[account].serving() else { return };
         if self.config.uses_shares {
@@ -160,6 +162,7 @@ impl World {
 
     /// Prefers the node's group, and fails over to the global quota state while the group does not respond.
     fn choose_preferred_log(&mut self, node: usize) {
+        // The leader must have responded recently enough for the wallet's leases to be spent.
         let responds = |log: LogId| {
             let Some(account) = self.responsive_account(node, log) else { return false };
             self.accounts[account].serving().is_some_and(|serving| serving.wallet.is_valid(self.clock(node)))

@@ -1,4 +1,6 @@
 //! The ground truth about single requests: what the quota state should record for each, given what its journal kept.
+//!
+//! A journal offset is the position at which a record ends. If a journal keeps fewer bytes, the record is lost.
 
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::ReservedPart;
@@ -13,9 +15,9 @@ pub enum ExpectedRecord {
     Open,
     /// Its cost, in tokens.
     Cost(u64),
-    /// An unknown outcome, with the maximum cost in tokens.
+    /// The journal has the reservation but not the end, so the record has the reserved tokens.
     Unknown(u64),
-    /// No record.
+    /// No record, because the request was aborted or the journal lost its reservation.
     Nothing,
 }
 

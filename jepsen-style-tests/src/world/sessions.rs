@@ -3,6 +3,10 @@
 //!
 //! An account is a node's wallet and journal for one log. Its incarnation is a counter that increases with each session
 //! that it requests, which lets the quota state tell a new request from a repeated one.
+//!
+//! A *recovery* is the settlement of one earlier session. A session is *lost* if the quota state has closed it while
+//! the account was still using it. The account then keeps serving with `Serving::lost` set, and *resumes* once it has a
+//! new session.
 
 use std::collections::VecDeque;
 
@@ -44,7 +48,7 @@ impl World {
         self.send_to_leader(account, Command::CloseSession { session });
     }
 
-    /// Repeats a request to open or close the session that has gone unanswered.
+    /// Sends `OpenSession` or `CloseSession` again if its response is overdue.
     pub(super) fn resend_if_due(&mut self, account: usize) {
         if self.now_ms < self.accounts[account].resend_at_ms {
             return;
@@ -71,14 +75,17 @@ impl World {
         match &own.state {
             AccountState::Opening => self.serve(account, session),
             &AccountState::Serving(Serving { lost: Some(last), .. }) => self.resume(account, session, last),
-            // The account repeated the request because a recovery batch got an unexpected response.
+            // `on_recovery_response` dropped the recoveries and repeated the request, to get the earlier sessions
+            // again.
             AccountState::Serving(serving) if serving.session == session && own.recoveries.is_empty() => {}
+            // A duplicate or late response.
             AccountState::Serving(_) | AccountState::Closed | AccountState::Closing(_) => return,
         }
         self.plan_recoveries(account, &earlier);
     }
 
-    /// Tries a new incarnation, because the quota state closed the new session before the account learned of it.
+    /// Handles an `OpenSession` that was rejected because its incarnation is used up: the quota state opened the
+    /// session and closed it again before the account learned of it. The account asks again with the next incarnation.
     fn on_old_incarnation(&mut self, account: usize) {
         let own = &mut self.accounts[account];
         match own.state {
@@ -86,6 +93,7 @@ impl World {
                 own.reset(&mut self.rng);
                 self.open(account);
             }
+            // `resend_if_due` sends the new request.
             AccountState::Serving(Serving { lost: Some(_), .. }) => own.incarnation += 1,
             AccountState::Serving(_) | AccountState::Closed | AccountState::Closing(_) => {}
         }
@@ -113,8 +121,8 @@ impl World {
         Opened { session, incarnation: own.incarnation, node: host.id, boot: host.boot() }
     }
 
-    /// Handles a session that the quota state has closed. The account requests a new one, unless its process is killed
-    /// at this very moment.
+    /// Handles the loss of the current session, which the quota state has closed. The account requests a new one. With
+    /// `Detail::Full`, a quarter of the losses kill the process instead, to test a crash at this point.
     pub(super) fn lose_session(&mut self, account: usize) {
         let own = &mut self.accounts[account];
         let AccountState::Serving(serving) = &mut own.state else { return };
@@ -176,6 +184,7 @@ impl World {
                 self.stats.replays_in_groups += 1;
             }
 
+            // Only the session's id is needed from `ending`. `recover` closes the session after the last batch.
             let (batches, ending) = settle_previous_session(unfinished, replayed.as_ref())
                 .expect("the journal is this session's");
             own.recoveries.push_back(Recovery {
@@ -214,6 +223,7 @@ impl World {
             recovery.batches.pop_front();
             self.recover(account);
         } else if response.verdict == BatchVerdict::NoSession {
+            // The quota state has already closed the session, so nothing is left to settle.
             recoveries.pop_front();
         } else {
             // The response is unexpected. Repeating `OpenSession` fetches the earlier sessions again, to start over.
@@ -254,7 +264,7 @@ impl World {
         self.send_close(account, session);
     }
 
-    /// Handles the response to `CloseSession`.
+    /// Handles the response to `CloseSession`, which ends either a recovery or the account's own session.
     pub(super) fn on_closed(&mut self, account: usize, session: SessionId) {
         let own = &mut self.accounts[account];
         if own.recoveries.front().is_some_and(|recovery| recovery.session == session) {

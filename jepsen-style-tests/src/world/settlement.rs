@@ -1,5 +1,8 @@
 //! The three steps that end a request: spend the cost in the wallet, write the cost to the journal, and add it to a
 //! usage row for the quota state. Between any two steps, the process may die or send a batch.
+//!
+//! The steps are `spend`, `settle` and `record_row`. `account` is the index of the paying account, which is a node's
+//! wallet and journal for one Raft log, and `number` identifies the request.
 
 use std::sync::Arc;
 
@@ -32,7 +35,7 @@ pub(super) struct Settling {
 }
 
 impl World {
-    /// Ends a request.
+    /// Ends a request: releases the reservation of an aborted one, and begins the three steps for any other.
     pub(super) fn end(&mut self, account: usize, number: u64) {
         let Some(running) = self.accounts[account].running.remove(&number) else { return };
         self.observations
@@ -65,6 +68,7 @@ impl World {
     /// there is no journal, and the row is added at once.
     fn spend(&mut self, account: usize, number: u64, running: Running) {
         let Running { request, reservation, payers, reserved, sent, .. } = running;
+        // `reserved` is the number of tokens that the reservation covers. Only overruns and streams may exceed it.
         let tokens = match request.behavior {
             Behavior::Overruns(more) => reserved + more,
             Behavior::Streams(_) => request.actual,
@@ -111,7 +115,7 @@ impl World {
         }
     }
 
-    /// Writes a request's cost to the journal.
+    /// The second step: writes a request's cost to the journal.
     pub(super) fn settle(&mut self, account: usize, number: u64) {
         let own = &mut self.accounts[account];
         let Some(settling) = own.settling.get(&number) else { return };
@@ -139,7 +143,7 @@ impl World {
         }
     }
 
-    /// Adds a request's cost to the rows for the next batch.
+    /// The third step: adds a request's cost to the rows for the next batch.
     pub(super) fn record_row(&mut self, account: usize, number: u64) {
         if let Some(Settling { spending, key, tokens, .. }) = self.accounts[account].settling.remove(&number)
         {

@@ -1,5 +1,9 @@
 //! Streamed responses of unknown length. As in the gateway, the reservation grows with the response, and the request is
 //! cancelled when no more can be reserved. The provider keeps generating until the cancellation reaches it.
+//!
+//! `account` is the index of the paying account, which is a node's wallet and journal for one Raft log, and `number`
+//! identifies the request. `Request::actual` is the response's full length, until `finish_stream` replaces it with the
+//! tokens that are charged.
 
 use tollgate_ratelimit::response::{Growth, GrowthAction, StreamProgress, leased_ahead_tokens};
 use tollgate_ratelimit::wallet::{
@@ -78,7 +82,7 @@ impl ResponseStream {
 }
 
 impl World {
-    /// Announces a new stream's growth to the wallet.
+    /// Makes the wallet lease ahead for a new stream's coming extensions. Does nothing if the request is not a stream.
     pub(super) fn expect_growth(&mut self, account: usize, number: u64) {
         let now = self.account_clock(account);
         let Some(running) = self.accounts[account].running.get_mut(&number) else { return };
@@ -127,8 +131,8 @@ impl World {
                     let Some(result) = self.request_extension(account, number, to) else { return };
                     self.complete_extension(account, number, result);
                 }
-                // The stream has outrun its reservation while an extension is pending. It goes on only if the extension
-                // can be granted.
+                // The stream has outrun its reservation while an extension is pending. It goes on if the quota state
+                // has enough free budget to grant the extension, and is truncated otherwise.
                 GrowthAction::Wait if self.is_extension_late(account, number, progress) => return,
                 GrowthAction::Wait | GrowthAction::Truncate => {
                     self.truncate(account, number, progress);
@@ -138,7 +142,8 @@ impl World {
         }
     }
 
-    /// Requests an extension. Returns `None` if the result is not known yet.
+    /// Extends the reservation to `to` tokens, from the wallet's leases or else through its queue. Returns `None` if
+    /// the extension has to wait for a lease. The result then goes to `on_extension_result`.
     fn request_extension(&mut self, account: usize, number: u64, to: u64) -> Option<Result<(), Refused>> {
         let now = self.account_clock(account);
         let wallet = self.accounts[account].wallet()?;

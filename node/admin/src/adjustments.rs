@@ -45,7 +45,7 @@ struct Adjuster<'a> {
     operator: Operator<'a>,
 }
 
-/// Records the requested adjustment and returns the quota state entry.
+/// Handles a top-up (at `GIVE_PATH`) or a reset. Records the adjustment and returns its quota state entry.
 pub(super) async fn adjust(
     AdminRequest { admin, principal, uri, body, .. }: AdminRequest,
 ) -> JsonResult<AdjustmentRecord> {
@@ -200,6 +200,7 @@ fn top_up(
         .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("a positive amount".to_owned()) })
         .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, got `{text}`")))?;
 
+    // The start of the window in which the top-up applies.
     let window = budget.window.span_at(now).map(|span| span.start);
     let is_scoped = context.operator.principal.scope().is_some();
     let hint =
@@ -217,6 +218,7 @@ fn top_up(
         },
     };
 
+    // A caller with a scope may not raise every bucket that they can see, such as their own or their team's.
     delegation::check(context, &key, amount)?;
     let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: value is too large"))?;
     Ok(BucketAdjustment { bucket: BucketName { budget: budget_id, key }, window, amount })
@@ -240,7 +242,8 @@ fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<Bucke
     Ok(changes)
 }
 
-/// Returns the current window's open buckets that match `selector`, or all of them if it is `None`.
+/// Returns the current window's open buckets that the operator can see and that match `selector`. Without a selector,
+/// it returns all that the operator can see. Fails if a selector matches none.
 fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketView>, ApiError> {
     let BudgetContext { quota_state, operator, budget_id, budget, now } = context;
     let current = |bucket: &BucketView| {
@@ -249,7 +252,7 @@ fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<
             && now < bucket.window.end
             && operator.selection.has_bucket(budget, &bucket.name.key)
     };
-    // The range covers all buckets, so there is no next page.
+    // `buckets_at` returns a page of buckets and the start of the next page. This range puts them all on one page.
     let (open, _) = quota_state.buckets_at(now, 0..u32::MAX);
     let all: Vec<BucketView> = open.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };

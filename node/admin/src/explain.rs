@@ -52,7 +52,7 @@ pub(super) async fn explain(AdminRequest { admin, body, .. }: AdminRequest) -> J
         Err(reason) => return Ok(Json(Explanation { refused: Some(reason.to_string()), ..explanation })),
     };
 
-    // A `key` that names no caller is a secret.
+    // `request.key` is either the name of a key or its secret. If it did not resolve as a name, it is sent as a secret.
     let secret = if named.is_none() { request.key.as_deref() } else { None };
     let sample = sample(&request, secret)?;
     let run = DryRun::of(gateway, &config, &sample, named.as_ref()).await;
@@ -96,7 +96,8 @@ fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiE
     })
 }
 
-/// The caller that the request names. `None` if it has a secret, which need not be valid, or no caller at all.
+/// The caller that the request names, by the name of a key or of a Consumer. `None` if the request has no caller, or if
+/// its `key` is not a key's name and therefore counts as a secret, valid or not.
 fn named_caller(table: &ConsumerTable, request: &ExplainRequest) -> Result<Option<Named>, CallerError> {
     if let Some(key) = &request.key {
         // The text is a secret if any key has its hash. Expiry is irrelevant here, so the time is 0.
@@ -133,6 +134,7 @@ fn matched_route(rule: &Rule, run: &DryRun, named: Option<&Named>) -> MatchedRou
 /// The client's error message, preceded by the cause where an operator may know more than the client.
 fn describe(refusal: &Refusal) -> String {
     let cause = if let Refusal::Budget(BudgetRefusal::Exhausted(state)) = refusal {
+        // Only the amount that is left matters here, not the requested one.
         let (_, left) = state.requested_and_left();
         let lack = if left == 0 { "nothing" } else { "too little" };
         format!("{} has {lack} left", state.budget())
@@ -172,6 +174,8 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
             let is_free = price.as_deref().is_some_and(quota::is_free);
 
             let mut budgets = Vec::new();
+            // The closure gets each budget that applies, and its bucket key, or an error if the key is too long. The
+            // string is a buffer for that key.
             snapshot.quota.budgets.for_request(&facts, &mut String::new(), |configured, key| {
                 if is_free && configured.budget.unit == Unit::Cost {
                     return;

@@ -1,4 +1,4 @@
-//! Searches all nodes for requests that were refused, truncated or failed over.
+//! Searches all nodes for incidents: requests that were refused, truncated, failed over, delayed or flagged.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,6 +25,7 @@ const USER: &str = "user";
 /// The maximum number of such searches for one request.
 const MAX_CONSUMERS: usize = 16;
 
+/// The query parameters of `/v1/incidents`.
 pub(super) fn parameters() -> Vec<Parameter> {
     let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").chain([USER]).map(params::filter);
     let kind = Parameter::new("kind", Values::OneOf(KINDS), "Only incidents of this kind.");
@@ -39,7 +40,8 @@ pub(super) async fn list(
     let search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
     let result = search_scope(&admin, &principal, &search)?;
 
-    // Telling a typo from a quiet team would reveal which teams exist, so scoped callers get no hints.
+    // If nothing was found, `unmatched` names the filters that match nothing known, which suggests a typo. That would
+    // reveal which teams exist, so callers with a scope get no such hints.
     let mut unmatched = Vec::new();
     if result.incidents.is_empty() && principal.scope().is_none() {
         unmatched.extend(ledger_filters(&search).filter_map(|filter| spending::unmatched(&admin, &filter)));
@@ -54,7 +56,7 @@ pub(super) async fn list(
     }))
 }
 
-/// Searches the incidents in the caller's scope. Blocks.
+/// Searches the incidents in the caller's scope. Blocks the thread while it waits for other nodes.
 pub(super) fn search_scope(
     admin: &Admin,
     principal: &Principal,
@@ -68,6 +70,7 @@ pub(super) fn search_scope(
         return search_cluster(history, &search);
     }
 
+    // Incidents do not record the user, so find the user's consumers, and search once for each.
     let selection = Selection::new(admin, principal, ledger_filters(&search).collect());
     let consumers: BTreeSet<&String> =
         selection.callers.iter().map(|caller| &caller.consumer).filter(|name| !name.is_empty()).collect();
@@ -83,6 +86,7 @@ pub(super) fn search_scope(
         let mut search = search.clone();
         search.filters.push(("consumer".to_owned(), consumer.clone()));
         let SearchResult { incidents, unanswered } = search_cluster(history, &search)?;
+        // A filter is a pattern, so keep only the incidents of exactly this consumer.
         all.incidents.extend(incidents.into_iter().filter(|one| one.incident.consumer == *consumer));
         all.unanswered.extend(unanswered);
     }
@@ -154,6 +158,7 @@ fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
                     search.near_ms = Some(at);
                 }
             }
+            // `params::now` has already read this parameter.
             "time_zone" => {}
             "kind" if !KINDS.contains(&value.as_str()) => {
                 return Err(ParamError::invalid_value(

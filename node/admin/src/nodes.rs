@@ -24,6 +24,7 @@ const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// A large snapshot takes seconds to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// A finished promotion, or the status 202 for one that is still pending.
 type Promotion = Either<Json<Promoted>, Accepted<PromotionPending>>;
 
 pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<NodeStatus>> {
@@ -105,6 +106,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
 /// Permanently removes a stopped node.
 pub(super) async fn forget(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Forgotten> {
     let member = &admin.gateway.member;
+    // `path` has the route's path parameters, of which the node's ID is the only one.
     let node = node_id(&path[0])?;
     if is_serving(member, node) {
         let reason = format!(
@@ -163,7 +165,8 @@ fn node_id(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| ApiError::bad_request(format!("expected a node ID, got `{text}`")))
 }
 
-/// Permanently removes this node from the cluster.
+/// Asks this node to leave the cluster permanently, and responds before it has left. Fails if no other node has as many
+/// ledger segments.
 pub(super) async fn leave(AdminRequest { admin, .. }: AdminRequest) -> Result<Accepted<Leaving>, ApiError> {
     admin.gateway.history.archiver.check_can_leave().map_err(ApiError::conflict)?;
     admin.gateway.member.request_leave().map_err(ApiError::conflict)?;
@@ -177,6 +180,7 @@ pub(super) async fn snapshot(AdminRequest { admin, .. }: AdminRequest) -> JsonRe
     let applied = member.node.metrics().last_applied.as_ref().map_or(0, |at| at.index);
     let raft = member.node.raft().clone();
     let triggered = member.runtime().spawn(async move { raft.trigger().snapshot().await }).await;
+    // The outer error is the task's, and the inner one is Raft's.
     triggered.map_err(ApiError::unavailable)?.map_err(ApiError::unavailable)?;
 
     if !wait_until(SNAPSHOT_TIMEOUT, || written() >= applied).await {

@@ -26,7 +26,7 @@ use super::{Admin, keys, revocation};
 
 pub(super) const PATH: &str = "/v1/users/offboard";
 const MAX_USER_BYTES: usize = 256;
-/// The data format from which every node reads the record.
+/// The first data format in which nodes know the offboarding record. Until then, older nodes ignore it.
 const SINCE_FORMAT: u32 = 8;
 
 /// Handles `/v1/users/offboard`.
@@ -43,7 +43,8 @@ pub(super) async fn offboard(
         )));
     }
 
-    // Builds the resource that offboards the user, or that admits them again for an undo.
+    // Builds the resource that offboards the user, or that admits them again for an undo. The arguments are unused, and
+    // only give the closure the type that `ChangeRequest::Edit` needs.
     let record = |_: &ResourceMap, _: &Snapshot| {
         let people = &admin.gateway.config.latest().people;
         let is_offboarded = people.check_user(user).is_err();
@@ -63,7 +64,7 @@ pub(super) async fn offboard(
 
     // An offboarding is recorded first and an undo last, so the user is refused while their credentials are deleted.
     if undo {
-        // Fails for a user who is not offboarded, whose keys must stay.
+        // Only a check, which writes nothing: it fails for a user who is not offboarded, whose keys must stay.
         record(&ResourceMap::new(), &admin.gateway.config.latest().snapshot)?;
     } else {
         write().await?;
@@ -82,6 +83,7 @@ pub(super) async fn offboard(
                 .to_owned(),
         );
     }
+    // Find out which nodes already serve the configuration with these changes.
     let revocation = revocation::confirm(&admin, admin.store.view().revision).await;
     Ok(Json(OffboardResult { user: user.clone(), offboarded: !undo, credentials, warnings, revocation }))
 }
@@ -104,12 +106,14 @@ fn is_user(request: &OffboardRequest, name: Option<&str>) -> bool {
 
 /// Revokes the user's keys, and lists the service keys that stay.
 async fn revoke_keys(request: &OffboardRequest, admin: &Admin, by: &str) -> Result<Credentials, ApiError> {
+    // `change` calls `edit` again after a conflict, so each call starts over. The mutex lets the shared closure write.
     let found = Mutex::new(Credentials::default());
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
         let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
         *found = Credentials::default();
         let mut manifests = key_changes(request, resources, snapshot, &mut found);
-        // A change must not be empty. The record is the same as the stored one.
+        // The user may have no keys, but a change must not be empty. Repeating the stored offboarding record changes
+        // nothing.
         manifests.push(admin.gateway.config.latest().people.offboarding(&request.user, clock::unix_ms()));
         Ok(manifests)
     };
@@ -144,13 +148,15 @@ fn key_changes(
             let name = keys::short_name(record);
             let key = record.key.to_string();
             let origin = manifest.as_ref().and_then(|manifest| manifest.origins.get(name));
-            // A key is personal, or a service key that the user has created. Other people's keys are skipped.
+            // A key is personal if it is in the user's own Consumer, or if its origin says that the user created it for
+            // themselves. Any other key that the user created is a service key. Keys that others created are skipped.
             let is_personal = match origin {
                 _ if is_own => true,
                 Some(origin) if is_user(request, origin.by.as_deref()) => origin.is_personal,
                 Some(_) | None => continue,
             };
-            // The keys that an admin has created for other people are theirs.
+            // The user, as an admin, created this key in another person's Consumer. It belongs to that person and
+            // stays.
             if !is_personal && person::is_own_consumer(consumer) {
                 continue;
             }

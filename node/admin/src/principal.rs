@@ -1,4 +1,5 @@
-//! Authenticates a caller of the admin API, and determines its role and scope.
+//! Authenticates a caller of the admin API, and determines its role and scope. A caller's *scope* is the data that they
+//! may see: their team's for a team admin, and their own for a member.
 
 use http::{Method, Request, header};
 use tollgate_admin_types::error::ApiError;
@@ -55,7 +56,8 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
     Ok(principal)
 }
 
-/// Tries the shared token, a bearer token, and the session cookie, in this order.
+/// Tries the shared token, a bearer token, and the session cookie, in this order. A caller with none of them is an
+/// admin only if there is neither a SignIn nor a shared token.
 fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let config = admin.gateway.config.latest();
     let shared = admin.token.as_deref();
@@ -81,7 +83,7 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
         return authenticate_session(admin, &config.snapshot, &cookie);
     }
 
-    // A SignIn counts even if it is invalid or not compiled yet.
+    // Any stored SignIn makes a credential mandatory, even one that is invalid or not compiled yet.
     let replica = admin.gateway.member.node.replica();
     if replica.with_state(|state| state.resources().has_kind("tollgate.dev", "SignIn")) {
         return Err(ApiError::unauthorized(
@@ -92,7 +94,8 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
     shared_token::authenticate(shared, request).map(|()| Principal::admin(Credential::None))
 }
 
-/// Returns `None` if the text is not a session or an AdminToken.
+/// Authenticates a bearer token, which may be a session or an AdminToken. Returns `None` if the text is neither and has
+/// no prefix of a Tollgate token, so that the caller can try other credentials.
 fn authenticate_bearer(
     admin: &Admin,
     config: &ActiveConfig,
@@ -201,7 +204,8 @@ impl Principal {
             }
             match (&self.credential, &snapshot.sign_in) {
                 (Credential::Token { .. }, Some(sign_in)) => {
-                    // The callback says whether the token was created by a person who had signed in.
+                    // The callback says whether the token acts for a person. If it does not, a user who has never
+                    // signed in passes the check.
                     people.check_confirmed(sign_in, user, clock::unix_ms(), || self.person().is_some())
                 }
                 _ => Ok(()),
@@ -210,7 +214,8 @@ impl Principal {
         check().map_err(|reason| ApiError::unauthorized(reason.to_string()))
     }
 
-    /// The user who is recorded as the creator of the caller's keys and tokens.
+    /// The user who is recorded as the creator of the caller's keys and tokens. For a token without a user, it is the
+    /// admin who created that token.
     pub(super) fn responsible_user(&self) -> Option<&str> {
         match (&self.grant.user, &self.credential) {
             (Some(user), _) | (None, Credential::Token { creator: Creator::Admin(Some(user)), .. }) => {

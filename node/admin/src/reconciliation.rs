@@ -37,7 +37,7 @@ pub(super) const EXPORT_PARAMETERS: [Parameter; 3] = [
 ];
 const DEFAULT_DAYS: Day = 30;
 const MAX_BODY_BYTES: usize = 128 << 20;
-/// Each export needs a query of the ledger.
+/// The most exports in one request. It is small, because each export needs a query of the ledger.
 const MAX_EXPORTS: usize = 20;
 
 /// The query parameters. Times are widened to whole UTC days.
@@ -54,6 +54,7 @@ pub(super) async fn with_reports(
     AdminRequest { admin, uri, .. }: AdminRequest,
 ) -> JsonResult<Reconciliation> {
     let selection = Selection::parse(uri.query(), "account").map_err(ApiError::bad_request)?;
+    // A `Day` is a day number, and `until` is exclusive, so the period ends with today at the latest.
     let until = selection.until.unwrap_or(Day::MAX).min(today() + 1);
     let days = checked(selection.since.unwrap_or(until.saturating_sub(DEFAULT_DAYS))..until)?;
 
@@ -95,6 +96,7 @@ pub(super) async fn with_exports(
     let bytes = body.bytes(MAX_BODY_BYTES).await.map_err(ApiError::bad_request)?;
     let Exports { exports } = serde_json::from_slice(&bytes)
         .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))?;
+    // A list of backends describes one provider's export, so it cannot apply to several.
     let max_exports = if names.is_some() { 1 } else { MAX_EXPORTS };
     if exports.len() > max_exports {
         let message = format!(
@@ -107,6 +109,7 @@ pub(super) async fn with_exports(
     let missing_regions = refresh(&admin).await?;
     let config = admin.gateway.config.latest();
     let reconciler = Reconciler { archiver: &admin.gateway.history.archiver, snapshot: &config.snapshot };
+    // A backend's name without a namespace matches in every namespace.
     let qualified =
         |name: &str| if name.contains('/') { name.trim().to_owned() } else { format!("*/{}", name.trim()) };
     let named = names.map(|names| BackendScope::Names(names.split(',').map(qualified).collect()));
@@ -186,7 +189,8 @@ impl Selection {
     }
 }
 
-/// Handles `/v1/reconciliation/daily`. It asks no provider.
+/// Handles `/v1/reconciliation/daily`: returns the stored results of the automatic daily comparisons, without calling a
+/// provider.
 pub(super) async fn daily(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<DailyChecks> {
     let history = &admin.gateway.history;
     let config = admin.gateway.config.latest();

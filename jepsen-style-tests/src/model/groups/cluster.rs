@@ -26,7 +26,8 @@ use crate::fixtures::{empty_item, strict_budget};
 const BUDGET: &str = "b";
 /// The regions of the member and of the direct node.
 const REGIONS: [&str; 2] = ["eu", "us"];
-/// The group's ID. A group has a session with the global quota state, like a node, and this one is opened first.
+/// The group's ID, which is the ID of its session with the global quota state. Session IDs count up from 1, and the
+/// group is created before any node opens a session.
 const GROUP: SessionId = SessionId(1);
 /// The group's clock advances by this much with each batch of notices, so that its next report is due.
 const RELAY_MS: u64 = 1_000;
@@ -107,7 +108,7 @@ pub(super) struct Cluster {
     spent_today: Amount,
     /// The most that may be spent in a day. A lowered limit applies only once the cluster has healed.
     allowed_spend: Amount,
-    /// Whether the global quota state has abandoned the group, through `Event::GiveUp`.
+    /// Whether the global quota state has declared the group lost, through `Event::GiveUp`.
     pub(super) is_lost: bool,
 }
 
@@ -118,6 +119,7 @@ impl Role {
 impl Cluster {
     /// A cluster with an open group that has its advance. The confirmation of its last report is in transit.
     pub(super) fn new(now: Timestamp, bug: Option<ReleasedBug>) -> Self {
+        // The argument of `QuotaState::new` only seeds a hash index.
         let mut global = QuotaState::new(0);
         global.set_node_regions((0..).map(NodeId).zip(REGIONS.map(str::to_owned)).collect());
         let mut cluster = Self {
@@ -180,6 +182,7 @@ impl Cluster {
             return None;
         }
         // `group` is the global quota state's record of the group, and `group_state` is the group's own.
+        // `group.reports` counts the reports that the global quota state has applied.
         let group_state = self.regional.group_state()?;
         match message {
             Message::Report => {

@@ -69,7 +69,7 @@ impl Client {
         match rng.below(100) {
             0..25 => Behavior::Stream,
             25..30 => Behavior::Slow,
-            // Only the ample budget is meant to pay for long prompts.
+            // Only the ample budget is meant to pay for long prompts. For other budgets, 30 falls to the next arm.
             30 if self.budget == Budget::Ample => Behavior::Long,
             30..34 => Behavior::Disconnect(rng.between(30, 400)),
             _ => Behavior::Plain,
@@ -84,6 +84,7 @@ impl Client {
         while run.is_active() {
             let behavior = self.pick_behavior(&mut rng);
             let from_ms = run.clock.now_ms();
+            // The name has the budget, the node and a time slice, such as `scarce.2.17`.
             let mut model = run.model(budget, node);
             // Usage is checked per model name. The cost of an interrupted request is uncertain, so it gets a separate
             // name, and the check of the other requests stays exact.

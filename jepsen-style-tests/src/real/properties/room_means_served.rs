@@ -40,6 +40,7 @@ pub fn check(history: &History) -> Vec<String> {
         if !matches!(request.end, RequestOutcome::Refused | RequestOutcome::Failed(503)) {
             continue;
         }
+        // A request's model name starts with the name of its budget, which tells which budgets pay for it.
         let mut payers = accounts.iter().filter(|account| account.budget.pays(&request.model));
         let had_room = payers
             .all(|account| account.min_room(history, request).is_some_and(|room| room >= MAX_RESERVATION));
@@ -134,6 +135,7 @@ impl Account {
     fn min_limit(&self, history: &History, request: &Request, known_ms: u64) -> Option<u64> {
         match self.budget {
             Budget::Scarce => {
+                // A change has a revision once it is acknowledged. This limit only rises, so the highest is the latest.
                 let acknowledged = history.changes.iter().filter(|change| change.revision.is_some());
                 acknowledged.filter(|change| change.until_ms <= known_ms).map(|change| change.limit).max()
             }
@@ -146,7 +148,7 @@ impl Account {
     }
 }
 
-/// For each model name, the provider's token count or the ledger's, whichever is higher.
+/// For each model name, the provider's token count (`history.truth`) or the ledger's, whichever is higher.
 fn counted_tokens(history: &History) -> BTreeMap<&str, u64> {
     let mut counted: BTreeMap<&str, u64> =
         history.truth.iter().map(|(model, usage)| (model.as_str(), usage.tokens)).collect();

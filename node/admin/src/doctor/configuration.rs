@@ -1,4 +1,4 @@
-//! The checks of the resources.
+//! The checks of `tollgate doctor` that look at the configured resources.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ struct Target<'s> {
     model: &'s str,
 }
 
+/// Runs all checks. Each `Finding::listing` has a problem, the names that it applies to, and the advice. It yields no
+/// finding if there are no names.
 pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -> Vec<Finding> {
     let plain_sign_in =
         snapshot.sign_in.iter().map(|sign_in| sign_in.url.clone()).filter(|url| !url.starts_with("https:"));
@@ -104,6 +106,7 @@ fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     for_models.chain(snapshot.http.attachments()).filter(is_open).map(|(_, rule)| rule.route.to_string())
 }
 
+/// Whether one of a listener's own certificates, or a CA that it trusts for clients, expires soon or has expired.
 fn expires_soon(listener: &Listener) -> bool {
     let authorities = listener.client_validation.iter().flat_map(|validation| &validation.authorities);
     let all = listener.certificates.iter().filter_map(|key| key.cert.first()).chain(authorities);
@@ -127,6 +130,7 @@ fn targets(snapshot: &Snapshot) -> impl Iterator<Item = Target<'_>> {
     })
 }
 
+/// The models that have no price today, each as "MODEL at BACKEND".
 fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let day = clock::stamp().day();
     // A price can be looked up only if the rule or the backend names the model.
@@ -190,6 +194,7 @@ fn meets_budget(
     };
 
     let mut has_budget = false;
+    // The closure gets each budget that applies, and its bucket key. The string is a buffer for that key.
     snapshot.quota.budgets.for_request(&request, &mut String::new(), |budget, _| {
         has_budget |= budget.reservation_mode != ReservationMode::Concurrency;
     });

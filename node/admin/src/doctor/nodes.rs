@@ -1,4 +1,4 @@
-//! The checks of a node's flags, and of where the voters are.
+//! The checks of `tollgate doctor` that look at a node's flags, and at where the voters are.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,11 +26,13 @@ pub struct Exposure {
 }
 
 impl Exposure {
-    /// Responds to another node with the findings of this one.
+    /// Responds to another node's `PeerRequest::Doctor` with this node's findings, as the JSON form of a `Result`.
     pub fn respond(&self, gateway: &Gateway) -> Vec<u8> {
         json!({"Ok": self.findings(gateway)}).to_string().into_bytes()
     }
 
+    /// Checks this node for client listeners without TLS, and for an admin API that lacks authentication or TLS, or
+    /// whose certificate expires soon.
     pub(super) fn findings(&self, gateway: &Gateway) -> Vec<Finding> {
         let config = gateway.config.latest();
         let node = &gateway.member.node.member().name;
@@ -51,6 +53,7 @@ impl Exposure {
             "Use HTTPS listeners. If a proxy on a private network terminates TLS, ignore this check.";
         findings.extend(Finding::listing(Check::ClientTls, &problem, names, action));
 
+        // `sign_in_issuers` has an entry for every SignIn, valid or not.
         if !self.has_admin_token && config.snapshot.sign_in_issuers.is_empty() {
             let problem = format!("every local user of the node {node} is an admin");
             findings.push(Finding::new(
@@ -90,7 +93,8 @@ impl Exposure {
     }
 }
 
-/// Checks that the cluster survives the loss of a node, and of a zone. The nodes in `silent` did not respond.
+/// Checks that a quorum of the voters has responded, and that the cluster survives the loss of a node or a zone. The
+/// nodes in `silent` did not respond.
 pub(super) fn quorum(member: &Member, silent: &[u64]) -> Option<Finding> {
     let zones = member.node.replica().with_state(|state| {
         let voters = state.nodes().all().filter(|(id, _)| crate::nodes::is_voter(member, *id));

@@ -1,6 +1,6 @@
 //! Computes the resources that a key change writes. This module does no I/O. A key is *created* if it was added through
 //! this API, and *declared* if a manifest lists it. A change can add a key, end one (set its expiry) and remove one, in
-//! this order.
+//! this order. A created key has an *origin*, which records who added it.
 //!
 //! *Self-service* means that people other than admins can add keys. A *service Consumer* has a team but no user. A
 //! key's `limitedTo` restricts what it may call. Removing a key can write two more resources besides the Consumer:
@@ -52,7 +52,8 @@ pub(crate) struct Current<'a> {
     pub(crate) snapshot: &'a Snapshot,
 }
 
-/// Returns the resources to apply, and the key that they add, if any. A generated key name avoids `used_names`.
+/// Returns the resources that carry out a key change, and the key that they add, if any. It stores nothing. A generated
+/// key name avoids `used_names`.
 pub(super) fn apply(
     request: &KeyChange,
     principal: &Principal,
@@ -61,11 +62,13 @@ pub(super) fn apply(
 ) -> Result<(Vec<ResourceSource>, Option<AddedKey>), ApiError> {
     let editor =
         Editor { principal, resources, snapshot, target: Target::find(request, principal, snapshot)? };
+    // `manifest` is the Consumer's stored manifest in editable form. It is `None` if that is missing or invalid.
     let stored = editor.stored(&editor.target.name);
     let valid = stored.filter(|stored| stored.is_valid());
     let manifest = valid.and_then(|stored| ConsumerManifest::read(stored.written.as_deref()?));
 
-    // A key from a file or from Kubernetes is revoked without changing its Consumer.
+    // A Consumer from a file or from Kubernetes cannot be edited here. To remove one of its keys, it is enough to write
+    // the revocation, which is a Secret.
     let revocation = request.remove.as_ref().and_then(|name| editor.revocation(name, manifest.as_ref()));
     let is_editable = manifest.is_some() && stored.is_some_and(|stored| stored.entry.source == Source::Api);
     let only_removes = request.add.is_none() && request.end.is_none();
@@ -76,7 +79,8 @@ pub(super) fn apply(
         return Ok((vec![secret], None));
     }
 
-    // Only an admin may edit a stored Consumer that has not compiled. Adding a key creates a missing Consumer.
+    // `target.existing` is `None` for a stored Consumer that is not in the compiled snapshot, and only an admin may
+    // edit such a Consumer. Adding a key creates a missing Consumer.
     let mut manifest = match (manifest, stored) {
         (Some(manifest), _) if editor.is_admin() || editor.target.existing.is_some() => manifest,
         (_, Some(_)) => return Err(ApiError::unprocessable("the stored Consumer is invalid")),
@@ -144,9 +148,8 @@ impl Editor<'_> {
         self.principal.is_user(user.or(creator))
     }
 
-    /// The deletion record for a created key, if one is needed. Owners may add a key again that they deleted
-    /// themselves, unless somebody else had ended it. Without self-service, only admins can add keys, so no record is
-    /// needed.
+    /// The deletion record for a created key. None is needed in two cases: without self-service, because only admins
+    /// can then add keys, and if owners delete their own key, unless somebody else had ended it.
     fn deletion_record(&self, manifest: &ConsumerManifest, name: &str) -> Option<ResourceSource> {
         let is_ended = manifest.origins.get(name).is_some_and(|origin| origin.is_ended);
         if !manifest.created.contains(name)
@@ -298,10 +301,11 @@ impl Editor<'_> {
     /// Restricts a key that a non-admin adds, so that it gives no more access than its creator has, and expires no
     /// later than `old_end`, the expiry of the key that it replaces.
     fn restrict(&self, key: &mut Value, old_end: Option<Timestamp>) -> Result<(), ApiError> {
+        // A person's key also has a maximum lifetime. A service key is bounded only by the key that it replaces.
         if self.target.user.is_some() {
             let mut max = self.principal.max_expiry(self.snapshot).min(old_end.unwrap_or(Timestamp::MAX));
-            // Keys stop working when their Consumer's user has not signed in for `confirmWithin`. The caller is not
-            // that user, so this key gets the same period as a fixed expiry.
+            // Keys stop working when their Consumer's user has not signed in for `confirmWithin`. If `is_personal` is
+            // set, the caller is not that user and their sign-ins do not count, so the key expires after that period.
             let confirm_within = self.snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.confirm_within);
             if let Some(period) = confirm_within
                 && self.origin().is_personal
@@ -317,6 +321,7 @@ impl Editor<'_> {
         let own = own_consumer(self.principal, self.snapshot).filter(|own| *own != self.target.name);
         let own = own
             .and_then(|own| self.stored(&own))
+            // `good` is the last valid version, which stays active while the latest (`written`) is invalid.
             .and_then(|stored| stored.good.as_ref().or(stored.written.as_ref()));
         match own {
             Some(own) => inheritance::apply(own, key, &self.target.name.namespace),

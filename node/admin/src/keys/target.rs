@@ -76,12 +76,14 @@ impl Target {
         if is_own { Ok(target) } else { target.within_scope(request, principal, snapshot) }
     }
 
+    /// The Consumer with this name, which may not exist. The fields for a new Consumer are left empty.
     fn named(name: ResourceName, snapshot: &Snapshot) -> Self {
         let existing = snapshot.consumers.by_name(&name.to_string()).cloned();
         Self { name, existing, organization: None, team: None, user: None }
     }
 
-    /// Checks a change to somebody else's Consumer by a caller who is not an admin. The error does not depend on
+    /// Checks a change by a caller who is not an admin to a Consumer other than their personal one, and returns the
+    /// final target. For a team's service Consumer, its name gets the team's prefix. The error does not depend on
     /// whether a Consumer outside the caller's scope exists.
     fn within_scope(
         self,
@@ -134,7 +136,8 @@ impl Target {
     }
 }
 
-/// The name of the Consumer that the caller's own model requests are booked to.
+/// The name of the Consumer that the caller's own model requests are booked to: the one whose `jwt` names them, or else
+/// a name derived from their user. `None` if the caller has neither.
 pub(super) fn own_consumer(principal: &Principal, snapshot: &Snapshot) -> Option<ResourceName> {
     let bound = bound_consumer(principal, snapshot).map(|consumer| consumer.name.clone());
     bound.or_else(|| {
@@ -142,7 +145,8 @@ pub(super) fn own_consumer(principal: &Principal, snapshot: &Snapshot) -> Option
     })
 }
 
-/// The Consumer whose `jwt` names the caller. A token that an admin has created has no subject, so its user decides.
+/// The Consumer whose `jwt` names the caller, unless it belongs to a tenant. A person is matched by the subject of
+/// their sign-in. A token that an admin has created has no subject, so it is matched by its user.
 fn bound_consumer<'s>(principal: &Principal, snapshot: &'s Snapshot) -> Option<&'s Arc<Consumer>> {
     let consumers = &snapshot.consumers;
     let issuer = &snapshot.sign_in.as_ref()?.issuer;
