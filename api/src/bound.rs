@@ -247,7 +247,7 @@ fn bound_with(
         tools::limit_calls(&mut bound.hosted, max);
     }
     if endpoint == Endpoint::SystemOne {
-        // A System One response is little more than the question names from the request.
+        // The response of `/typesafe/v1/systemone` is little more than the question names from the request.
         bound.uncapped_output += length(body);
     }
     if endpoint == Endpoint::Compact {
@@ -257,7 +257,8 @@ fn bound_with(
     Bound { input, choices: bound.choices.max(1).saturating_mul(prompts), ..bound }
 }
 
-/// Consumes a top-level field, and returns its text tokens. Its other costs are recorded in `counter.found`.
+/// Consumes a top-level field, and returns its text tokens. Its other costs are recorded in `counter.found`, which is
+/// the [`Bound`] so far. `max_tokens` returns the request's output cap, for extra model calls that a field enables.
 fn field_cost(
     name: &str,
     value: &mut JsonCursor<'_>,
@@ -330,6 +331,7 @@ fn repeated_titles(mut input: JsonCursor<'_>, title: u64, depth: usize) -> u64 {
         }
         Some(b'{') if depth > 0 => {
             let title = title.max(title_bytes(input));
+            // `content` is one text or an array of texts, so one more level is enough.
             input.member("content").map_or(0, |content| repeated_titles(content, title, 1))
         }
         _ => title,

@@ -1,8 +1,9 @@
 //! Edits top-level fields of a JSON body without copying the rest.
 //!
 //! ```text
-//! {"model":"a","messages":[ … 2 MB … ],"stream":true}
-//!  ───────▶ set model ─ kept as a slice ────────────▶ append stream_options
+//! before:  {"model":"a","messages":[ … 2 MB … ],"stream":true}
+//! after:   {"model":"b","messages":[ … 2 MB … ],"stream":true,"stream_options":{…}}
+//!                   new└──── a slice of the original body ──┘└─────── new ───────┘
 //! ```
 //!
 //! Unedited fields keep their order, whitespace and number formatting. A body without edits is returned as the same
@@ -99,6 +100,7 @@ struct Position {
 }
 
 impl Draft {
+    /// Starts a draft without edits. The body is not scanned yet.
     pub(crate) fn read(body: Bytes) -> Self {
         Self { body, index: OnceCell::new(), changes: Vec::new(), addition: None }
     }

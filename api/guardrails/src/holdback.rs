@@ -1,7 +1,7 @@
 //! Scans a text that arrives in chunks. It holds back only the end that may still become part of a finding.
 //!
 //! A *finding* is a range of the text that a guardrail's rule matched, such as an e-mail address. The scanner's
-//! `prefixes` DFA tells whether a text is the start of a possible match.
+//! `prefixes` DFA tells whether a text is the start of a possible match, called a *candidate*.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::detect::CONTEXT_BYTES;
 use crate::escapes;
 use crate::scanner::{Finding, Scanner};
 
-/// A longer run that could still become a finding is decided as if the text ended there.
+/// The max size of the held text. Above it, the held text is scanned and released as if no more were coming.
 const MAX_HELD_BYTES: usize = 64 << 10;
 
 /// Scans one chunked text with one scanner. Offsets count bytes of `buffer`.
@@ -145,7 +145,8 @@ impl Holdback {
         self.findings.extend(self.scanner.scan_range(&self.buffer, from..self.decided, &mut self.resume));
         self.findings.sort_by_key(Finding::sort_key);
 
-        // A finding is released whole, together with the findings that it overlaps.
+        // A finding is never split. If one reaches past `end`, then `end` moves back to its start. That may split an
+        // earlier, overlapping finding, so the findings are visited from last to first.
         let mut end = self.decided;
         for finding in self.findings.iter().rev() {
             if finding.range.end > end {

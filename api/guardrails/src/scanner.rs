@@ -20,7 +20,7 @@ const CUSTOM_LABEL: &str = "REDACTED";
 const MAX_AUTOMATON_BYTES: usize = 32 << 20;
 /// How far an operator's pattern is tried after an escape. Without a bound, many escapes would take quadratic time.
 const CUSTOM_BYTES_AFTER_ESCAPE: usize = 1 << 10;
-/// Only a value up to this size is also read together with its member's name.
+/// [`Scanner::scan_named`] skips a JSON member whose text is longer than this.
 const MAX_NAMED_BYTES: usize = 4 << 10;
 
 /// What one rule looks for.
@@ -151,7 +151,8 @@ impl Scanner {
         self.scan_range(text, 0..text.len(), &mut Vec::new())
     }
 
-    /// The findings in a JSON member's value that need its name as context, as in `"phone": "5552671"`.
+    /// Scans the text `value` of a JSON member with the member's name as context, as in `"phone": "5552671"`. The
+    /// findings have offsets in `value`.
     pub fn scan_named(&self, name: &str, value: &str) -> Vec<Finding> {
         // A name helps to recognize numbers, such as phone numbers, so a value without digits is skipped.
         if value.len() > MAX_NAMED_BYTES
@@ -395,7 +396,8 @@ fn word_pattern(words: &[String]) -> Option<String> {
     Some(format!("(?i:{})", alternatives.join("|")))
 }
 
-/// Validates an expression, and makes its word boundaries ASCII, which an automaton can decide.
+/// Validates an operator's expression, and returns it with ASCII word boundaries, because a DFA cannot match Unicode
+/// ones.
 fn validate_pattern(rule: usize, pattern: &str) -> Result<String, InvalidRule> {
     let invalid =
         |reason: String| InvalidRule::Pattern { rule, text: pattern.chars().take(100).collect(), reason };

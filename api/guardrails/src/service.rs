@@ -12,7 +12,7 @@ use crate::scanner::Finding;
 const GENERIC_PATH: &str = "/beta/litellm_basic_guardrail_api";
 /// Separates the texts of a document.
 const SEPARATOR: &str = "\n\n";
-/// Documents are split between texts at this size.
+/// A text starts a new document if it would make the current one larger than this.
 const DOCUMENT_BYTES: usize = 20_000;
 const MAX_DOCUMENTS_PER_CALL: usize = 32;
 const MAX_LABEL_CHARS: usize = 32;
@@ -114,7 +114,7 @@ impl Protocol {
         base.strip_suffix(&api_path).unwrap_or(base).to_owned() + &api_path
     }
 
-    /// The size of the pieces in which a longer text is sent.
+    /// The size of the pieces into which the caller splits a longer text, before it calls [`Protocol::checks`].
     pub const fn piece_bytes(&self) -> usize {
         match self {
             // The service returns each text rewritten, so it must get whole texts.
@@ -174,6 +174,7 @@ impl Check<'_> {
                 body
             }
             Protocol::Presidio { language, entities, threshold } => {
+                // A call to Presidio has exactly one document.
                 let entities = if entities.is_empty() { None } else { Some(entities) };
                 json!({
                     "text": documents.collect::<String>(),

@@ -1,7 +1,8 @@
 //! One text of a stream: collects its fragments, tells which part is final, and rewrites the fragments of that part.
 //!
-//! Offsets count bytes from the start of the text. Tool arguments are JSON, and are scanned with their escapes decoded.
-//! A *raw* offset refers to the text as it was sent, before that decoding.
+//! Stored offsets count bytes from the start of the whole text. Offsets in arguments and results count from the start
+//! of the *pending* text, which is the part that is not final yet. Tool arguments are JSON, and are scanned with their
+//! escapes decoded. A *raw* offset refers to the text as it was sent, before that decoding.
 //!
 //! A *finding* is a range of the text that a guardrail's rule matched, such as an e-mail address. A *placeholder* is
 //! the text that masks a finding. Text is *decided* once more fragments cannot change its findings, and *final* once
@@ -154,8 +155,9 @@ impl StreamedText {
         self.findings.retain(|finding| finding.range.start >= self.start);
     }
 
-    /// Returns what replaces the oldest fragment that has not been taken back, once all of it is final. A replacement
-    /// goes into the fragment in which it starts.
+    /// Returns `fragment` with its replacements applied, or `None` if some of it is not final yet. The caller keeps the
+    /// fragments that it pushed, and passes them here in the same order. A replacement that spans fragments goes into
+    /// the first of them.
     pub fn take(&mut self, fragment: &str) -> Option<String> {
         let start = self.taken;
         let end = self.taken + fragment.len();

@@ -1,6 +1,7 @@
 //! Decodes the escapes of JSON that arrives in fragments, and maps replacements in the decoded text back to the JSON.
 //!
-//! A *raw* offset refers to the JSON as it was sent. Other offsets refer to the decoded text that is still pending.
+//! A *raw* offset refers to the JSON as it was sent. Other offsets refer to the *pending* text: the decoded text that
+//! the caller still holds, and has not passed to `discard`.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -94,7 +95,8 @@ impl Unescaper {
         let is_outside = |at: usize| self.origins[at].place == Place::Outside;
         let is_number = |at: usize| is_outside(at) && pending.as_bytes()[at].is_ascii_digit();
 
-        // Words outside of strings show that the text is not JSON after all, so the range is replaced as a whole.
+        // The range is replaced as plain text if it has something other than digits outside of strings, and either the
+        // text was only presumed to be JSON, or the range touches no string at all.
         let has_text_outside = range.clone().any(|at| is_outside(at) && !is_number(at));
         if has_text_outside && (self.is_presumed || range.clone().all(is_outside)) {
             return vec![Replacement { range: self.raw_range(range), text: text.to_owned() }];

@@ -19,7 +19,7 @@ pub(super) const MAX_DEPTH: usize = 32;
 pub(super) enum PromptLevel {
     /// A string, or an array of strings or messages.
     Messages,
-    /// A message or a content part.
+    /// One item without template tokens of its own: a message, a content part, or the `text` of a part.
     Message,
     /// The content of a message: a string or an array of parts.
     Content,
@@ -31,7 +31,8 @@ struct Part<'a> {
     kind: Cow<'a, str>,
     /// The first member that may hold or reference a file.
     file: Option<JsonCursor<'a>>,
-    /// The part itself, if it has more such members.
+    /// A cursor at the start of the whole part. It is set only if the part has several such members, so that
+    /// `sum_files` can visit them all.
     with_more_files: Option<JsonCursor<'a>>,
     detail: Option<Cow<'a, str>>,
     has_id: bool,
@@ -142,7 +143,7 @@ impl Part<'_> {
 
     /// Records the files and references of the part, and returns the tokens of those members that are text.
     fn cost(self, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
-        // OpenAI loads an item from its store if the request has only the ID.
+        // OpenAI loads an item from its store if the request has only the ID. `kind` is empty if there is no `type`.
         let is_stored = self.has_id && !self.has_content && matches!(&*self.kind, "" | "reasoning");
         match classes::content_type(&self.kind) {
             Some(ContentClass::Image) => {

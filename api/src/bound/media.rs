@@ -35,9 +35,9 @@ pub struct AudioLength {
 pub(crate) struct MediaRequest {
     /// Bytes of text.
     pub(crate) text_bytes: u64,
-    /// Bytes of input audio.
+    /// Bytes of input audio, including voice samples. The audio tokens are derived from this.
     pub(crate) audio_bytes: u64,
-    /// The duration of the audio files.
+    /// The duration of the audio files, without voice samples. It becomes [`Bound::audio`].
     pub(crate) audio: AudioLength,
     /// The number of input images.
     pub(crate) images: u64,
@@ -187,7 +187,8 @@ impl MediaRequest {
     }
 }
 
-/// The decoded bytes of all strings in a valid value, except names. `None` if one has an unpaired surrogate.
+/// The decoded size of all strings in a valid JSON value, not counting member names. A missing value has size 0.
+/// Returns `None` if a string has an unpaired surrogate.
 fn text_bytes(json: Option<&[u8]>) -> Option<u64> {
     let mut rest = std::str::from_utf8(json.unwrap_or_default()).ok()?;
     let mut sum = 0;

@@ -237,7 +237,7 @@ impl<'a> Fields<'a> {
         self.ignore(names);
     }
 
-    /// Drops and reports this whole object, whose type is `kind`.
+    /// Drops this whole object. It is reported to the client under its path, followed by its type `kind`.
     pub(super) fn drop_as(self, kind: &str) {
         self.dropped.borrow_mut().hint(self.path_of(kind));
     }
@@ -385,7 +385,7 @@ struct Object {
 fn type_error<'a, T: Deserialize<'a>>(value: &'a str, path: &JsonPath) -> Untranslatable {
     match serde_json::from_str::<T>(abridged(value)) {
         Err(error) => parse_error(&error, path),
-        // The type is right, so the object was refused for its number of members.
+        // `Slice::members` also returns `None` for a valid object that has too many members to index.
         Ok(_) => Untranslatable::at(path.to_string(), format!("`{path}` has too many fields.")),
     }
 }

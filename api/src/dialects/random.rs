@@ -210,6 +210,7 @@ fn tool_choice(
     match wire_format {
         _ if !has_tools => (None, None),
         WireFormat::Chat | WireFormat::Responses => (rng.maybe(|_| choice), rng.maybe(SeededRng::coin)),
+        // Anthropic can only disable parallel calls, and does so inside the tool choice.
         WireFormat::Anthropic => (Some(choice), rng.maybe(|_| false)),
         WireFormat::Gemini | WireFormat::Converse => (rng.maybe(|_| choice), None),
         WireFormat::Cohere => (rng.maybe(|rng| rng.pick(&[ToolChoice::Required, ToolChoice::None])), None),
@@ -299,7 +300,8 @@ fn format(rng: &mut SeededRng, wire_format: WireFormat) -> OutputFormat {
             strict: Some(false),
         }),
         WireFormat::Anthropic | WireFormat::Gemini | WireFormat::Cohere => {
-            // Neither generated schema is closed.
+            // These formats have no `strict` field. Their decoders set it to whether the schema meets OpenAI's rules
+            // for strict mode, which no schema from `rng.json()` does.
             OutputFormat::JsonSchema(JsonSchema {
                 name: None,
                 description: None,

@@ -44,7 +44,7 @@ const MIN_RESPONSES_OUTPUT_TOKENS: u64 = 16;
 enum IdFormat {
     /// Letters, digits, `_` and `-`.
     Plain { max_len: usize },
-    /// Any characters.
+    /// Any characters. Only the length is limited.
     Short { max_len: usize },
     /// Exactly this many letters and digits.
     Exactly(usize),
@@ -69,7 +69,8 @@ pub(super) fn adapt(
     let max_len = if wire == Wire::Messages { 2 * MAX_TOOL_NAME_BYTES } else { MAX_TOOL_NAME_BYTES };
     rename_tools(request, max_len);
 
-    // Claude Code's billing line would invalidate the prompt cache.
+    // Claude Code starts its system prompt with a billing line that changes with each request. That would invalidate
+    // the prompt cache.
     billing_line::remove_from_turns(&mut request.turns);
     // Only Gemini accepts images in assistant turns.
     image_history::relocate_images(&mut request.turns, wire, model);
@@ -101,6 +102,7 @@ pub(super) fn adapt(
     if wire == Wire::Converse {
         adapt_tools_to_converse(request, model);
     }
+    // A prefill is a final assistant message, which the model is meant to continue.
     if matches!(wire, Wire::Messages | Wire::Converse) && rejects_prefill(model) {
         add_continue_turn(&mut request.turns);
     }

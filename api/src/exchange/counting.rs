@@ -95,7 +95,8 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
             count_field: "inputTokens",
             write: |tokens| json!({"inputTokens": tokens}),
         }),
-        // The provider adds the envelope, because it must edit the inner request first.
+        // Bedrock expects the inner request in base64. The code in `providers` still has to edit that request, so the
+        // wrapping is done there, not in `wrap_chat`.
         Wire::CountInvoke => Some(&Envelope {
             inner: Wire::Messages,
             unwrap_chat: Bytes::clone,
@@ -117,7 +118,8 @@ impl Envelope {
     }
 }
 
-/// Selects the counting API of an OpenAI backend: `input_tokens` for OpenAI's models, otherwise vLLM's `tokenize`.
+/// Corrects `wire`, a backend's default counting format, for the model. An OpenAI-compatible backend defaults to vLLM's
+/// `tokenize`, but OpenAI's own models use `input_tokens`. Other formats are returned unchanged.
 pub(super) fn openai_wire(wire: Wire, model: &str) -> Wire {
     if wire == Wire::Tokenize && tokenizer::is_openai_model(model) { Wire::InputTokens } else { wire }
 }

@@ -2,6 +2,9 @@
 //!
 //! Changes apply in this order: translation, the upstream's model name, the operator's edits, the settings that the
 //! model needs, and finally the fields that metering and budgets need, so that no edit can undo them.
+//!
+//! A request is *translated* if the client's and the upstream's formats differ. It is *adapted* if the client used
+//! Bedrock's Converse API, and the gateway has already converted the body to the format of one of its own endpoints.
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -149,14 +152,14 @@ pub fn prepare(
     let peek = &*upstream_peek;
     let fields = LazyCell::new(|| target.chat_fields()); // A request that is forwarded unchanged needs none.
 
-    // Messages and Converse need an output cap, which a client of another API may not have set. `is_adapted` means that
-    // the client used Bedrock's Converse API, and that the gateway has already converted the body.
+    // Messages and Converse need an output cap, which a client of another API may not have set.
     let needs_cap = (translated || peek.is_adapted) && matches!(wire, Wire::Messages | Wire::Converse);
     let default_cap = (needs_cap && peek.output_cap.is_none())
         .then(|| default_max_tokens(target.model, target.model_max_output, target.output_cap));
 
-    // Either an encoder writes a new body, or the client's body is edited. A body converted from Converse may have chat
-    // fields that only the gateway knows, so it is encoded again even for a chat upstream.
+    // Either an encoder writes a new body, or the client's body is edited. An adapted body may have chat fields that
+    // only the gateway knows, so it is encoded again even for a chat upstream. Gemini's token count is always rebuilt,
+    // because Google's two APIs wrap it differently. `retained` and `encoding` are kept for writing the response.
     let is_encoded = translated || (peek.is_adapted && wire == Wire::ChatCompletions);
     let (mut draft, mut retained, encoding) = if is_encoded || wire == Wire::CountContents {
         let encoded = encode_body(client, wire, body, peek, target);
@@ -177,6 +180,7 @@ pub fn prepare(
 
     let forwarded_headers = if translated { None } else { Some(client_headers) };
     let address = Address { client: forwarded_headers, ..target.address(wire, peek) };
+    // This applies the provider's deviations from the wire format.
     (provider.body)(&mut draft, &address);
     // Token counting requests accept no generation settings, so the edits do not apply to them.
     if !endpoint.only_counts() {
@@ -431,7 +435,8 @@ pub(super) fn translate(
 ) -> Option<Result<(Bytes, Retained), Untranslatable>> {
     let from = dialects::codec(client)?;
     let to = dialects::codec(wire)?;
-    // The gateway itself reads a request that it converted from Converse.
+    // A Converse request is only being adapted here. The gateway will decode the result again, so the fields are chosen
+    // to keep all thinking and signatures.
     let fields = if client == Wire::Converse {
         ChatFields::for_gateway(target.chat_fields())
     } else {
@@ -444,6 +449,7 @@ pub(super) fn translate(
         let hints = dropped_hints::requested(&request);
         adapt(&mut request, wire, target.schema, target.model)?;
         if client == Wire::Messages && peek.stream {
+            // Anthropic's first event reports the input tokens, so an estimate is kept in case the upstream's does not.
             request.retained.input_tokens = rough_input_tokens(&request);
         }
         let extensions = extensions::supported(&request.extensions, wire, &mut request.retained.dropped)?;

@@ -35,7 +35,7 @@ use crate::wire::Wire;
 /// The max size of an unstreamed response that is buffered for parsing.
 const MAX_BUFFERED_BYTES: usize = 64 * 1024 * 1024;
 
-/// Everything needed to process the response to one `UpstreamRequest`. Cheap to clone.
+/// Everything needed to process the response to one `UpstreamRequest`. Cheap to clone. A `Wire` is an API's format.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct ResponseContext {
@@ -62,8 +62,8 @@ pub struct ResponseContext {
     gathers: bool,
     /// A stream was requested from the upstream.
     wants_stream: bool,
-    /// The body is buffered and parsed even if it needs no translation here. It is converted for a Converse client
-    /// later, when failover is no longer possible, so an unreadable body must be detected now.
+    /// The client uses Converse, so the body must be buffered and parsed even if it needs no translation here. It is
+    /// converted later, when failover is no longer possible, so an unreadable body must be detected now.
     is_validated: bool,
 }
 
@@ -156,7 +156,7 @@ impl ResponseContext {
         Self { input_tokens: count.and_then(|count| count.parse().ok()), ..self }
     }
 
-    /// Sets whether the upstream streams, and the client's stream format.
+    /// Copies from `peek` whether the upstream streams, the client's stream format, and whether it uses Converse.
     pub(super) fn with_framing(self, peek: &Peek) -> Self {
         Self { as_list: peek.as_list, wants_stream: peek.stream, is_validated: peek.is_adapted, ..self }
     }
@@ -184,7 +184,7 @@ impl ResponseContext {
         self.with_time(now_s())
     }
 
-    /// Makes the item IDs of a translated response name the node that keeps the items. Call it after `with_id`.
+    /// Puts `node` into the IDs of translated Responses items, so that they can be found later. Call after `with_id`.
     #[must_use]
     pub fn with_node(mut self, node: u64) -> Self {
         if self.client == Wire::Responses && self.upstream != self.client {
@@ -199,7 +199,7 @@ impl ResponseContext {
         Self { id: id.to_owned(), ..self }
     }
 
-    /// A finished processor for a response that the gateway built itself.
+    /// A processor that only reports `stats`, for a response that the gateway built itself. It accepts no body.
     pub(super) fn local_response(&self, stats: ResponseStats) -> ResponseProcessor {
         let body = BodyState::Collect(BodyBuffer::with_limit(0));
         ResponseProcessor { context: self.clone(), frames: None, list: None, body, stats, finished: true }
@@ -289,12 +289,12 @@ impl ResponseContext {
     }
 }
 
-/// Meters a stored response of the Responses API. One that ended without usage counts as incomplete.
+/// Like [`whole_response_stats`], for a stored response of the Responses API. `None` if it has no response ID.
 pub fn stored_response_stats(body: &Bytes) -> Option<ResponseStats> {
     whole_response_stats(Endpoint::Responses, body).filter(|stats| stats.response_id.is_some())
 }
 
-/// Reads the usage of a response that was not streamed, such as one of a batch.
+/// Reads the usage of an unstreamed response, such as one of a batch. Without usage, it counts as incomplete.
 pub fn whole_response_stats(endpoint: Endpoint, body: &Bytes) -> Option<ResponseStats> {
     let mut processor = ResponseContext::new(Wire::of(endpoint), Wire::of(endpoint), false).begin(false);
     processor.feed(body.clone(), &mut Vec::new()).and_then(|()| processor.finish(&mut Vec::new())).ok()?;
@@ -365,7 +365,7 @@ impl ResponseProcessor {
         &self.stats
     }
 
-    /// Ends the response with the events from `write`, unless it has already ended.
+    /// Writes the events from `write`, unless the response has already ended. Closes the JSON array in either case.
     fn end_early(&mut self, out: &mut Vec<Bytes>, write: impl FnOnce(&mut Self, &mut Vec<Bytes>)) {
         let is_open = !(self.finished || self.stats.complete || self.stats.failed);
         self.finished = true;

@@ -133,8 +133,8 @@ impl TranslatedStream {
             if event.data.is_empty() {
                 continue;
             }
-            // Billing details that the decoded events do not carry, such as searches and audio tokens, are read from
-            // the upstream's own event.
+            // The decoded events lack some billing details, so these are read from the upstream's own event: searches,
+            // audio and image tokens, and the rest of the usage, such as the service tier.
             searches::record(self.upstream, &event.data, &mut stats.searches);
             modalities::record(self.upstream, &event.data, &mut stats.modalities);
             usage_reader::record_if_present(self.upstream, &event.data, stats);
@@ -146,7 +146,8 @@ impl TranslatedStream {
                 if let Event::Started { id, model, usage, .. } = &mut event {
                     set_if_empty(id, &self.id);
                     set_if_empty(model, &self.model);
-                    // Clients that display context usage read it from the first event.
+                    // Clients that display context usage read it from the first event. If the upstream reports none
+                    // there, the gateway's estimate of the input is sent. It is not metered.
                     let input = self.retained.input_tokens;
                     usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
                 }
@@ -164,7 +165,7 @@ impl TranslatedStream {
                 }
                 self.encoder.encode(&event, text);
             }
-            // Only upstream events that carried output are counted.
+            // An upstream event counts as output if `record_event` added to `output_bytes` for it.
             stats.output_events += u64::from(stats.output_bytes > before);
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! Parses server-sent events (WHATWG HTML standard, section 9.2.6, "Interpreting an event stream").
 //!
+//! A *block* is the lines of one event, up to and including its blank line.
+//!
 //! Chunks can end anywhere. An event within one chunk is parsed in place, and an event that spans chunks is copied, up
 //! to a limit. A comment line at the start of a block is returned on its own, so that heartbeats are not delayed until
 //! the next event.
@@ -18,8 +20,8 @@ pub(crate) const EVENT_LIMIT_BYTES: usize = 64 * 1024 * 1024;
 /// Buffer capacity retained between events, so that one large event does not hold memory for the rest of the stream.
 const RETAINED_CAPACITY_BYTES: usize = 16 * 1024;
 
-/// One block of the stream. Blocks without data, such as comments, are also returned, so that the caller knows where
-/// each block ends.
+/// A parsed [`Block`]. Blocks without data, such as comments, are also returned, so that the caller knows where each
+/// block ends.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Event<'a> {
     /// The `event` field, if one was given and is UTF-8.
@@ -44,7 +46,7 @@ impl<'a> Block<'a> {
     }
 }
 
-/// Parses one block.
+/// Parses one block whose position in the stream is unknown, so a byte order mark is accepted.
 pub fn parse(raw: &[u8]) -> Event<'_> {
     block(raw, true)
 }
@@ -76,7 +78,7 @@ pub struct Splitter {
     scan: Scan,
     /// The start of an incomplete event.
     pending: Vec<u8>,
-    /// `pending` has been returned and must be cleared.
+    /// `pending` was completed and returned as a block. The caller borrows it, so only the next call clears it.
     consumed: bool,
     /// A block has been returned.
     has_started: bool,

@@ -1,4 +1,7 @@
 //! Bounds the memory that parsing a body takes, before it is parsed. `linear_test` checks these numbers.
+//!
+//! The bound has three parts. *Structure* is a fixed cost for each object, member and array element. *Content* is the
+//! strings with prompts and files, which are copied about three times. All other text may be copied more often.
 
 use crate::scan;
 
@@ -6,7 +9,8 @@ use crate::scan;
 const FIXED_BYTES: usize = 48 * 1024;
 /// An object takes a B-tree node of 632 bytes in a `Value`, and a message takes a list of parts.
 const OBJECT_BYTES: usize = 768;
-/// An element can become a part, in a list that takes three times its size while it doubles.
+/// An array element can become a message part in a `Vec`. While a `Vec` doubles, its old and new buffers together take
+/// three times its size.
 const ELEMENT_BYTES: usize = 1_024;
 /// The cost of each member of an object after the first.
 const MEMBER_BYTES: usize = 256;
@@ -16,11 +20,13 @@ const CONTENT: [&str; 16] = [
     "content", "text", "data", "url", "image_url", "file_data", "bytes", "input", "output", "arguments", "system",
     "instructions", "thinking", "signature", "thoughtSignature", "encrypted_content",
 ];
-/// The top-level members with a conversation. Others can hold schemas, whose members have any names.
+/// The top-level members that hold a conversation. Any other may hold a JSON schema, in which a property can be named
+/// like one of [`CONTENT`] without being content.
 #[rustfmt::skip]
 const CONVERSATION: [&str; 8] =
     ["messages", "input", "contents", "system", "instructions", "systemInstruction", "params", "result"];
-/// Other text may be a name that is indexed, or a schema that is rewritten and compared.
+/// The number of copies that is assumed for text other than content. It may be a name that is indexed, or a schema that
+/// is rewritten and compared.
 const OTHER_COPIES: usize = 10;
 
 /// An upper bound on the heap bytes, besides `body` itself, that it takes at the peak to translate `body`, or to parse
@@ -35,8 +41,8 @@ pub fn forwarded_message_bytes(body: &[u8]) -> usize {
     estimate(body, Some(b"arguments"))
 }
 
-/// Estimates the peak memory in one pass. A second-level member that is named `opaque` is not parsed, so its whole
-/// value counts as content.
+/// Estimates the peak memory in one pass. `opaque` is the name of a second-level member that will not be parsed, so
+/// that its whole value counts as content.
 fn estimate(body: &[u8], opaque: Option<&[u8]>) -> usize {
     let mut estimator = Estimator {
         body,
@@ -75,7 +81,7 @@ struct Estimator<'a> {
     array_bits: u128,
     /// Whether the last member name was one of [`CONTENT`], outside of a schema.
     is_in_content: bool,
-    /// The depth of the member that is being read, if it may hold schemas.
+    /// The depth of the enclosing member that may hold schemas, if there is one. Nothing deeper counts as content.
     schema_depth: Option<usize>,
 }
 
@@ -116,7 +122,8 @@ impl Estimator<'_> {
         let may_be_schema = if self.depth == 1 {
             !is_one_of(&CONVERSATION)
         } else {
-            // An item of a conversation can add tools, and an escape can disguise that name.
+            // Within a conversation, only `tools` holds schemas. Names are not unescaped here, so one with an escape
+            // might be `tools` too.
             name == b"tools" || name.contains(&b'\\')
         };
         self.schema_depth = may_be_schema.then_some(self.depth);
@@ -153,7 +160,8 @@ impl Estimator<'_> {
         // Content exists in up to three copies (see `CONTENT`), and a quarter of its size is added on top.
         let content_copies = 3 * self.content_bytes + self.content_bytes / 4;
         let other_copies = OTHER_COPIES * (self.body.len() - self.content_bytes);
-        // JSON that becomes a string, such as the arguments of a tool call, has each escape escaped again.
+        // JSON that becomes a string, such as the arguments of a tool call, has each escape escaped again. The bound
+        // allows 6 more bytes per backslash for that.
         let escapes = memchr::memchr_iter(b'\\', self.body).count();
         self.structure_bytes.saturating_add(content_copies + other_copies + 6 * escapes)
     }

@@ -102,6 +102,7 @@ impl Naming {
         let after = |text: &str, separator: &str| {
             Some(text.strip_prefix(&self.server)?.strip_prefix(separator)?.to_owned())
         };
+        // Only tool and prompt names can be without a prefix. Task IDs and URIs always have the server's name.
         let name = |text: &String| if self.is_prefixed { after(text, SEPARATOR) } else { Some(text.clone()) };
         match subject {
             Subject::Tool(text) => name(text).map(Subject::Tool),
@@ -180,7 +181,7 @@ impl Naming {
         }
     }
 
-    /// Splits the ID of a client's response into the server index and the server's request ID.
+    /// Undoes `client_id`: splits the ID of a client's response into the server index and the server's request ID.
     pub fn server_id(id: &RawValue) -> Option<(usize, Box<RawValue>)> {
         let text: String = serde_json::from_str(id.get()).ok()?;
         let (index, id) = text.split_once(':')?;
@@ -210,7 +211,7 @@ impl Naming {
         }
     }
 
-    /// Rewrites the names and URIs in a result. Task IDs are left to the caller.
+    /// Rewrites the names and URIs in a result. Task IDs are rewritten by the relay, with `client_task_id`.
     fn rewrite_result(&self, request_method: &str, result: &mut Fields) {
         if let Some(member) = list_member(request_method) {
             return result.edit_each(member, |entry| self.rewrite_entry(request_method, entry));

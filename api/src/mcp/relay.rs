@@ -23,7 +23,7 @@ pub const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
 /// The `_meta` key that identifies the subscription to which a notification belongs.
 pub const SUBSCRIPTION_META: &str = "io.modelcontextprotocol/subscriptionId";
 
-/// One server-sent event.
+/// One server-sent event, with the fields that MCP uses. Unlike `sse::Block`, it is parsed and owns its data.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Block {
     /// The event ID from which the stream can be resumed.
@@ -111,7 +111,8 @@ pub enum Outcome {
 /// Converts a server's task ID to the client's.
 pub type TaskIdMapper = Box<dyn Fn(&str) -> String + Send + Sync>;
 
-/// Rewrites one MCP server's stream for a client.
+/// Rewrites one MCP server's stream for a client. The caller may set `subscription`, `is_private` and `has_unique_ids`
+/// at the start. The other public fields report what the stream has carried so far.
 pub struct Relay {
     reader: Reader,
     naming: Naming,
@@ -208,7 +209,8 @@ impl Relay {
             return Some(data);
         }
 
-        // These two kinds of message carry the ID of a request from the server to the client.
+        // These two kinds of message carry the ID of a request from the server to the client. `rewrite_for_client`
+        // changes only their IDs and progress tokens, so it is skipped if those are already unique.
         let names_request =
             matches!(message.kind(), Kind::Request { .. }) || message.method() == "notifications/cancelled";
         let keeps_request_id = names_request && self.has_unique_ids;

@@ -1,7 +1,8 @@
 //! The formats of batches: where their requests are, when they have ended, and where their responses are. The fields
 //! are from the types of the `openai`, `anthropic` and `google-genai` packages.
 //!
-//! A member that appears twice is an error, because a provider might read the other one.
+//! In a client's request, a member that appears twice is an error, because a provider might read the other one.
+//! `nested` reads such requests. `member` reads a provider's responses, and does not check for duplicates.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -39,9 +40,10 @@ pub enum Input {
 pub enum Progress {
     /// It has not ended, so its cost may still grow.
     Running,
-    /// It has ended. These are the segments of the provider's URL path that returns one result per line.
+    /// It has ended, and its results must be downloaded, one per line. These are the segments of their URL path.
     Download(Vec<String>),
-    /// It has ended. These are the positions of its responses in the batch object, and none if it has no results.
+    /// It has ended. These are the byte ranges of its responses in the batch object. The list is empty if there are no
+    /// results.
     Inline(Vec<Range<usize>>),
 }
 
@@ -129,7 +131,8 @@ pub fn named_models(request: &[u8]) -> Result<Vec<String>, Malformed> {
     models.map(|model| text(Some(model), "model").map(Cow::into_owned)).collect()
 }
 
-/// Like [`json::members`], for one member, in any of its spellings, of an object that is already validated.
+/// The value of one member of a validated object, unless it is missing or null. `spellings` are alternative names for
+/// that member, not a path. Fails if the member appears twice.
 fn nested<'a>(object: &'a [u8], spellings: &[&str]) -> Result<Option<&'a [u8]>, Malformed> {
     let value = scan::unique_member(object, spellings).map_err(|_| json::given_twice(spellings[0]))?;
     Ok(value.filter(|value| *value != b"null"))

@@ -79,7 +79,7 @@ enum Author {
 
 /// An object or array that is being read.
 struct Level<'a> {
-    /// The name of the member that it is, or is an element of.
+    /// The name of the member whose value it is. For an element of an array, the array's name.
     key: Cow<'a, str>,
     is_array: bool,
     /// Whether a `type` member has been read.
@@ -89,13 +89,13 @@ struct Level<'a> {
 }
 
 /// Returns the fields of a provider's response or of one server-sent event, in order. Invalid JSON ends the search. The
-/// text is read once, whatever it repeats.
+/// search takes a single pass, even if members are duplicated.
 pub fn find(text: &[u8]) -> Vec<Field<'_>> {
     search(text, Author::Provider).unwrap_or_default()
 }
 
-/// Like [`find`], for a client's request, and without names and own IDs. It needs less memory than the body, because it
-/// refuses too many fields and too deep nesting.
+/// Like [`find`], for a client's request, which has no [`Role::Name`] or [`Role::Own`] fields. Fails if there are too
+/// many fields or the nesting is too deep, so that the search needs less memory than the body.
 pub fn find_in_request(body: &[u8]) -> Result<Vec<Field<'_>>, Malformed> {
     search(body, Author::Client)
 }
@@ -228,7 +228,7 @@ fn check_limits(body: &[u8], depth: usize, fields: usize) -> Result<(), Malforme
 
 /// Whether the object in the member `key` of `parent` is a user's own data.
 fn is_user_data(parent: &Level<'_>, key: &str) -> bool {
-    // The `parts` beside a function's `response` can name files.
+    // Of a function's result, only `response` is skipped, because the `parts` next to it can name files.
     let is_result = key == "response" && matches!(&*parent.key, "functionResponse" | "function_response");
     !parent.is_array && (is_result || USER_DATA.contains(&key))
 }
@@ -285,7 +285,7 @@ fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Optio
         }
         (parent, key) if REFERENCES.contains(&key) || (parent, key) == ("container", "id") => Role::Reference,
         (_, "encrypted_content") => Role::Reasoning,
-        // Translation turns these into Google's `fileUri`.
+        // These may be URLs of uploads at Google, which translation turns into a `fileUri`. `is_stored` checks that.
         (_, "url" | "image_url" | "file_url")
             if author == Author::Client && !string.starts_with(b"\"data:") =>
         {

@@ -21,9 +21,9 @@ pub struct Head {
     pub model: Option<String>,
     /// The form as received so far, to be forwarded.
     bytes: Vec<u8>,
-    /// The offset of the file name's first byte.
+    /// The offset in `bytes` of the file name's first byte.
     name_at: usize,
-    /// The end of the file's headers, if they have no content type.
+    /// The offset in `bytes` at which the file's headers end. Set only if they have no content type.
     missing_type_at: Option<usize>,
 }
 
@@ -32,7 +32,7 @@ pub struct HeadReader {
     /// The bytes that end a field's content: CRLF, `--` and the boundary.
     delimiter: String,
     received: Vec<u8>,
-    /// The offset of the current field.
+    /// The offset in `received` of the current field's boundary.
     part: usize,
     /// The end of the current field's headers, once they have arrived.
     headers_end: Option<usize>,
@@ -59,6 +59,8 @@ impl HeadReader {
     /// Adds a chunk. Returns the head, with all bytes so far, once the file's headers have arrived.
     pub fn push(&mut self, chunk: &[u8]) -> Result<Option<Head>, Malformed> {
         self.received.extend_from_slice(chunk);
+        // Matches alternate between the end of a field's headers and the end of its content. `headers_end` is set in
+        // between.
         while let Some(found) = self.search() {
             let Some(headers_end) = self.headers_end.take() else {
                 // The headers of a field have ended.
@@ -138,9 +140,10 @@ impl Head {
     }
 }
 
-/// Rewrites a file's headers so that they have one name, in `filename`, and returns them with that name's offset. .NET
-/// sends `filename*` too. A provider would prefer it, and so lose the prefix that `with_name_prefix` adds to mark the
-/// file's owner.
+/// Rewrites a file's headers so that its name is only in `filename`. Returns them with that name's offset.
+///
+/// Clients on .NET send `filename*` too. A provider would prefer it, and so lose the prefix that `with_name_prefix`
+/// adds to `filename` to mark the file's owner.
 fn with_plain_name(headers: &[u8]) -> Result<(Vec<u8>, usize), String> {
     let disposition::Disposition { name, file_name, .. } = disposition::read(headers)?;
     let file_name = file_name.ok_or("expected a `filename`, or a `filename*` in UTF-8")?;

@@ -111,6 +111,7 @@ impl StreamObserver for ChoicesObserver {
         stats.has_other_output |= chunk.choices.has_audio;
         let has_usage = chunk.has_usage();
 
+        // This only chooses what the client gets. `chunk.record` below adds a failure in the chunk to `stats`.
         let reports_failure = is_error_event || is_error_type(&chunk.object) || chunk.choices.has_failed();
         let is_usage_chunk = has_usage && chunk.choices.is_empty_list;
         let action = if chunk.error.is_set {
@@ -127,13 +128,14 @@ impl StreamObserver for ChoicesObserver {
 
         chunk.record(&event.data, stats);
         if has_usage {
+            // These read what the usage has besides its totals, such as audio tokens and the service tier.
             modalities::record(Wire::ChatCompletions, &event.data, &mut stats.modalities);
             usage_reader::record(Wire::ChatCompletions, &event.data, stats);
         }
         action
     }
 
-    /// Some servers omit `[DONE]`. It is supplied if all choices have finished.
+    /// Some servers omit `[DONE]`. It is supplied if all choices have finished. Events in this format have no name.
     fn missing_end(&self) -> Option<Bytes> {
         self.all_finished().then(|| encode_event("", DONE))
     }

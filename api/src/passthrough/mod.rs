@@ -1,7 +1,7 @@
 //! Meters responses that are forwarded without translation.
 //!
 //! ```text
-//! chunks ─▶ events ─▶ observer (usage, model, progress) ─▶ the same bytes, minus a usage chunk that the gateway added
+//! chunks ─▶ events ─▶ observer (usage, model, progress) ─▶ the same bytes, minus usage that only the gateway requested
 //! ```
 //!
 //! The output consists of slices of the input. Only complete events are forwarded: a client cannot use a partial event,
@@ -75,9 +75,10 @@ struct Typed<'a> {
 pub(crate) struct PassthroughStream {
     splitter: Splitter,
     observer: Box<dyn StreamObserver + Send>,
-    /// The start of an incomplete event.
+    /// The start of an incomplete event, as slices to forward. The splitter keeps its own copy for parsing.
     pending: Vec<Bytes>,
-    /// The action for the last event. It also applies to a trailing LF in the next chunk.
+    /// The action for the last event, which also applies to its final LF if that is in the next chunk. Once it is
+    /// `Fail`, it stays so.
     last_action: EventAction,
 }
 

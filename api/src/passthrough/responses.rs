@@ -46,6 +46,7 @@ impl StreamObserver for ResponsesObserver {
         };
         self.next_sequence = parsed.sequence_number.value.unwrap_or(self.next_sequence).saturating_add(1);
         stats.record_output(parsed.output_bytes());
+        // `has_other_output` describes the stream's first output, so it is not updated after that.
         if !stats.has_output() {
             stats.has_other_output = parsed.has_other_output();
         }
@@ -65,6 +66,7 @@ impl StreamObserver for ResponsesObserver {
             }
         }
 
+        // Keep a copy of the output, in case the gateway has to write the terminal event.
         match (&*parsed.r#type, parsed.delta, parsed.item) {
             ("response.output_text.delta", Some(delta), _) => self.output.push_text(delta),
             ("response.output_item.added", _, Some(item)) => self.output.begin(item),
@@ -189,7 +191,8 @@ impl Response<'_> {
         if self.error.is_set {
             stats.fail(|| ApiError::from_event(json));
         }
-        // Only a failure is recorded here, so the reason why a response is incomplete is not passed.
+        // `record_stop` records only failures. The `None` is the reason why a response is incomplete, which is not
+        // needed for that.
         stats.record_stop(stop_reason(&self.status, None));
         if let Some(usage) = &self.usage {
             stats.usage = Some(usage.usage());

@@ -2,7 +2,8 @@
 //!
 //! Each `pub(super)` function is a [`Check`] for one of the patterns. It receives a match, called a candidate, and
 //! returns the part of it that is personal data, if any. A *run* is a sequence of digits and separators. Its *words*
-//! are the parts between spaces, and its *groups* are the parts that have only digits.
+//! are the parts between spaces, and its *groups* are the parts that have only digits. A *label* is a word such as
+//! "phone" that says what a number is, and `Candidate::follows` looks for one shortly before the match.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
@@ -29,7 +30,7 @@ pub(super) const IPV4: &str = r"\b[0-9]{1,3}(?:\.[0-9]{1,3}){3,}\b";
 /// Three or more hexadecimal numbers between colons, such as `2001:db8::1`.
 pub(super) const IPV6: &str = r"\b[0-9A-Fa-f]{3,4}(?:::?[0-9A-Fa-f]{1,4}){2,}\b";
 
-/// The search for a card number's end tries this many spaces. A card number has at most five groups.
+/// A card number may end at one of this many first spaces of a run. That covers the longest, which has five groups.
 const MAX_CARD_WORDS: usize = 6;
 /// The max length of a card number: 19 digits and four separators. A non-breaking separator takes up to three bytes.
 const MAX_CARD_BYTES: usize = 32;

@@ -1,4 +1,6 @@
 //! Encodes a canonical request for an Anthropic upstream. `encode_message` handles the messages.
+//!
+//! In this file, a [`Budget`] is `max_tokens` and the thinking settings. It is unrelated to the gateway's budgets.
 
 use std::borrow::Cow;
 
@@ -168,8 +170,7 @@ pub(in crate::dialects) fn budget_and_sampling(
     Ok(fit_to_model(request, &encode_message::conversation(&request.turns)?, target))
 }
 
-/// Decides `max_tokens`, the thinking settings and the sampling parameters, within what the model accepts. A [`Budget`]
-/// here is the first two of these, and has nothing to do with the gateway's budgets.
+/// Decides `max_tokens`, the thinking settings and the sampling parameters, within what the model accepts.
 fn fit_to_model(
     request: &Request,
     conversation: &Conversation<'_>,
@@ -193,6 +194,8 @@ fn reasoning(request: &Request, conversation: &Conversation<'_>, model: &str) ->
     }
     let forced = !request.tools.is_empty()
         && matches!(request.tool_choice, Some(ToolChoice::Required | ToolChoice::Named(_)));
+    // A model thinks within a token budget (`Budget`), as much as it chooses (`Adaptive`), or either way (`Any`).
+    // `Always` is adaptive thinking that cannot be disabled. `Reasoning::default()` sends no thinking settings.
     match models::thinking_support(model) {
         ThinkingSupport::Budget if forced || conversation.continues_without_thinking() => {
             Reasoning::default()

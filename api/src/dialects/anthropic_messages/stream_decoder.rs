@@ -86,6 +86,7 @@ impl Decoder {
         if let Some(usage) = &message.usage {
             self.usage.update(usage);
         }
+        // Anthropic reports no creation time, and 0 stands for unknown.
         out.push(Event::Started {
             id: message.id.into_string(),
             model: message.model.into_string(),

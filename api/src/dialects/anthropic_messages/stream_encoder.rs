@@ -9,6 +9,9 @@
 //!                                                                                  message_stop
 //! ```
 //!
+//! In the diagram, the arguments of call 0 arrive in two pieces, `{"a":` and `1}`. Call 1 starts between them, so it is
+//! queued until call 0 is complete.
+//!
 //! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use serde::Serialize;
@@ -184,6 +187,7 @@ impl Encoder {
                     BlockWritten::ToolUse { id, name, input: ToolInput::Empty {}, caller: Caller::Direct };
                 self.open(OpenBlock::ToolCall, block, out);
             }
+            // The sequencer has ordered the events, so the arguments belong to the open block.
             Event::ToolCallArguments { index: _, text } => {
                 self.delta(Delta::InputJson { partial_json: text }, out);
             }

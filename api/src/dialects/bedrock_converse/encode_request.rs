@@ -291,6 +291,7 @@ fn tool_blocks(tool: &Tool, family: Family) -> impl Iterator<Item = WireTool<'_>
 fn additional(request: &Request, top_k: Option<u64>, family: Family) -> Additional<'static> {
     let effort = effort(&request.reasoning);
     match family {
+        // `Unknown` is a model ID that names no vendor. It may be Claude, so it gets Anthropic's fields.
         Family::Claude | Family::Unknown => Additional { top_k, ..Additional::default() },
         Family::Nova | Family::Nova2 => Additional {
             reasoning_config: if family == Family::Nova2 { effort.and_then(reasoning_config) } else { None },
@@ -305,6 +306,7 @@ fn additional(request: &Request, top_k: Option<u64>, family: Family) -> Addition
             });
             Additional { reasoning_effort, ..Additional::default() }
         }
+        // The ID names a vendor other than those above.
         Family::Other => Additional::default(),
     }
 }

@@ -1,4 +1,5 @@
-//! Encodes a ConverseStream as server-sent events, one for each frame.
+//! Encodes a ConverseStream as server-sent events. `exchange::adapter` then converts each event to a frame of Bedrock's
+//! binary stream.
 //!
 //! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
@@ -94,7 +95,8 @@ impl Encoder {
         }
     }
 
-    /// Writes a delta to the open block, after starting a new block if none of this kind is open.
+    /// Writes a delta to the open block, after opening a new block if none of this kind is open. Only a tool call's
+    /// block has a start event.
     fn delta(&mut self, kind: BlockKind, delta: &serde_json::Value, out: &mut Vec<u8>) {
         self.start(out);
         if self.open.is_some_and(|open| open.kind != kind) {

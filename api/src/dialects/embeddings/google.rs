@@ -79,7 +79,8 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
         with_optional(item, "content", Some(content))
     };
 
-    // `Labels` are a text's task type and title. A request always has at least one group of them.
+    // `Labels` are a text's task type and title. A group is the end index of a run of texts, and their shared labels.
+    // There is always a first group, and its labels are used below when there is only one thing to embed.
     let (_, first_labels) = &request.groups[0];
 
     // A request without texts has `messages` instead.
@@ -118,8 +119,8 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
 
 /// The `content` for a request's `messages`, which can mix text and images.
 fn messages_content(request: &Request) -> Result<Value, Untranslatable> {
-    // Only `to_sized_json` serializes the content's text fields as strings. `serde_json` would write byte arrays. The 0
-    // is the expected size, which is not known here.
+    // The content is written and parsed again, because `serde_json::to_value` would turn its `long_string` fields into
+    // arrays of bytes. The 0 is the expected size, which is not known here.
     let written = to_sized_json(&gemini::single_content(&request.messages)?, 0);
     Ok(serde_json::from_slice(&written).expect("the writer's output is JSON"))
 }

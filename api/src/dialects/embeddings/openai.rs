@@ -23,7 +23,8 @@ const MAX_INPUT_TYPE_BYTES: usize = 64;
 /// The title is repeated for each text too. This limit is on all copies together.
 const MAX_TITLE_BYTES: usize = 2 * 1024 * 1024;
 
-/// Decodes a client's request.
+/// Decodes a client's request. What to embed comes in one of three forms: `input` with objects that have their own
+/// labels, `input` with plain strings, or chat `messages` in place of `input`.
 pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
     fields.ignore(&["model"]);
@@ -58,6 +59,7 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
             if messages.is_empty() {
                 return Err(fields.missing("input"));
             }
+            // There are no texts, so one empty group holds the labels.
             groups.push((0, labels));
         }
     }
@@ -93,7 +95,8 @@ pub(crate) fn has_items(input: &str) -> bool {
     input.strip_prefix('[').unwrap_or(input).trim_start().starts_with('{')
 }
 
-/// The `input` of a request as objects with one text each, so that it can be split anywhere.
+/// Returns the request's `input` as a JSON list of objects with one text and its labels each. The caller can then
+/// divide that list among several upstream requests.
 pub(crate) fn single_items(body: &[u8]) -> Result<Vec<u8>, Untranslatable> {
     let request = decode_request(body)?;
     let items = request.labelled_texts().map(|(text, Labels { input_type, title })| {
@@ -158,7 +161,8 @@ pub(crate) fn encode_reply(reply: &Reply<'_>, encoding: Encoding, model: &str) -
         let comma = if index == 0 { "" } else { "," };
         push(&mut out, format_args!(r#"{comma}{{"object":"embedding","index":{index},"embedding":"#));
         match encoding {
-            // Google puts each number on its own line.
+            // `Unscaled` is floats that the gateway has not normalized. Whitespace is removed, because Google puts each
+            // number on its own line.
             Encoding::Floats | Encoding::Unscaled => out.extend(vector.get().split_ascii_whitespace()),
             Encoding::Base64 => push(&mut out, format_args!("\"{}\"", to_base64(vector)?)),
         }

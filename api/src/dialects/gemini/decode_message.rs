@@ -75,7 +75,8 @@ impl ContentDecoder {
             Some(_) | None => self.non_text(&mut part)?,
         };
         part.drop_hints(PART_HINTS);
-        // In a part without known content, an unknown field is the content.
+        // If no content was recognized, a leftover field is probably content of an unknown type. Dropping it would lose
+        // the whole part, so it is refused.
         let is_known = has_text || content.is_some();
         parts.push(content, path);
         if is_known { part.finish() } else { part.finish_strictly() }
@@ -169,6 +170,7 @@ impl ContentDecoder {
 #[derive(Default)]
 struct PartsBuilder {
     parts: Vec<Part>,
+    /// The text of the thoughts that no signature or other content has ended yet, and the path of the first.
     pending_thinking: Option<(String, JsonPath)>,
 }
 

@@ -54,7 +54,8 @@ pub(super) fn conversation<'a>(turns: &'a [Turn], model: &str) -> Result<Convers
             Role::Assistant => {
                 let parts = assistant(&turn.parts, signatures)?;
                 builder.push("model", parts);
-                // Some models reuse IDs in every turn, so a result belongs to the latest call with its ID.
+                // The map starts with the calls of all turns, but some models reuse IDs in every turn. This turn's
+                // calls are inserted again, so that the results that follow get their names.
                 builder.function_names.extend(function_names(std::slice::from_ref(turn)));
             }
         }
@@ -210,6 +211,7 @@ fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWrit
             awaits_call = call_follows(&parts[index + 1..]);
             // Google would reject another vendor's thinking, or treat it as the model's own.
             if let Some(signature) = signature.as_deref().and_then(signature::as_google) {
+                // No part has taken the previous signature, so it gets an empty part of its own.
                 if let Some(unplaced) = pending_signature {
                     encoded.push(PartWritten::signature(unplaced));
                 }
@@ -221,7 +223,8 @@ fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWrit
             }
         } else if let Some(mut next_part) = encode_part(part)? {
             let is_call_or_file = next_part.function_call.is_some() || next_part.inline_data.is_some();
-            // The signature goes on this part, unless it has no visible thinking and a later call will take it.
+            // This part takes the signature. The exception is the second rule above: text that lies between
+            // thinking without text and a tool call.
             if is_visible || is_call_or_file || !awaits_call {
                 next_part.thought_signature = pending_signature.take().map(Into::into);
             }

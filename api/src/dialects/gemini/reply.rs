@@ -123,12 +123,12 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
     writer::to_json(&response)
 }
 
-/// A signature that starts a response goes on the call that follows it, as at Google, because clients discard an empty
-/// first part.
+/// Encodes the blocks as parts. A signature normally gets a part of its own, with empty text. Clients discard such a
+/// part if it comes first, so in that case the signature moves to a tool call that directly follows, as at Google.
 fn encode_blocks(blocks: &[Block]) -> Vec<PartWritten<'_>> {
     let mut parts: Vec<PartWritten<'_>> = Vec::new();
     for mut part in blocks.iter().flat_map(encode_block) {
-        // A signature without thinking was encoded as a part with empty text.
+        // Whether the only part so far is such a signature.
         let is_alone = matches!(&parts[..], [first] if first.text.as_deref() == Some(""));
         if is_alone && part.function_call.is_some() {
             part.thought_signature = parts.pop().and_then(|first| first.thought_signature);

@@ -60,7 +60,8 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
         content(message, "content", assistant_part)?
     };
     let mut parts = thinking(message)?;
-    // A client that has thinking parts may also have kept the same thinking in the fields of the response.
+    // Thinking can be in `content`, and also in fields such as `thinking_blocks`. If it is in both, the copy from the
+    // fields is discarded.
     let has_thinking_parts = content
         .iter()
         .any(|part| matches!(part.content, Content::Thinking { .. } | Content::RedactedThinking { .. }));
@@ -75,6 +76,7 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
         image.ignore(&["index"]);
         part(image)
     });
+    // This also moves each image's signature, if it has one, in front of that image.
     images::append(&mut parts, generated.collect::<Result<_, _>>()?);
 
     let refusal: Option<String> = message.optional("refusal")?;
@@ -173,7 +175,7 @@ pub(in crate::dialects) fn image_or_pdf(
         Some(r#""high""#) => Some(ImageDetail::High),
         Some(_) | None => None,
     };
-    // A known level is translated. Any other value is a dropped hint.
+    // A known level has been read above, so it is removed silently. Any other value is left for `drop_hints` to report.
     if detail.is_some() {
         image.ignore(&["detail"]);
     }

@@ -15,7 +15,8 @@ use crate::dialects::fields::Fields;
 use crate::dialects::{extensions, image_output, rare_features, thinking};
 use crate::error::Untranslatable;
 
-/// Provider hints. Dropping them does not change the response.
+/// Provider hints. Dropping them does not change the response. `safety_identifier` is dropped only if the request also
+/// has `user`, because it is otherwise read in its place.
 const HINTS: &[&str] = &[
     "metadata",
     "prediction",
@@ -97,7 +98,7 @@ fn decode_logprobs(fields: &mut Fields<'_>) -> Result<Option<LogprobsRequest>, U
     Ok(enabled.then_some(LogprobsRequest { top_count, path }))
 }
 
-/// The larger of the two fields applies, as it does at admission.
+/// The output cap. If both cap fields are set, the larger applies, as it does when the budgets are checked.
 fn max_output(fields: &mut Fields<'_>) -> Result<Option<u64>, Untranslatable> {
     let old: Option<u64> = fields.optional("max_tokens")?;
     let new: Option<u64> = fields.optional("max_completion_tokens")?;
@@ -125,6 +126,7 @@ fn stop(fields: &mut Fields<'_>) -> Result<Vec<String>, Untranslatable> {
     stop.map_err(|_| Untranslatable::at(path, "`stop` must be a string or a list of strings."))
 }
 
+/// Adds an entry of `tools` to `request`: a function as a tool, and a server-side or vendor's tool as an extension.
 fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     let kind: Option<Cow<'_, str>> = fields.optional("type")?;
     if let Some(extension) = extensions::tool(kind.as_deref(), &mut fields)? {

@@ -7,7 +7,8 @@
 //! messages:   tool a · tool b · user: images of b, text
 //! ```
 //!
-//! Thinking is dropped, except for models that expect it: see `ReasoningReplay`.
+//! Earlier thinking is sent only to models that expect it back. `ReasoningReplay` decides that for its text, and
+//! `SignatureReplay` for its signatures.
 
 use std::borrow::Cow;
 
@@ -293,6 +294,7 @@ fn wire_document<'a>(document: &'a Document, part: &Part) -> Result<WirePart<'a>
     }
 }
 
+/// The URL of an image or a file. Callers encode a text document as a text part, and do not pass it here.
 pub(in crate::dialects) fn url(source: &Source) -> Url<'_> {
     match source {
         Source::Url(url) | Source::Text(url) => Url::Plain(url),

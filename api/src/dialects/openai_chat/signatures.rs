@@ -21,7 +21,7 @@ use crate::tokenizer::is_openai_model;
 
 const DETAILS_PREFIX: &str = "details:";
 
-/// The signatures that an upstream gets back.
+/// The forms in which the signatures of earlier turns are sent back to an upstream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "one independent flag per form")]
 pub(crate) struct SignatureReplay {
@@ -41,8 +41,8 @@ impl SignatureReplay {
     /// Keeps every signature. `details` is not needed, because `thinking_blocks` carries those signatures too.
     pub(super) const ALL: Self = Self { blocks: true, google: true, ..Self::NONE };
 
-    /// The signatures that a model expects, judging by its name. At OpenRouter, a name starts with the vendor and a
-    /// slash.
+    /// The forms that a model expects, judging by its name. All models get `reasoning_details`, except OpenAI's when
+    /// they are called directly. A slash, as in `openai/gpt-5`, shows that the model is called through OpenRouter.
     pub(crate) fn of(model: &str) -> Self {
         Self {
             blocks: false,
@@ -122,8 +122,8 @@ fn decode_details(signature: &str) -> Option<Box<RawValue>> {
     has_elements.then_some(list)
 }
 
-/// Adds Google's placeholder to the turns of a passthrough request whose signature the client did not keep, or that
-/// another model wrote. Returns whether there were any.
+/// Adds Google's placeholder to the first tool call of each unsigned message in a passthrough request. A message is
+/// unsigned if the client dropped the signature, or another model wrote it. Returns whether `draft` was changed.
 pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> bool {
     if !gemini::requires_signatures(model) || memmem::find(body, b"\"tool_calls\"").is_none() {
         return false;
@@ -135,7 +135,8 @@ pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> b
     // longer than two placeholders, so only a request full of empty calls reaches this limit.
     let max_calls = Splice::room(&messages) / (placeholder.len() + r#","extra_content":"#.len());
     for call in scan::elements(&messages).filter_map(unsigned_call).take(max_calls) {
-        // An existing `extra_content` has no signature, and is removed first.
+        // An existing `extra_content` has no signature, and is removed first. `retain` returns `None` if no member is
+        // left, and then no comma is needed.
         let has_members =
             splice.retain(scan::members(call), |_, member| !member.is("extra_content")).is_some();
         let key = if has_members { r#","extra_content":"# } else { r#""extra_content":"# };
@@ -153,7 +154,7 @@ pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> b
 /// The first tool call of a message, unless the message has a signature in any known form.
 fn unsigned_call(message: &[u8]) -> Option<&[u8]> {
     let call = scan::elements(scan::member(message, "tool_calls")?).next()?;
-    // LiteLLM's proxy puts the signature into the call's ID.
+    // These mark a signature in `extra_content`, in `reasoning_details`, and in the call's ID (LiteLLM's proxy).
     let is_signed = ["\"thought_signature\"", "\"reasoning.encrypted\"", "__thought__"]
         .iter()
         .any(|sign| memmem::find(message, sign.as_bytes()).is_some());

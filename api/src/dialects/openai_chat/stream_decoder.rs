@@ -45,6 +45,7 @@ struct StartedCall {
     name: String,
     /// Follows the nesting of the arguments, which are complete once their outer bracket closes.
     arguments: JsonDepth,
+    /// Whether any text of the arguments has arrived.
     has_arguments: bool,
 }
 
@@ -111,7 +112,8 @@ impl EventDecoder for Decoder {
 }
 
 impl Decoder {
-    /// Some servers send no finish reason. Their response is complete unless it is empty or ends inside a tool call.
+    /// Handles `[DONE]`. Some servers send no finish reason before it. Their response counts as complete unless it is
+    /// empty or ends inside a tool call.
     fn end(&self, out: &mut Vec<Event>) {
         if self.phase == Phase::NotStarted {
             out.push(Event::Failed(ApiError::generation_failed("its stream is empty")));
@@ -141,7 +143,8 @@ impl Decoder {
             } else if !self.calls.is_empty() {
                 reason = reason.or_tool_use(ToolsCalled::Some);
             }
-            // Only a tool loop needs details that follow the output. Clients expect an answer to end with its text.
+            // `reasoning_details` may still be waiting to be emitted. After tool calls, the next request needs them.
+            // Otherwise they are dropped, because clients expect an answer to end with its text, not with a signature.
             if !self.calls.is_empty() {
                 self.sign(out);
             }
@@ -151,6 +154,8 @@ impl Decoder {
         Ok(())
     }
 
+    /// Emits a delta's thinking, text, images and tool calls. Servers put thinking in `reasoning_content`, `reasoning`
+    /// or the parts of `content`, and the first of these that is set is used.
     fn delta(&mut self, delta: MessageRead<'_>, out: &mut Vec<Event>) {
         let ContentRead { text, thinking: inline_thinking } = delta.content.unwrap_or_default();
         let thinking = non_empty(delta.reasoning_content)

@@ -16,7 +16,8 @@ use crate::dialects::openai_chat::{arguments_object, content, image_source, is_h
 use crate::dialects::signature_envelope::SignatureData;
 use crate::error::Untranslatable;
 
-/// Fields that clients copy from earlier responses, and participant metadata.
+/// Fields that clients copy from earlier responses, and participant metadata. Some types of item read `name`, `role` or
+/// others of these first, and only what is then left is ignored.
 const IGNORED_ITEM_FIELDS: &[&str] =
     &["id", "status", "phase", "caller", "created_by", "execution", "name", "namespace", "role"];
 
@@ -38,7 +39,8 @@ pub(super) fn turns(items: Objects<'_>, tools: &mut ToolSet) -> Result<Vec<Turn>
     Ok(turns)
 }
 
-/// Decodes one item into its role and parts. An item that is dropped, or that only defines tools, has no parts.
+/// Decodes one item into its role and parts. An item that is dropped, or that only defines tools, has no parts, and its
+/// role has no effect. A *tool search* is a call with which the model loads more tool definitions.
 fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<Part>), Untranslatable> {
     let kind: Option<Cow<'_, str>> = item.optional("type")?;
     if let Some(kind) = kind.as_deref()

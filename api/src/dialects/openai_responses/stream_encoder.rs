@@ -167,6 +167,7 @@ impl Encoder {
     /// complete arguments.
     fn begin(&mut self, block: Block, out: &mut Vec<u8>) -> usize {
         self.start(out);
+        // A message or reasoning item always counts as complete. Finishing an item again does nothing.
         for position in self.open.into_iter().chain(self.calls.clone()) {
             if self.items[position].is_complete() {
                 self.finish(position, "completed", out);
@@ -186,6 +187,7 @@ impl Encoder {
         self.items[position].append(delta, &mut sink);
     }
 
+    /// Writes the `done` events of the item at `position` in `items`, unless it is already finished.
     fn finish(&mut self, position: usize, status: &'static str, out: &mut Vec<u8>) {
         if self.open == Some(position) {
             self.open = None;

@@ -203,7 +203,8 @@ impl Item {
             Block::ToolCall { name, arguments, .. } => return self.write_call_done(name, arguments, sink),
         };
         let text = self.text();
-        // Only a message's events have `logprobs`.
+        // `content_event` sets `logprobs` to an empty list for a message, and to `None` for reasoning. Here the empty
+        // list is replaced by all the message's logprobs.
         let logprobs =
             self.content_event().logprobs.map(|_| self.logprobs.iter().map(TokenWritten::from).collect());
         sink.write(text_done, &ContentEvent { logprobs, text, ..self.content_event() });

@@ -46,7 +46,7 @@ pub(super) struct ToolSet {
     pub(super) tools: Vec<Tool>,
     /// The names of `tools`.
     names: BTreeSet<String>,
-    /// The client's tool definitions, keyed by the function name that the model sees.
+    /// The client's name and type of each tool that was converted, keyed by the function name that the model sees.
     pub(super) client_tools: BTreeMap<String, ClientTool>,
     /// Server-side tools, which only one provider supports.
     pub(super) server_tools: Vec<VendorExtension>,
@@ -178,7 +178,8 @@ impl ToolSet {
         let known = self.names.contains(&function.name);
         // A plain tool is a top-level function. It needs no entry in `client_tools`, because nothing is converted.
         let is_plain = client_tool.kind == ToolKind::Function && client_tool.namespace.is_none();
-        // Whether the earlier tool of this name, if there is one, is the same tool.
+        // Whether the earlier tool of this name, if there is one, is the same tool. An earlier tool without an entry in
+        // `client_tools` was plain, so it is the same if this one is plain too.
         let same = self.client_tools.get(&function.name).map_or(is_plain, |before| *before == client_tool);
         if known && !same {
             let reason = format!("the tool's translated name `{}` is used by another tool.", function.name);

@@ -126,6 +126,7 @@ impl Adapter {
         }
         // This only validates that the body is a JSON object.
         json::object(&body, |_, _| {}).map_err(|error| Untranslatable::new(error.message))?;
+        // For a single Gemini request, the `""` is its JSON path in the client's body, which is the root.
         let mut draft = Draft::read(match self.client {
             Client::Azure | Client::Vertex | Client::Invoke => body,
             Client::Converse => self.translate_converse(headers, &body, dropped)?,
@@ -152,8 +153,8 @@ impl Adapter {
         Ok(draft.finish().concat())
     }
 
-    /// Records how the converted request differs from one that a client sent to `endpoint`. `peek` is the gateway's
-    /// summary of the request.
+    /// Sets the flags in `peek`, the gateway's summary of the request, that tell later steps which cloud API the client
+    /// used. The converted body no longer shows that.
     pub fn mark(&self, peek: &mut Peek) {
         // Google's clients expect vectors that the gateway has not normalized.
         peek.keeps_vectors = matches!(self.client, Client::GeminiEmbedding | Client::GeminiEmbeddings);
@@ -192,6 +193,7 @@ impl Adapter {
         if let Some(additional) =
             original.value("additionalModelRequestFields").filter(|_| self.endpoint == Endpoint::Messages)
         {
+            // Only the `anthropic-beta` header is wanted here, so the edited draft is discarded.
             move_to_headers(&mut Draft::read(additional), headers)?;
         }
         // If the client set no output cap, the translation may have added a default. It is removed, because the right

@@ -20,9 +20,9 @@ use crate::wire::Wire;
 pub struct ResponseAdapter {
     client: Client,
     status: StatusCode,
-    /// Translates to Converse.
+    /// Translates from the format of the gateway's endpoint to Converse. Set only for a successful Converse request.
     processor: Option<ResponseProcessor>,
-    /// Set for a stream.
+    /// Splits the response into server-sent events. Set only for a stream.
     events: Option<Splitter>,
 }
 
@@ -32,7 +32,8 @@ impl Adapter {
         matches!(self.client, Client::GeminiEmbedding | Client::GeminiEmbeddings).then_some(Dialect::Gemini)
     }
 
-    /// Changes the response headers. Returns `None` if the body needs no change.
+    /// Adapts the response headers for the client, and returns the converter for the body, or `None` if the body needs
+    /// no change.
     pub fn response(&self, status: StatusCode, headers: &mut HeaderMap) -> Option<ResponseAdapter> {
         let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let is_stream = content_type.and_then(Framing::of).is_some();
@@ -50,7 +51,7 @@ impl Adapter {
         } else if matches!(self.client, Client::Azure | Client::Vertex | Client::Invoke) {
             return None;
         }
-        // The arguments are the client's format, the format to translate from, and that the client wants usage.
+        // The `true` is `wants_usage`, because a Converse stream always ends with the usage.
         let processor = (self.client == Client::Converse && status.is_success())
             .then(|| ResponseContext::new(Wire::Converse, Wire::of(self.endpoint), true).begin(is_stream));
         Some(ResponseAdapter {
