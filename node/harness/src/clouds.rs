@@ -1,5 +1,5 @@
-//! A mock OpenID provider, and mocks of the services that exchange its tokens for cloud credentials (Microsoft Entra,
-//! Google STS and AWS STS), all at one local address. The module also has an upstream that rejects unknown or expired
+//! A mock OpenID provider, and mocks of the services that exchange its tokens for credentials (Microsoft Entra, Google
+//! STS, AWS STS and OpenAI), all at one local address. The module also has an upstream that rejects unknown or expired
 //! tokens.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::stub::{StubRequest, StubServer, chat};
 
-/// The client id and secret that the OpenID provider accepts. The secret is `s&cret`, in URL encoding.
+/// The `ID:SECRET` that the OpenID provider expects in Basic authentication. `s%26cret` is `s&cret`, URL-encoded.
 const CLIENT: &str = "gateway:s%26cret";
 
 /// The running mock services.

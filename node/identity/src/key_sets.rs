@@ -34,6 +34,8 @@ pub struct KeySetCache {
 #[derive(Default)]
 struct Slot {
     state: Mutex<State>,
+    /// Held by a caller that waits for a fetch, so that concurrent callers share it. A background refresh does not hold
+    /// it.
     fetching: tokio::sync::Mutex<()>,
 }
 
@@ -42,7 +44,9 @@ struct State {
     set: Option<Arc<KeySet>>,
     /// The issuer's discovery document, if the set was found through discovery.
     metadata: Option<Bytes>,
+    /// When the last successful fetch ended.
     fetched_at: Option<Instant>,
+    /// When the last fetch started, whatever its outcome.
     attempted_at: Option<Instant>,
 }
 
@@ -146,7 +150,8 @@ impl Slot {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Fetches the set if a fetch is due. On failure, the old set is kept.
+    /// Fetches the set if a fetch is due: in the background if the cached set will do, and otherwise before returning.
+    /// On failure, the old set is kept.
     async fn refresh(self: &Arc<Self>, jwks: &Jwks, freshness: Freshness) {
         {
             let mut state = self.state();
@@ -160,7 +165,7 @@ impl Slot {
                 return; // A stale set serves in the meantime.
             }
         }
-        // Wait even if no fetch is due, because the one in progress may bring what this caller lacks.
+        // Take the lock even if no fetch is due, because another caller's fetch may bring the missing key.
         let _fetch_guard = self.fetching.lock().await;
         {
             let mut state = self.state();

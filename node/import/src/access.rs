@@ -1,4 +1,7 @@
 //! Converts LiteLLM's lists of allowed models (`proxy/auth/auth_checks.py`). The result never allows more than they do.
+//!
+//! A *deployment* is an entry of LiteLLM's `model_list`. An *access group* is a name for a set of deployments, which a
+//! list can use in place of their names. A *bare* name has no provider prefix: `gpt-5`, not `openai/gpt-5`.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +31,8 @@ impl Models {
     /// Reads the `models` of a key, team, user or organization. An empty list allows all.
     pub(super) fn allowed(&self, list: &[String]) -> Allowed {
         let has = |name: &str| list.iter().any(|item| item == name);
-        // `SpecialModelNames` in `proxy/_types.py`. The team's list applies anyway.
+        // These special items are from `SpecialModelNames` in `proxy/_types.py`. `all-team-models` can allow everything
+        // here, because the caller intersects the result with the team's list.
         if has("no-default-models") {
             return Allowed(Vec::new());
         } else if list.is_empty() || has("*") || has("all-proxy-models") || has("all-team-models") {
@@ -39,12 +43,13 @@ impl Models {
         let is_group = |name: &String| self.deployments.iter().any(|one| one.access_groups.contains(name));
         let mut patterns: Vec<String> =
             list.iter().filter(|name| !is_group(name) && !name.is_empty()).cloned().collect();
-        // A bare name is one without a provider's prefix.
+        // Add the bare form of each pattern that has a provider prefix.
         let bare: Vec<String> = patterns.iter().flat_map(|pattern| self.without_provider(pattern)).collect();
         patterns.extend(bare);
 
-        // A wildcard in an access group does not cover a more specific name outside it. A pattern cannot express that,
-        // so such a member is left out.
+        // Add the members of the listed access groups. A member's name may be a wildcard such as `gpt-*`, which also
+        // matches a deployment `gpt-5` outside the group. LiteLLM refuses that deployment, and patterns have no
+        // exceptions. So `exact_members` gets only the members that match no name that must be refused.
         let members: Vec<&String> = self.members_of(list).collect();
         let is_allowed =
             |name: &String| members.contains(&name) || patterns.iter().any(|pattern| matches(pattern, name));
@@ -70,8 +75,9 @@ impl Models {
         self.deployments.iter().filter(is_member).map(|one| &one.name)
     }
 
-    /// `openai/*` also allows `gpt-4.1`, but no name that LiteLLM does not know as one of that provider's
-    /// (`_model_custom_llm_provider_matches_wildcard_pattern`).
+    /// Returns the bare patterns that a prefixed wildcard allows. `openai/*` also allows `gpt-4.1`, but only because
+    /// LiteLLM knows that name as OpenAI's (`_model_custom_llm_provider_matches_wildcard_pattern`). `BARE_NAMES` has
+    /// each provider's known names as patterns, called families here.
     fn without_provider(&self, pattern: &str) -> Vec<String> {
         let Some((prefix, rest)) = pattern.split_once('/') else { return Vec::new() };
         if !rest.contains('*') {
@@ -98,7 +104,7 @@ impl Models {
         common.flat_map(narrowed).collect()
     }
 
-    /// Adds the aliases of these models.
+    /// Adds each alias whose target matches one of `patterns`, unless the alias has a wildcard. The result is sorted.
     pub(super) fn with_aliases(&self, mut patterns: Vec<String>) -> Vec<String> {
         let aliases =
             self.aliases.iter().filter(|(_, target)| patterns.iter().any(|pattern| matches(pattern, target)));
@@ -110,7 +116,7 @@ impl Models {
         patterns
     }
 
-    /// Whether `allowed` lacks a member of one of the access groups in `list`.
+    /// Whether [`Self::allowed`] left out a member of an access group when it converted `list` to `allowed`.
     pub(super) fn is_narrowed(&self, list: &[String], allowed: &Allowed) -> bool {
         self.members_of(list).any(|name| !allowed.covers(name))
     }

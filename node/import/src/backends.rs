@@ -94,7 +94,7 @@ pub(super) enum DeploymentError {
 }
 
 impl Backends {
-    /// Returns the name of the backend for a deployment.
+    /// Assigns a deployment to an existing backend that it can share, or else to a new one. Returns the backend's name.
     pub(super) fn add(&mut self, import: &mut Import<'_>, connection: Connection, wanted: Use<'_>) -> String {
         let Use { provider, model, price, has_limits } = wanted;
         // A backend has one price per model, so overlapping model names with different prices need separate backends.
@@ -127,7 +127,7 @@ impl Backends {
     }
 }
 
-/// Writes an AIServiceBackend whose name is reserved, with its credentials.
+/// Writes an AIServiceBackend with its credentials. The caller has reserved `name` with `Manifests::name`.
 pub(super) fn write_connection(
     import: &mut Import<'_>,
     name: &str,
@@ -158,7 +158,7 @@ pub(super) fn write_connection(
     }
 }
 
-/// Reads the connection parameters. `model` is changed to the name that the backend expects.
+/// Builds a deployment's connection from its `litellm_params`. `model` is changed to the name that the backend expects.
 pub(super) fn connect(
     import: &mut Import<'_>,
     provider: &Provider,

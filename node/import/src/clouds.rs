@@ -32,6 +32,7 @@ pub(super) fn azure(
     let base = base_url(import, provider, params)?;
     let uri = parse_url(import, &base)?;
     let path = uri.path().trim_end_matches('/');
+    // A URL that names an Azure deployment overrides the model.
     if let Some(rest) = path.strip_prefix("/openai/deployments/") {
         *model = escape(rest.split('/').next().unwrap_or(rest));
     } else if !path.is_empty() && !path.starts_with("/openai") {
@@ -101,6 +102,7 @@ pub(super) fn bedrock(
     model: &mut String,
 ) -> Result<Connection, DeploymentError> {
     strip_routes(model, &["converse/", "invoke/", "converse_like/"]);
+    // The region, if the model's name starts with one.
     let mut in_name = None;
     if let Some(id) = params.text("model_id") {
         *model = id;
@@ -226,6 +228,7 @@ pub(super) fn vertex(
         file
     });
 
+    // The project that the service account key names. It is used if no parameter or Vertex variable sets one.
     let in_file = key_file.as_ref().and_then(|file| {
         let file: Value = serde_json::from_str(&variables.evaluate(file)?).ok()?;
         file["project_id"].as_str().map(escape)
@@ -262,7 +265,8 @@ pub(super) fn vertex(
     })
 }
 
-/// The template of a service account key. `credentials` is its JSON or its path.
+/// The template of a service account key. `credentials` is its JSON, or its path, which may be relative to the LiteLLM
+/// configuration file.
 fn key_file(import: &Import<'_>, credentials: &str) -> Option<String> {
     let value = import.variables.evaluate(credentials)?;
     if tollgate_crds::google_account(&value).is_ok() {

@@ -8,13 +8,15 @@ use serde_json::{Map, Value, json};
 
 use super::variables::{escape, map_strings};
 
-/// Columns that record history or belong to LiteLLM's own user interface. They are not settings of the gateway.
+/// The columns to drop, separated by spaces. They record history or belong to LiteLLM's own user interface, so they are
+/// not settings of the gateway.
 const RECORDS: &str = "created_at created_by updated_at updated_by settings_updated_at last_active key_id key_name total_spend \
     model_spend budget_reset_at budget_reset_count soft_budget_cooldown rotation_count last_rotation_at key_rotation_at \
     password password_reset_required last_breach_check_at spend_reset_window teams members user_alias alias name";
 /// Limits and flags that LiteLLM keeps in the column `metadata`.
 const IN_METADATA: [&str; 4] = ["model_rpm_limit", "model_tpm_limit", "team_member_budget_id", "scim_active"];
-/// Leaves room for a suffix within the 256 bytes that a Budget can match.
+/// The max length of a row's label. At up to four bytes per character, this leaves room for a suffix within the 256
+/// bytes that a Budget can match.
 const MAX_LABEL_CHARS: usize = 60;
 
 /// The columns of a row that are not empty. Strings are templates.
@@ -39,7 +41,7 @@ pub(super) struct Database {
     pub(super) end_users: Table,
     /// The `aliases` of each row of `LiteLLM_ModelTable`, by the ID in a team's `model_id`.
     pub(super) team_aliases: BTreeMap<String, Value>,
-    /// Other fields of the export.
+    /// The names of the export's other top-level fields, which are reported as not imported.
     pub(super) unknown: Vec<String>,
 }
 
@@ -145,12 +147,13 @@ impl Table {
         Ok(table)
     }
 
+    /// The label of the row with this ID. An ID without a row gets a label made from the ID itself.
     pub(super) fn label(&self, id: &str) -> String {
         self.labels.get(id).cloned().unwrap_or_else(|| label(id))
     }
 }
 
-/// Shortens a text to a name that a Budget does not read as a pattern.
+/// Makes a label of a text. It is shortened, and `*` is replaced so that a Budget does not read it as a pattern.
 fn label(text: &str) -> String {
     let letters = text.chars().take(MAX_LABEL_CHARS);
     let label: String =

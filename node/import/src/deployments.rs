@@ -33,7 +33,7 @@ pub(super) struct Deployment {
     pub(super) stream_timeout_s: Option<f64>,
     pub(super) retries: Option<f64>,
     pub(super) access_groups: Vec<String>,
-    /// Whether a budget of its own or of its provider can refuse it.
+    /// Whether a Budget applies to its backend: its own spending or rate limit, or its provider's spending limit.
     pub(super) is_limited: bool,
 }
 
@@ -83,7 +83,7 @@ pub(super) fn read<'a>(
     if let Some(setting) = import.variables.first_set(&["SSL_VERIFY"]) {
         shared.defaults.set_default("ssl_verify", &setting.into());
     }
-    // These `litellm_settings` are defaults for every call (`main.py`).
+    // These fields of `litellm_settings` (`sections.library`) are defaults for every call (`main.py`).
     for name in ["api_base", "api_key", "api_version", "headers", "organization", "ssl_verify"] {
         if let Some(value) = sections.library.take(name) {
             shared.defaults.set_default(name, &value);
@@ -94,7 +94,7 @@ pub(super) fn read<'a>(
     let mut unused: Vec<String> = shared.credentials.iter().map(|(name, _)| name.clone()).collect();
     for entry in config.children("model_list", &mut import.report) {
         let credential = entry.peek("litellm_params").map(|params| &params["litellm_credential_name"]);
-        // The credentials that this entry names are in use.
+        // Remove the credential that this entry names from `unused`.
         unused.retain(|name| credential.is_none_or(|used| used != name));
         for entry in expand_catch_all(import, entry) {
             let path =
@@ -139,7 +139,8 @@ fn enforces_rates(import: &mut Import<'_>, router: &mut Fields<'_>) -> bool {
     has_checks || !enforced.is_empty() || strategy.is_some_and(|name| name.starts_with("usage-based"))
 }
 
-/// `model: "*"` without an address or key lets clients name any provider. It becomes one entry for each provider.
+/// Expands an entry with `model: "*"` and no address or key, which lets clients name any provider, into one entry per
+/// provider. Any other entry is returned unchanged.
 fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Fields<'a>> {
     let params = entry.peek("litellm_params").cloned().unwrap_or_default();
     let is_any = |value: Option<&Value>| value.is_some_and(|name| name == "*" || name == "*/*");

@@ -1,4 +1,7 @@
 //! Converts the `guardrails` of `config.yaml` (`proxy/guardrails/guardrail_initializers.py`).
+//!
+//! `Fields` holds the unread fields of a YAML mapping. Reading or taking a field removes it, `peek` does not, and
+//! `finish` reports the rest as not imported.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +14,8 @@ use super::{Import, backends, clouds, providers};
 const REQUEST_MODES: [&str; 4] = ["pre_call", "during_call", "pre_mcp_call", "during_mcp_call"];
 const RESPONSE_MODES: [&str; 2] = ["post_call", "post_mcp_call"];
 
-/// By LiteLLM's name, the label of the Consumers that a Guardrail covers. `None` if it covers all.
+/// Maps LiteLLM's name of each imported guardrail to the label that a Consumer needs for it to apply. The value is
+/// `None` for a guardrail that applies to all Consumers.
 pub(super) type Labels = BTreeMap<String, Option<String>>;
 
 /// Writes a Guardrail for each entry that Tollgate can run, and reports the others.
@@ -43,7 +47,8 @@ pub(super) fn write(import: &mut Import<'_>, config: &mut Fields<'_>) {
     }
 }
 
-/// The labels for the guardrails that a key's or team's metadata names. Unless all were imported, the list is reported.
+/// Returns the Consumer labels that enable the guardrails in a key's or team's `metadata`. If one of those guardrails
+/// was not imported, the field stays unread, so that it is reported.
 pub(super) fn labels(import: &Import<'_>, metadata: &mut Fields<'_>) -> Vec<String> {
     let names = metadata.peek("guardrails").and_then(texts).unwrap_or_default();
     let is_readable = metadata.peek("guardrails").and_then(texts).is_some();
@@ -54,7 +59,7 @@ pub(super) fn labels(import: &Import<'_>, metadata: &mut Fields<'_>) -> Vec<Stri
     names.iter().filter_map(|name| import.guardrails.get(name)?.clone()).collect()
 }
 
-/// Returns `None` for a guardrail that Tollgate has no equivalent of.
+/// Builds the rules of a Guardrail. Returns `None` if Tollgate has no equivalent of it.
 fn rules(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option<Vec<Value>> {
     let modes = params.texts("mode");
     if modes != ["logging_only"] {
@@ -89,6 +94,7 @@ fn enforcing_rules(
     let kind = params.text("guardrail")?;
     rule["name"] = kind.replace('_', "-").into();
     rule["action"] = "Mask".into();
+    // `hide-secrets` uses a built-in detector. Every other kind calls a service.
     rule["service"] = match &*kind {
         "hide-secrets" => {
             rule["detect"] = json!(["secrets"]);
@@ -118,6 +124,7 @@ fn presidio(import: &Import<'_>, params: &mut Fields<'_>) -> Option<Value> {
     // A rule has one threshold, so thresholds for single entities stay unread and are reported.
     let threshold = |all: &Value| if all.as_object()?.len() == 1 { all["ALL"].as_f64() } else { None };
     let percent = params.take_if("presidio_score_thresholds", threshold).map_or(0.0, |score| score * 100.0);
+    // Formatting and parsing rounds the float to an integer without a cast.
     let percent = format!("{:.0}", percent.clamp(0.0, 100.0)).parse::<u8>().ok();
     let language = params.text("presidio_language");
     Some(json!({"type": "Presidio", "url": url, "language": language, "scoreThresholdPercent": percent}))

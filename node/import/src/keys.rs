@@ -23,7 +23,8 @@ use super::report::Kind;
 use super::restrictions::{Grant, KeyLimits, check_key, limited_to};
 use super::settings::KeyPolicy;
 
-/// The label of keys without a team. Only they count toward their user's spending limit.
+/// The Consumer label of keys that have a user and no team. By default, only they count toward the user's spending
+/// limit.
 const PERSONAL_LABEL: &str = "litellm-key";
 const PERSONAL_VALUE: &str = "personal";
 
@@ -46,9 +47,11 @@ struct Converter<'i, 'a> {
     models: &'i Models,
     /// The grants of teams, users, organizations and memberships, by table and ID.
     grants: BTreeMap<(&'static str, String), Grant>,
+    /// Whether any end user has a Budget. If so, every Consumer is allowed to name end users in its requests.
     has_end_user_limits: bool,
 }
 
+/// Writes a Consumer for each key, and the Budgets of all rows. Budgets that match no imported key are removed again.
 pub(super) fn write(
     import: &mut Import<'_>,
     database: &Database,
@@ -172,6 +175,8 @@ impl<'a> Converter<'_, 'a> {
         Ok(grant)
     }
 
+    /// Writes the Budgets of end users, the people on whose behalf a key is used. A blocked one gets a limit of 0
+    /// requests.
     fn write_end_users(&mut self) -> Result<(), DatabaseError> {
         let before = self.import.manifests.of_kind("Budget").count();
         for (id, row) in self.database.end_users.rows.iter().filter(|(id, _)| !id.is_empty()) {
@@ -198,8 +203,8 @@ impl<'a> Converter<'_, 'a> {
         Ok(())
     }
 
-    /// Writes the Budgets of a row and of the budget that it links to, and reports its other columns. The columns in
-    /// `ignored` are those of the linked budget that have no effect.
+    /// Writes the Budgets of a row and of its linked budget, reports the unread columns, and returns the row's grant.
+    /// `ignored` lists the columns of the linked budget that must have no effect.
     fn write_row(
         &mut self,
         mut row: Fields<'a>,
@@ -239,9 +244,10 @@ impl<'a> Converter<'_, 'a> {
                 grant.models = Allowed::intersect(&[&grant.models, &allowed]);
             }
             if let Some(limit) = fields.number("max_parallel_requests").map(count) {
-                // The lowest concurrency limit applies.
+                // `at_once` is the concurrency limit. The lower of the row's and the linked budget's applies.
                 grant.at_once = Some(grant.at_once.map_or(limit, |other| other.min(limit)));
-                // The row is not a key's, but that of a team or another owner.
+                // A scope without a consumer belongs to a team or another owner. Tollgate limits concurrency only per
+                // key.
                 if scope.spec["match"]["consumer"].is_null() {
                     let path = fields.path_of("max_parallel_requests");
                     self.import.report.add(
@@ -259,7 +265,8 @@ impl<'a> Converter<'_, 'a> {
         Ok(grant)
     }
 
-    /// The grants of a key's owners. `None` if a team or an organization is not in the export.
+    /// The grants of a key's owners. `None` if a team or an organization is not in the export. Each has a `Holder`,
+    /// because LiteLLM checks aliases differently against the model lists of different kinds of owner.
     fn grants_of(&self, owners: &Owners<'_>) -> Option<Vec<(Holder, Grant)>> {
         let find = |table: &'static str, id: &str| self.grants.get(&(table, id.to_owned())).cloned();
         let mut grants = Vec::new();
@@ -342,9 +349,10 @@ impl<'a> Converter<'_, 'a> {
             REPLACED_BY_KEYS.into_iter().filter(|column| row.contains_key(*column)).collect();
         let scope = Scope::new(format!("key-{name}"), &json!({"consumer": name}));
         grants.push((Holder::Other, self.write_row(fields, scope, &replaced)?));
-        // Resolving the aliases may change the grants' model lists.
+        // Keep the aliases that LiteLLM would allow for this key, and make the grants' model lists allow exactly those.
         let aliases = aliases.resolve(&mut grants);
         let grants: Vec<Grant> = grants.into_iter().map(|(_, grant)| grant).collect();
+        // Intersect the grants into the Consumer's `limitedTo`. This fails if the key is blocked or has no model left.
         let limited_to = match limited_to(self.import, &grants, &path, policy) {
             Ok(limited_to) => limited_to,
             Err(reason) => {

@@ -12,7 +12,7 @@ use super::fields::Fields;
 const MAX_USD: f64 = 2.3e9;
 /// A count that fits a Budget and is exact as a float.
 const MAX_COUNT: f64 = 9e15;
-/// The largest number in a duration.
+/// The max number of hours in a Gateway API duration, which allows five digits per unit.
 const MAX_DIGITS: u64 = 99_999;
 
 /// The requests that a limit applies to.
@@ -31,7 +31,8 @@ impl Scope {
         Self { name: name.into(), spec: json!({"match": conditions}), spent: 0.0 }
     }
 
-    /// LiteLLM skips a deployment that is over its limit, so the request goes to the next backend.
+    /// The scope of all requests to these backends. LiteLLM skips a deployment that is over its limit, so an exhausted
+    /// Budget sends the request to the next priority.
     pub(super) fn of_backends(name: &str, backends: &[&str]) -> Self {
         let spec = json!({"match": {"backends": backends}, "onExhausted": "NextPriority"});
         Self { name: name.to_owned(), spec, spent: 0.0 }
@@ -200,7 +201,7 @@ pub(super) fn format_duration(seconds: u64) -> String {
     }
 }
 
-/// Rounds to a whole number.
+/// Rounds to a whole number between 0 and `MAX_COUNT`.
 pub(super) fn count(number: f64) -> u64 {
     format!("{:.0}", number.clamp(0.0, MAX_COUNT)).parse().unwrap_or(0)
 }

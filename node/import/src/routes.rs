@@ -152,6 +152,7 @@ impl<'a> Router<'a> {
                 names.extend(bare);
             }
         }
+        // Add each name that has fallbacks, if one of the names so far serves it.
         let with_fallbacks = self.fallback_lists().map(|list| &list.model);
         let covered: Vec<String> =
             with_fallbacks.filter(|name| names.iter().any(|known| matches(known, name))).cloned().collect();
@@ -161,8 +162,9 @@ impl<'a> Router<'a> {
         names
     }
 
-    /// The deployments that serve a name, each with the model that it receives. As in LiteLLM's
-    /// `litellm_core_utils/pattern_match_deployments.py`, three lookups are tried in order:
+    /// The deployments that serve a name, each with the model that it receives. An alias is first replaced by its
+    /// target. Then, as in LiteLLM's `litellm_core_utils/pattern_match_deployments.py`, three lookups are tried in
+    /// order:
     ///
     /// 1. The group with this exact name, or else with the longest pattern that matches it.
     /// 2. The same with the provider's prefix, such as `openai/gpt-5` for `gpt-5`.
@@ -189,7 +191,8 @@ impl<'a> Router<'a> {
         serving(name).or_else(prefixed).unwrap_or_else(by_other_name)
     }
 
-    /// Returns the rule's number of retries, if the default does not fit, and the rule.
+    /// Builds the rule for a name, or returns `None` if no deployment serves it. The first value is the number of
+    /// retries that the rule's route must set, or `None` if the default is enough.
     fn rule(&self, import: &mut Import<'_>, name: &str) -> Option<(Option<u64>, Value)> {
         let mut candidates = Vec::new();
         add_group(&mut candidates, &self.group(name), name);
@@ -205,7 +208,7 @@ impl<'a> Router<'a> {
         for fallback in self.fallbacks.chain(key(&self.fallbacks)) {
             add_group(&mut candidates, &self.group(&fallback), name);
         }
-        // These are the fallbacks for a prompt that exceeds the context window.
+        // `larger` has the fallbacks for a prompt that exceeds the context window.
         let mut larger = Vec::new();
         for fallback in self.context_fallbacks.chain(key(&self.context_fallbacks)) {
             add_group(&mut larger, &self.group(&fallback), name);

@@ -2,8 +2,9 @@
 //!
 //! Either all Gateways share one Service (`--gateway-service`), or each has its own (`--service-per-gateway`).
 //!
-//! The *mirror* is this node's copy of the API server's objects. A *node port* is a port that Tollgate's nodes listen
-//! on for one Gateway.
+//! The *mirror* is this node's copy of the API server's objects. A *node* is a Tollgate node, and a *node port* is a
+//! port that the nodes listen on for one Gateway, not a Kubernetes NodePort. The *client port* is the port of the
+//! nodes' own listen address. [`Shared`] is the controller's state, and is unrelated to the shared Service.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -30,8 +31,8 @@ const PORT_NOT_IN_SERVICE: &str =
 pub(crate) struct Addresses {
     /// IP addresses and hostnames.
     pub(super) hosts: Vec<String>,
-    /// The ports of the Service, each with its target unless that is named. `None` for the nodes, which open the port
-    /// of every listener.
+    /// Maps each port of the Service to its `targetPort`, which is `None` if it is a name. The whole map is `None` if
+    /// these are the nodes' addresses, because nodes open the port of every listener.
     pub(super) ports: Option<BTreeMap<u16, Option<u16>>>,
     /// The Service's pod selector.
     pub(super) selector: Value,
@@ -61,6 +62,8 @@ impl Exposure {
             exposure.shared =
                 name.and_then(of_service).unwrap_or_else(|| Addresses::from_nodes(shared, registry));
         }
+        // Look up each Gateway's own Service, whose name is derived from the shared Service's. If it does not exist
+        // yet, the Gateway has no addresses.
         for listener in active.snapshot.listeners.iter().filter(|one| one.address != ListenerAddress::Shared)
         {
             let own =
@@ -71,16 +74,17 @@ impl Exposure {
         exposure
     }
 
+    /// The addresses of a Gateway: those of its own Service, or else the shared ones.
     pub(super) fn of(&self, gateway: &ResourceName) -> &Addresses {
         self.own.get(gateway).unwrap_or(&self.shared)
     }
 
-    /// Finds the listeners that the Service at their Gateway's address does not forward to. A listener on the nodes'
-    /// own port may have any port of the Service.
+    /// Fills `unreachable` with the listeners to which their Gateway's Service forwards no port.
     pub(super) fn check(&mut self, snapshot: &Snapshot, client_port: Option<u16>) {
         for (id, listener) in snapshot.listeners.iter().enumerate() {
-            // A port of the Service reaches the listener if its number fits and its target port leads there. A named
-            // target is taken to be `client_port`, the nodes' own port.
+            // A port of the Service reaches the listener if it has the listener's port number, and the nodes serve the
+            // listener at its target port. A listener on the client port may be exposed under any number. A named
+            // target is taken to be the client port.
             let reaches = |(port, target): (&u16, &Option<u16>)| {
                 (*port == listener.port || Some(listener.port) == client_port)
                     && target
@@ -123,7 +127,8 @@ impl Addresses {
         Self { hosts: hosts.take(MAX_ADDRESSES).collect(), ports, selector: spec["selector"].clone() }
     }
 
-    /// The IP addresses of the nodes in this node's Kubernetes cluster.
+    /// The IP addresses of the nodes in this node's Kubernetes cluster, or of all nodes if this one is not registered
+    /// yet.
     fn from_nodes(shared: &Shared, registry: &Registry) -> Self {
         let node = &shared.member.node;
         let peers = shared.member.node.gossip().peers();

@@ -65,6 +65,7 @@ impl Appointment {
         Self::current(shared, &shared.store.view()) == Some(self)
     }
 
+    /// The number of the Kubernetes cluster to mirror. Before data format 5 there is only one, which has the number 0.
     pub(super) const fn cluster(self) -> ClusterNumber {
         match self {
             Self::Leader { .. } => 0,
@@ -103,6 +104,7 @@ impl Registration {
         Self { shared, cluster_id: None, watcher_seen_at: Instant::now(), last_error: String::new() }
     }
 
+    /// Updates the registry in an endless loop. An error that repeats is logged only once.
     pub(super) async fn run(mut self) {
         loop {
             let result = if self.shared.store.supports_registry() { self.update().await } else { Ok(()) };
@@ -118,14 +120,15 @@ impl Registration {
         }
     }
 
-    /// Writes the registry if this node's entry is outdated. A watcher also checks its API server periodically.
+    /// Writes the registry if this node's entry is outdated, and otherwise removes the nodes that this one has
+    /// replaced. A watcher also checks its API server periodically, and marks its cluster as unreachable if that fails.
     async fn update(&mut self) -> Result<(), RegistrationError> {
         let view = self.shared.store.view();
         let node = self.shared.member.node.id();
         let is_watcher = Appointment::current(&self.shared, &view).is_some();
         let takes_over = !is_watcher && self.should_take_over(&view.registry);
-        // The API server need not be asked if its known ID leaves the registry unchanged. A watcher still asks at every
-        // `CHECK_INTERVAL`.
+        // `is_checked` means that the API server need not be asked for its ID: the registry is already right for the
+        // last known ID and, on a watcher, that ID is not older than `CHECK_INTERVAL`.
         let is_checked = self.cluster_id.as_ref().is_some_and(|(id, checked_at)| {
             (!is_watcher || checked_at.elapsed() < CHECK_INTERVAL)
                 && self.next(&view, id, takes_over) == view.registry
@@ -199,7 +202,8 @@ impl Registration {
         is_serving(node.id()) != Some(false) && (node.is_leader() || is_failing)
     }
 
-    /// Removes the nodes that ran in this pod before it lost its volume, so that this node can take their votes.
+    /// Removes from the Tollgate cluster one node that ran in this pod before it lost its volume, so that this node can
+    /// take its vote. A node that gossip still sees is left alone.
     async fn forget_predecessors(&self, registry: &Registry) -> Result<(), RegistrationError> {
         let local = &self.shared.member.node;
         let mut all =
@@ -235,7 +239,8 @@ pub(super) async fn deregister(store: Arc<Store>, node: u64) {
     }
 }
 
-/// A conflict is not an error. The caller decides again with the newer registry.
+/// Replaces the registry of `view` with `next`. After a conflict, it catches up and succeeds without writing, so that
+/// the caller decides again with the newer registry.
 async fn write_registry(store: &Store, view: &StoreView, next: &Registry) -> Result<(), RegistrationError> {
     match store.write_registry(view, next, STORE_TIMEOUT).await {
         Ok(_) => Ok(()),

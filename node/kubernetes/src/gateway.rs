@@ -1,9 +1,10 @@
 //! Builds the status of a Gateway: its conditions (Accepted, Programmed) and addresses, and each listener's conditions
 //! (Accepted, Conflicted, Programmed, ResolvedRefs) and number of attached routes.
 //!
-//! Problems have no codes, so Gateway API's reasons are derived from their field paths and texts.
-//! `frontend` is the Gateway's `spec.tls.frontend`, which says how client certificates are validated. `Condition::new`
-//! takes two reasons: one for a true condition, and one for a false one.
+//! A [`Problem`] is a configuration error. It has no code, so Gateway API's reasons are derived from its `field` (a
+//! path in the object) and its `expected` (the explanation). `frontend` is the Gateway's `spec.tls.frontend`, which
+//! says how client certificates are validated. `Condition::new` takes two reasons: one for a true condition, and one
+//! for a false one.
 
 use serde_json::{Value, json};
 use tollgate_config::entry::name_of;
@@ -79,7 +80,7 @@ impl<'a> GatewayState<'a> {
         Self { object, name, listeners, own_problems }
     }
 
-    /// A Gateway with invalid listeners is still accepted if one listener is valid.
+    /// The Accepted condition. A Gateway with invalid listeners is still accepted if one listener is valid.
     fn accepted(&self, message: String) -> Condition {
         let valid_listeners = self.listeners.iter().filter(|state| state.problems.is_empty()).count();
         let (is_true, reason) =
@@ -134,6 +135,7 @@ impl<'a> GatewayState<'a> {
             programmed.message.clone_from(reason);
         }
 
+        // Find the listener's conditions on the API server, so that unchanged ones keep their transition times.
         let mut current = self.object.status["listeners"].as_array().into_iter().flatten();
         let current = current.find(|item| item["name"] == listener["name"]);
         let current = current.map_or(&Value::Null, |item| &item["conditions"]);
@@ -162,6 +164,7 @@ fn insecure_mode(frontend: &Value) -> Option<Condition> {
     Some(Condition { type_name: INSECURE_MODE, is_true: true, reason: "ConfigurationChanged", message })
 }
 
+/// Whether a Gateway's status has the [`INSECURE_MODE`] condition.
 pub(super) fn is_marked_insecure(status: &Value) -> bool {
     status["conditions"].as_array().into_iter().flatten().any(|condition| condition["type"] == INSECURE_MODE)
 }

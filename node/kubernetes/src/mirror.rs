@@ -10,7 +10,7 @@
 //!    so that a route never briefly loses an object that another list is about to deliver.
 //! 2. Nothing is written until every kind is listed or known to be unavailable, so a watcher change yields one diff.
 //! 3. Resources from other sources (files, the admin API) are never changed. An object of the same name gets a problem.
-//! 4. Secrets, ConfigMaps, Services, EndpointSlices and Pods are stored only while a stored resource refers to them.
+//! 4. *Dependencies* (Secrets, Services and so on) are stored only while a stored resource refers to them.
 //! 5. A mirror starts empty and lives for one appointment as watcher.
 //! 6. The mirror of a standby cluster changes only that cluster's local objects.
 //! 7. No route is added while a kind that restricts clients is still being listed, because it would be open meanwhile.
@@ -79,7 +79,7 @@ pub(crate) struct Mirror {
     pub(super) is_standby: bool,
     /// The local objects of other clusters that this node uses. They can make a route valid.
     pub(super) foreign: ResourceMap,
-    /// Set while only Consumers, Budgets and Secrets have changed since a plan without problems.
+    /// Narrows the next plan. Set while only Consumers, Budgets and Secrets have changed since a plan without problems.
     since_plan: Option<SincePlan>,
 }
 
@@ -137,7 +137,8 @@ impl Mirror {
             true
         };
         match (&event, &mut self.since_plan) {
-            // An event for a Consumer, Budget or Secret adds its key. Any other relevant event requires a full plan.
+            // `is_numerous` is true for Consumers, Budgets and Secrets, of which each API key may have its own. An
+            // event for one of them adds its key. Any other relevant event requires a full plan.
             _ if !affects_store => {}
             (Event::Applied(object) | Event::Deleted(object), Some(since)) if is_numerous(&object.key) => {
                 since.keys.insert(object.key.clone());
@@ -153,6 +154,7 @@ impl Mirror {
                 watched.objects = std::mem::take(&mut watched.staged);
                 watched.state = SyncState::Synced;
             }
+            // `apply` records the object, and returns whether it has changed in more than its status.
             Event::Applied(object) => return watched.apply(*object) && affects_store,
             Event::Deleted(object) => {
                 // The name may already belong to a newer object.
@@ -211,13 +213,14 @@ impl Mirror {
         &self.controller
     }
 
-    /// Plans the changes to the store. Returns `None` while the state of any kind is unknown.
+    /// Plans the changes to `resources`, the store's current content. `known` is the node state that compilation needs.
+    /// Returns `None` while the state of any kind is unknown.
     pub(crate) fn plan(&mut self, resources: &ResourceMap, known: CompileContext<'_>) -> Option<Plan> {
         if self.kinds.values().any(|watched| watched.state == SyncState::Unknown) {
             return None;
         }
-        // A full plan is slow, so a narrower one is tried first: of only the changed keys if those are known, or else
-        // without the dependencies that the previous plan did not refer to. If the references differ, all are planned.
+        // A full plan is slow, so first plan only the changed keys if those are known, or else skip the dependencies
+        // that the previous plan did not refer to. If the result needs a skipped object, plan everything.
         let previous = self.referred.take();
         let keys = self.changed_keys(resources);
         let narrow = previous.as_ref().and_then(|previous| {
@@ -261,8 +264,8 @@ impl Mirror {
         }
     }
 
-    /// The objects that may differ between the mirror and the store. Returns `None` unless all are of the *numerous*
-    /// kinds: Consumers, Budgets and Secrets.
+    /// The objects that may differ between the mirror and the store. Returns `None` if they are not known, or if one
+    /// is not a Consumer, Budget or Secret.
     fn changed_keys(&mut self, resources: &ResourceMap) -> Option<BTreeSet<ResourceKey>> {
         let SincePlan { resources: before, foreign, mut keys } = self.since_plan.take()?;
         keys.extend(resource_map::differences(&before, resources).map(|change| change.key.clone()));
@@ -320,7 +323,8 @@ impl Mirror {
         scope: Scope<'_>,
     ) -> (Plan, ReferenceSet) {
         let desired = self.desired_objects(resources, scope);
-        // The names of the invalid stored resources. They are computed only if a stored object has changed.
+        // The names of the invalid stored resources. Compiling is slow, so this runs only if a stored object has
+        // changed.
         let bad = LazyCell::new(|| self.compile(resources, known).invalid);
         let mut plan = Plan::default();
         let mut after = resources.clone();
@@ -433,7 +437,7 @@ impl Scope<'_> {
 }
 
 impl Plan {
-    /// Returns the new store entry for an object, or `None` to leave the store unchanged.
+    /// Returns the object's new store entry, or `None` to keep the old. `is_bad` says whether the old one is invalid.
     fn next_entry(
         &mut self,
         object: &Object,
@@ -449,6 +453,7 @@ impl Plan {
             self.problems.extend(incoming.written.as_ref().map(|written| name_conflict(written, stored)));
             return None;
         };
+        // `written` is the latest manifest, valid or not.
         let is_same_uid = origin.uid == object.origin.uid;
         if is_same_uid && stored.entry.written == incoming.entry.written {
             return None;

@@ -39,7 +39,8 @@ pub(super) fn route_status(
         let is_this_parent = |problem: &&&Problem| problem.field == field;
         let is_other_parent =
             |problem: &&Problem| problem.field.starts_with("spec.parentRefs[") && problem.field != field;
-        // A problem with this parent reference comes first. Otherwise any problem of the route as a whole applies.
+        // `rejected` is a problem with this parent reference, and takes precedence. `invalid` may also be one of the
+        // route as a whole.
         let rejected = rest.iter().find(is_this_parent).copied();
         let invalid = rest.iter().find(|problem| !is_other_parent(problem)).copied();
         let reason = rejected.map_or("UnsupportedValue", rejection_reason);
@@ -66,6 +67,7 @@ fn rejection_reason(problem: &Problem) -> &'static str {
     }
 }
 
+/// The ResolvedRefs condition of a route with these problems in its `backendRefs`.
 fn resolved_refs(references: &[&Problem]) -> Condition {
     let cause = references.first().copied();
     let reason = match cause {
@@ -92,6 +94,8 @@ pub(super) fn pool_status(
 ) -> Option<Value> {
     let current = current_parents(pool);
 
+    // This controller's entries are rebuilt below. An entry for an owned Gateway counts as one too, because older CRDs
+    // drop `controllerName`.
     let is_owned = |entry: &Value| {
         let text = |field: &str| entry["parentRef"][field].as_str();
         entry["controllerName"] == view.mirror.controller()
@@ -127,7 +131,8 @@ pub(super) fn pool_status(
     (!entries.is_empty() || !current.is_empty()).then(|| json!({"parents": entries}))
 }
 
-/// The condition of a pool whose endpoint picker has no Service. Only a pool that serves a route is compiled.
+/// A false ResolvedRefs condition if the Service of the pool's endpoint picker does not exist. This is checked here,
+/// because the compiler looks only at the pools that a route uses.
 fn missing_picker(view: &StatusInputs<'_>, pool: &Object) -> Option<Condition> {
     let name = format!("{}/{}", pool.key.namespace, pool.spec()?["endpointPickerRef"]["name"].as_str()?);
     let is_missing =

@@ -109,7 +109,9 @@ pub(super) type Reasons = (&'static str, &'static str);
 
 /// The problems of one object.
 pub(super) struct Validation<'a> {
+    /// The problems for which the object, or a part of it, is not served.
     pub(super) rejected: Vec<&'a Problem>,
+    /// The problems about fields that are ignored. The object is served despite them.
     ignored: Vec<&'a Problem>,
     /// The object was rejected, and an older version of it is still serving.
     serves_older_version: bool,
@@ -163,7 +165,7 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
         | "SecurityPolicy" => (policy_status(view, ownership, object, &validation), version),
         _ => (view.conditions_status(object, &[validation.accepted_or_not()]), None),
     };
-    // For these four kinds, conditions that Tollgate did not write are tolerated.
+    // `is_exact` is false for the four kinds whose status may also have conditions that Tollgate did not write.
     let is_exact =
         !matches!(object.key.kind.as_str(), "GatewayClass" | "Backend" | "Gateway" | "GatewayConfig");
     // Skip the write if the status is already there. Because extra conditions may be tolerated, a Gateway's outdated
@@ -223,6 +225,7 @@ impl<'a> StatusInputs<'a> {
 
         // Local kinds, such as InferencePools, belong to each cluster itself, so they are never copies.
         let standby_of = if is_local_kind(&object.key.kind) { None } else { self.standby_of };
+        // Whether the store has this version of the object. `entry.written` is the latest manifest, valid or not.
         let is_stored = || {
             let versions = stored.zip(object.resource.as_ref());
             versions.is_some_and(|(stored, read)| match standby_of {
@@ -236,8 +239,8 @@ impl<'a> StatusInputs<'a> {
 
         let (rejected, ignored): (Vec<_>, Vec<_>) =
             problems.into_iter().partition(|problem| problem.severity == Severity::Rejected);
-        // An older version serves if the new one could not be stored, or if the last valid one was kept. A standby copy
-        // that differs from the config cluster's is not such a case.
+        // An older version serves if the new one could not be stored, or if the store has kept the last valid one in
+        // `entry.good`. A standby copy that differs from the config cluster's is not such a case.
         let has_older_version = stored
             .is_some_and(|stored| is_mirrored(stored) && (has_store_problems || stored.entry.good.is_some()));
         let is_differing_copy = has_store_problems && standby_of.is_some();

@@ -26,7 +26,7 @@ pub const PREFIX: &str = "ledger:";
 /// A cluster node and the runtime that drives its connections.
 #[derive(Clone)]
 pub struct Cluster {
-    /// The owner of the node.
+    /// The value that contains this process's `Node`. Use [`Cluster::node`] to read it.
     pub member: Arc<dyn AsRef<Node> + Send + Sync>,
     /// The node's runtime. This crate never blocks it.
     pub runtime: Handle,
@@ -35,7 +35,7 @@ pub struct Cluster {
 /// A ledger request to a peer. An older version responds with an error or an unrelated response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum LedgerRequest {
-    /// Asks whether the peer has this segment on disk.
+    /// Asks whether the peer has an intact copy of this segment.
     Has(Digest),
     /// Asks how many consecutive segments the peer has, starting with the first.
     Holds,
@@ -46,8 +46,8 @@ pub enum LedgerRequest {
     /// Pseudonymizes the peer's incidents, and waits until it has deleted replaced segments. The response is the number
     /// of changed incidents, or an error.
     Pseudonymize(Person),
-    /// Pseudonymizes the peer's request log, and erases the person's content. The response is the numbers of both, or an
-    /// error.
+    /// Pseudonymizes the peer's request log, and erases the person's stored prompts and responses. The response is the
+    /// number of changed records and the number of erased entries, or an error.
     PseudonymizeLogs(Person),
     /// Searches the peer's request log.
     Requests(requests::Search),
@@ -57,9 +57,10 @@ pub enum LedgerRequest {
     Content(String, usize),
     /// Asks for the peer's daily comparisons with providers' reports, without their lines.
     Checks,
-    /// Asks for the sessions that have spent the most in this hour.
+    /// Asks for the agent sessions of this team, user or consumer that have spent the most in this hour.
     Sessions(Subject),
-    /// Tells that the alert of this hour has been delivered.
+    /// Tells the peer that this hour's spend alert for the subject was delivered, so that a new leader does not repeat
+    /// it.
     Alerted(Subject),
 }
 
@@ -91,7 +92,8 @@ impl Cluster {
         self.node().replica().with_state(read)
     }
 
-    /// Appends a record to the history. Fails if an older member could not read it.
+    /// Appends a record to the history, which is part of the replicated state. Fails if an older member could not read
+    /// it.
     pub fn record(&self, record: Record) -> Result<(), String> {
         if !self.with_state(State::keeps_history) {
             return Err(

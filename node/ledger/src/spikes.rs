@@ -54,7 +54,7 @@ struct Watcher {
     usual: BTreeMap<Subject, Amount>,
 }
 
-/// Starts the thread. Returns the table in which this node's requests are to be recorded.
+/// Starts the alert thread. Returns this node's table of spend per session, which the caller must fill as requests end.
 pub fn start(
     cluster: Cluster,
     archiver: Arc<Archiver>,
@@ -85,7 +85,8 @@ impl Watcher {
         let group_by = [Column::Team, Column::User, Column::Consumer].map(Field::Column).into();
         let mut spent: BTreeMap<Subject, Amount> = BTreeMap::new();
         for line in self.run(Query { hours: (hour, hour + 1), group_by, ..Query::default() })? {
-            // The values are the team, the user and the consumer, in the order of `group_by`.
+            // The values are the team, the user and the consumer, in the order of `group_by`. A line counts for up to
+            // two subjects: its team, and its user or else its consumer.
             let mut values = line.values();
             for subject in Subject::all(std::array::from_fn(|_| values.next().unwrap_or_default())) {
                 *spent.entry(subject).or_default() += line.counters.row().cost_nano_usd;
@@ -99,6 +100,8 @@ impl Watcher {
             if spent > usual.saturating_mul(self.rule.factor.into()) {
                 self.webhook.deliver(&self.body(&subject, spent, usual)?)?;
                 self.sessions.set_alerted(subject.clone());
+                // The responses are ignored. At worst, a peer that missed this repeats the alert as leader, with the
+                // same ID.
                 self.cluster.broadcast::<Value>(&LedgerRequest::Alerted(subject))?;
             }
         }

@@ -74,7 +74,7 @@ impl BucketUsage {
         !self.is_rate_limit() && self.budget.idle_ms().is_none()
     }
 
-    /// The sampled spending history.
+    /// The bucket's spending history: the samples of `spent` that the leader records. It is empty if there are none.
     pub fn burn(&self, cluster: &Cluster) -> SpendHistory {
         cluster
             .with_state(|state| state.history().warnings.spending.get(&self.bucket).cloned())
@@ -90,8 +90,9 @@ impl BucketUsage {
         self.forecast_at(clock::stamp(), burn, samples_all)
     }
 
-    /// A bucket gets its first sample soon after its first request, so a history of less than an hour means that
-    /// everything was spent in that hour. This holds only while all buckets are sampled.
+    /// Forecasts from the history `burn` if that covers the last hour. A shorter history normally means that the bucket
+    /// is new, because sampling starts soon after its first request. That is certain only with `samples_all`, which
+    /// says that no bucket is left out of the sampling.
     fn forecast_at(&self, now: Timestamp, burn: &SpendHistory, samples_all: bool) -> Option<Forecast> {
         let project = |history: &SpendHistory| history.forecast(self.window, (now, self.spent), self.allowed);
         if self.is_rate_limit() {
@@ -173,6 +174,7 @@ pub fn most_used(cluster: &Cluster, mut visit: impl FnMut(&BucketUsage)) -> Vec<
     });
     let mut all: Vec<_> = budgets.into_values().flat_map(|kept| kept.into_iter().enumerate()).collect();
     all.sort_by_key(|(rank, bucket)| (*rank, Reverse(bucket.spent_millionths())));
+    // `quotas` are the buckets that are not rate limits.
     let (rates, quotas): (Vec<_>, Vec<_>) =
         all.into_iter().map(|(_, bucket)| bucket).partition(BucketUsage::is_rate_limit);
     quotas.into_iter().take(MAX_SAMPLED_BUCKETS).chain(rates.into_iter().take(MAX_RATE_LIMITS)).collect()

@@ -1,7 +1,8 @@
 //! Budget warnings. The leader samples the fullest buckets, records threshold crossings in the replicated state and
 //! delivers them to the webhook.
 //!
-//! Any node reports a bucket at 80 % or more as exhausted if its refusals show that (see `exhausted`).
+//! A budget rarely reaches 100 %, because it refuses a request that exceeds the remainder. So any node may also report
+//! a bucket at 80 % or more as *exhausted*, judging by the requests that it has refused (see `exhausted`).
 //!
 //! A `Level` is the percentage that a bucket has reached. `State::keeps_history` is false while the cluster uses data
 //! format 1, which cannot store samples or warnings.
@@ -30,7 +31,8 @@ const SLEEP_FACTOR: u32 = 20;
 /// The limit on crossings per proposal.
 const MAX_BATCH: usize = 1_000;
 
-/// Starts the sampling thread and, if a webhook is set, the warning and delivery threads.
+/// Starts the sampling thread and, if a webhook is set, the warning and delivery threads. Returns the table in which
+/// the caller must record this node's budget refusals.
 pub fn start(cluster: Cluster, webhook: Option<Arc<Webhook>>) -> Result<Arc<ExhaustedBuckets>, String> {
     let exhausted = Arc::new(ExhaustedBuckets::default());
     if let Some(webhook) = webhook {
@@ -65,6 +67,7 @@ fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
     let mut levels = Vec::new();
     let started = Instant::now();
     if cluster.node().is_leader() {
+        // The closure sees every bucket. The returned list of the fullest is not needed here.
         survey::most_used(cluster, |usage| {
             if levels.len() < MAX_BATCH
                 && let Some(level) = level(usage)
@@ -93,7 +96,8 @@ fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
             let usage = BucketUsage::from_view(&Arc::new(budget.clone()), &view);
             // Only a bucket that has reached 80 % can be reported as exhausted.
             let level = level(&usage).filter(|level| level.percent >= THRESHOLDS[1])?;
-            // Report the next whole percentage above what is spent. One percent is 10,000 millionths.
+            // Report the next whole percentage above what is spent, such as 98 for 97.3 %. One percent is 10,000
+            // millionths.
             let percent = u8::try_from(usage.spent_millionths() / 10_000 + 1).unwrap_or(100).min(100);
             refusals.show_exhaustion(level.spent, level.allowed).then_some(Level { percent, ..level })
         }));

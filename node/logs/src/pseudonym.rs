@@ -2,6 +2,10 @@
 //!
 //! A pseudonym is a keyed hash of the name. Every node and every run therefore chooses the same one, and a later run
 //! recognizes the rows that an earlier one has changed.
+//!
+//! An operator identifies the person by a set of *names*. A consumer is the person's if it is one of those names, or if
+//! a row shows that its user is. A consumer is written `namespace/name`, and a key `namespace/name/key`. Each column is
+//! replaced only if it is the person's: an end user's request through someone else's consumer keeps that consumer.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::quota_state::rows::Rows;
 
 const PREFIX: &str = "pseudonym-";
-/// Replaces the message of a request that has reached a backend, whose error may quote the prompt.
+/// The text that replaces the error message of a request that has reached a backend, because it may quote the prompt.
 pub(crate) const ERASED: &str = "(erased)";
 const HASH_BYTES: usize = 8;
 /// The namespace of a consumer that is named without one.
@@ -21,7 +25,7 @@ const DEFAULT_NAMESPACE: &str = "default";
 pub struct Person {
     /// Exact values of the columns `user`, `end_user`, `consumer` and `key`.
     pub names: BTreeSet<String>,
-    /// The pseudonyms of the consumers whose user the person is or was. Incidents have no user.
+    /// The pseudonyms of the person's consumers. An incident has no user column, so it is matched by its consumer.
     pub consumers: BTreeSet<String>,
 }
 
@@ -47,9 +51,9 @@ pub struct Pseudonymizer {
     key: hmac::Key,
     /// The person. Their consumers are added as rows reveal them.
     pub person: Person,
-    /// The consumers that were found under their real names.
+    /// The real names of the person's consumers that rows have revealed so far, for the report to the operator.
     pub found_consumers: BTreeSet<String>,
-    /// The pseudonyms of `person.names`.
+    /// The pseudonyms of `person.names`. They identify the user in a row that an earlier run has changed.
     aliases: BTreeSet<String>,
 }
 
@@ -72,7 +76,8 @@ impl Pseudonymizer {
         format!("{PREFIX}{}", hex::encode(&hmac::sign(&self.key, name.as_bytes()).as_ref()[..HASH_BYTES]))
     }
 
-    /// Whether a consumer with this user is the person's. If so, it is remembered for the incidents.
+    /// Whether a consumer is the person's, judging by its name and its `user`. If so, it is added to
+    /// `person.consumers`, so that `owns` later recognizes it without the user.
     pub fn claim_consumer(&mut self, consumer: &str, user: &str) -> bool {
         let is_own =
             self.person.names.contains(user) || self.aliases.contains(user) || self.is_named(consumer);
@@ -105,8 +110,8 @@ impl Pseudonymizer {
         (new != old).then_some(new)
     }
 
-    /// Whether a consumer, key, user or end user with this name could be the person's. It may err towards true: the
-    /// last part of a name such as `namespace/consumer/key` matches too.
+    /// A quick test for skipping files: whether a consumer, key, user or end user with this name could be the person's.
+    /// It has false positives, because the last part of a name such as `namespace/consumer/key` matches too.
     pub(crate) fn may_be_named_by(&self, value: &str) -> bool {
         self.owns(value)
             || self.person.names.iter().any(|name| name == value || name.rsplit('/').next() == Some(value))
@@ -146,12 +151,13 @@ impl Pseudonymizer {
             .join(" ")
     }
 
-    /// Whether the consumer is the person's, under its real name or its pseudonym.
+    /// Whether the consumer is the person's: it is one of their names, or [`Self::claim_consumer`] has found it.
+    /// `consumer` may be a real name or a pseudonym.
     pub(crate) fn owns(&self, consumer: &str) -> bool {
         self.is_named(consumer) || self.person.consumers.contains(&self.consumer_pseudonym(consumer))
     }
 
-    /// Whether one of the person's names is this consumer.
+    /// Whether the operator has listed this consumer in `person.names`. The default namespace may be omitted there.
     fn is_named(&self, consumer: &str) -> bool {
         match consumer.split_once('/') {
             Some((DEFAULT_NAMESPACE, name)) if self.person.names.contains(name) => true,

@@ -2,7 +2,7 @@
 //!
 //! A server is identified by its index in the route, which also selects its entry in `rules` and `namings`. A *subject*
 //! is the tool, prompt, resource or task that a message names. Clients may know it under a name that is prefixed with
-//! the server's.
+//! the server's. A server's *naming* translates the client's name to the server's, if the name can be that server's.
 
 use serde_json::{Value, json};
 use tollgate_api::mcp::{Kind, Message, Subject};
@@ -76,7 +76,8 @@ impl McpContext {
     ) -> Result<(), Refusal> {
         let method = message.method();
         let is_response = *message.kind() == Kind::Response;
-        // A response can only answer a request that its sender has received.
+        // A basic message is exempt from the allowlist and from the route's default verdict. A client's response counts
+        // as one, because it can only answer a request that the server has sent.
         let is_basic = is_response || is_allowed_by_default(method);
         let tool = if let Some(Subject::Tool(name)) = subject { Some(name.as_str()) } else { None };
         if !is_basic {
@@ -129,7 +130,8 @@ impl McpContext {
         }
     }
 
-    /// Whether the client may subscribe to a resource, given by its client-facing URI. Returns the server's URI.
+    /// Translates a resource's client-facing URI to the server's. Returns `None` if the resource is not this server's,
+    /// or if the client may not subscribe to it.
     pub(super) fn subscribable_uri(&self, index: usize, uri: &str) -> Option<String> {
         let subject = self.namings[index].server_subject(&Subject::Resource(uri.to_owned()))?;
         // This request is only authorized and never sent, so its ID does not matter.

@@ -3,6 +3,10 @@
 //! A request goes either *directly* to an HTTP server, in the client's own session, or through the *broker*, on a
 //! *connection* that the gateway owns and that may be on another node. A route is *passthrough* if it has one server,
 //! whose names pass unchanged.
+//!
+//! [`Relayed`] rewrites the server's messages for the client, and tracks the call's outcome. Its `charge` is `Waived`
+//! if the server did not run the call. [`Admitted`] holds the request's budget reservation, and `fail_attempt` means
+//! that the attempt is not charged.
 
 use std::time::Duration;
 
@@ -41,7 +45,7 @@ pub(crate) struct ServerCall {
     pub(super) message: Message,
     /// The tool, prompt, resource or task, under the name that the server uses.
     pub(super) subject: Option<Subject>,
-    /// The node whose connection has the task.
+    /// If the subject is a task, the node whose connection started it. The request must go to that node.
     pub(super) node: Option<u64>,
     /// The node with the suspended call that this request continues. A call is suspended while its server waits for
     /// input from a stateless client.
@@ -105,8 +109,8 @@ impl ServerCall {
         self.relay_events(events, admitted).await
     }
 
-    /// Builds the direct request. The route's only server gets a stateless client's headers as they are, because it
-    /// validates them.
+    /// Builds the direct request. On a passthrough route, a stateless client's MCP headers are forwarded unchanged, so
+    /// that the server can check them against the body.
     fn outgoing(&self, session: &BackendSession, client_subject: Option<&Subject>) -> Outgoing {
         let mut outgoing = self.link.post(&self.message, session);
         let headers = &self.link.context.head.headers;
@@ -173,7 +177,8 @@ impl ServerCall {
         Ok(response)
     }
 
-    /// Responds with JSON if the response comes first and soon, and otherwise with a stream.
+    /// Converts the broker's events into the response for the client. It is plain JSON if the server's first message is
+    /// its response and arrives soon, and otherwise an event stream.
     async fn relay_events(
         &self,
         mut events: Events,
@@ -192,7 +197,7 @@ impl ServerCall {
         while let Ok(Some(event)) = timeout_at(deadline, events.next()).await {
             match event {
                 Event::Failed(failure) => return Err(failure),
-                // The connection is open on this node.
+                // `node` holds the connection. The task IDs that the client gets must name it.
                 Event::Ready(node) => {
                     relayed.set_node(node);
                     seen = vec![event];

@@ -94,6 +94,7 @@ impl Recorded {
                 None => (account, None),
             };
             let known = backends.get(backend);
+            // A row without an account takes the vendor of its backend, if that is still configured.
             if vendor.is_empty() {
                 vendor = known.and_then(|backend| backend.vendor()).unwrap_or_default();
             }
@@ -102,15 +103,16 @@ impl Recorded {
                 continue;
             }
 
-            // Older rows lack the columns that are empty here.
+            // Rows from older versions have no sent or billed model, so each falls back to the name before it.
             let sent = if sent.is_empty() { requested } else { sent };
             let billed = if billed.is_empty() { sent } else { billed };
 
             let row = line.counters.row();
+            // The query groups by day, so the line's start hour gives its day.
             let (first_hour, _) = line.hours;
             let day = first_hour / 24;
             let metered = recorded.usage.entry((day, family(billed))).or_default();
-            // Provisioned throughput was bought in advance.
+            // Provisioned throughput is paid in advance, so its requests and tokens are not on the invoice.
             metered.add(&row, source != PriceSource::Provisioned.name());
             metered.sources.insert(Source {
                 backend: backend.to_owned(),

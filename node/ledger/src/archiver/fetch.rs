@@ -1,8 +1,8 @@
 //! Runs on every node: fetches missing segments from peers, verifies the local ones and deletes the expired and
 //! replaced ones.
 //!
-//! A fetched file is first stored as *offered*. It is *committed*, which moves it to its final place, once the cluster
-//! has committed its segment.
+//! A fetched file is first stored in the directory `offered`. Once the cluster has committed its segment,
+//! `Directory::commit` moves it to its final place and writes its summary, a derived file that speeds up queries.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -60,6 +60,8 @@ impl Fetcher {
         self.scanned = 0;
     }
 
+    /// Deletes obsolete files, fetches the offered ones, verifies one file if that is due, and fetches missing
+    /// segments.
     pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
         let archive = setup.archive();
         let directory = &setup.directory;
@@ -167,7 +169,8 @@ fn remove_uncommitted(setup: &ArchiverSetup) {
     }
 }
 
-/// Stores a segment unless this node has it.
+/// Stores a segment as offered, unless this node has it. A copy that was set aside as damaged is checked again first
+/// (`recover`), and the segment is downloaded only if that fails.
 fn fetch(ArchiverSetup { cluster, directory, .. }: &ArchiverSetup, segment: &Segment) -> Result<(), String> {
     let name = segment.digest;
     if directory.find(name).is_some() || directory.recover(name).is_ok() {

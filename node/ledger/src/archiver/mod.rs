@@ -63,10 +63,11 @@ impl Archiver {
         let archiver =
             Arc::new(Self { setup, needs_rescan: AtomicBool::new(false), writing: Mutex::default() });
         let shared = Arc::clone(&archiver);
-        // `closing` keeps the last reference to the sealed rows until the next tick.
+        // `closing` holds an extra reference to the sealed rows, which the replicated state drops at the commit.
         let mut closing = None;
         threads::spawn_periodic("volumes", TICK_INTERVAL, move || {
-            // Free the rows of a closed segment on this thread, not while a Raft entry is applied.
+            // Renew that reference. The last one is thus dropped on this thread, and freeing the rows does not delay
+            // Raft.
             drop(std::mem::replace(&mut closing, shared.archive().closing));
             if shared.needs_rescan.swap(false, Ordering::Relaxed) {
                 fetcher.rescan();
@@ -98,6 +99,7 @@ impl Archiver {
         while Instant::now() < deadline {
             let archive = self.archive();
             if archive.committed() >= target_count {
+                // Give this node time to fetch the new segment. It is committed even if this copy is still missing.
                 self.wait_for_segments(archive.segments.last().copied().into_iter().collect());
                 return Ok(());
             }

@@ -1,5 +1,8 @@
 //! Replaces the segments that name a person. This node writes and offers the copies, the other nodes fetch them, and the
 //! leader commits them once a quorum has them. An interruption leaves each segment either old or new.
+//!
+//! This is how a person's names are replaced with pseudonyms in the ledger. `names` is the [`Pseudonymizer`] for that
+//! person. It is mutable, because it collects the person's consumers from the rows that it sees.
 
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
@@ -105,6 +108,7 @@ impl Archiver {
 
     /// Returns the segments that name the person. Also adds their rows, and the unreadable segments, to `findings`.
     fn scan(&self, segments: &[Segment], names: &mut Pseudonymizer, findings: &mut Findings) -> Vec<Segment> {
+        // A segment that is still missing after the wait is reported as unreadable below.
         self.wait_for_segments(segments.to_vec());
         let mut found = Vec::new();
         for one in segments {
@@ -129,7 +133,8 @@ impl Archiver {
         let cluster = &self.setup.cluster;
         let offered = copies.iter().map(|(one, _)| *one).collect::<Vec<_>>();
         {
-            // Until the replica has the offer, the background thread would take the files for leftovers.
+            // Hold the lock until the replica has the offer. Otherwise the background thread could delete the files as
+            // uncommitted.
             let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
             for (one, content) in copies {
                 self.setup

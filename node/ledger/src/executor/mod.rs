@@ -45,8 +45,8 @@ impl Query {
         }
     }
 
-    /// Starts the range after the last expired row. Earlier rows may remain in newer segments, but their sums would be
-    /// incomplete.
+    /// Runs the query once, with its time range cut to the hours that retention has left complete. Some earlier rows
+    /// may remain in newer segments, but their sums would be wrong.
     fn attempt(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         let first_hour = archiver.archive().retention.first_hour;
         let query = Self { hours: (self.first_hour().max(first_hour), self.end_hour()), ..self.clone() };
@@ -178,8 +178,9 @@ impl Query {
         failure.map_or(Ok(()), |cause| Err(LedgerQueryError::Interrupted(cause)))
     }
 
-    /// Sums the live table and returns the matching archive state. Returns `None` if the table was sealed for a segment,
-    /// or its old rows were rolled up, during the read.
+    /// Sums the live table and returns the matching archive state. Returns `None` if the cursor became invalid during
+    /// the read, because the table was sealed for a segment or merged its old rows into longer periods. `rolled_up_on`
+    /// is the day of that merge, and has nothing to do with rollup files.
     fn sum_live_table(&self, cluster: &Cluster, consumers: &Consumers) -> Option<(Sums<'_>, Archive)> {
         let version = |state: &State| (state.history().archive.sealed(), state.quota().rows().rolled_up_on());
         let (first, archive) = cluster.with_state(|state| (version(state), state.history().archive.clone()));
@@ -211,8 +212,8 @@ impl Query {
         fields.any(|field| field.column().is_personal())
     }
 
-    /// Whether the query can use a rollup. It can if it uses columns that identify callers, covers the rollup's whole
-    /// range and does not split that range into periods.
+    /// Whether to read a rollup. The query must cover the rollup's whole range without splitting it into periods. It
+    /// must also use a column that identifies callers, because other queries read summaries.
     fn can_use_rollup(&self, Rollup { hours: (first, end), .. }: &Rollup) -> bool {
         let fits_one_period = self.period.is_none_or(|period| {
             let (_, period_end) = period.bounds(*first, &self.zone);

@@ -48,7 +48,7 @@ pub(crate) struct Sums<'q> {
     /// Rows awaiting line lookup, with their hashes. Their group values are in `buffer`.
     staged: Vec<(u64, LineHeader)>,
     buffer: Vec<u8>,
-    /// Whether some row extends beyond the requested range or period.
+    /// Whether some row covers hours outside the requested range or its period, which makes the sums inexact.
     pub(crate) is_coarse: bool,
 }
 
@@ -90,6 +90,7 @@ impl<'q> Sums<'q> {
             if self.query.filters.iter().all(|filter| filter.matches(texts[filter.field.column() as usize]))
                 && self.stage(&texts, hours)
             {
+                // Each row is a batch of its own here, so there is exactly one line.
                 let line = self.resolve_staged()[0];
                 for (index, amount) in counters.0.into_iter().enumerate().filter(|(_, amount)| *amount != 0) {
                     self.add_counter(index, [(line, amount)]);
@@ -134,7 +135,8 @@ impl<'q> Sums<'q> {
     pub(crate) fn resolve_staged(&mut self) -> Vec<usize> {
         let Self { headers, values, line_index, hasher, staged, buffer, .. } = self;
 
-        // These three steps only load the lines into the cache.
+        // These three steps only prefetch the table entries, the headers and the values. `black_box` keeps the compiler
+        // from removing them.
         let likely: Vec<_> = staged.iter().filter_map(|(hash, _)| line_index.find(*hash, |_| true)).collect();
         let starts: Vec<usize> = likely.into_iter().map(|index| headers[*index].values.start).collect();
         black_box(starts.into_iter().filter_map(|start| values.get(start)).fold(0, |all, byte| all ^ byte));
@@ -159,7 +161,7 @@ impl<'q> Sums<'q> {
         lines
     }
 
-    /// Adds amounts to one counter of the given lines.
+    /// Adds to the counter with the index `counter`. Each pair is the index of a line and the amount to add.
     pub(crate) fn add_counter(&mut self, counter: usize, lines: impl IntoIterator<Item = (usize, i64)>) {
         let sums = &mut self.counters[counter];
         sums.resize(self.headers.len(), 0);

@@ -2,6 +2,9 @@
 //!
 //! A *summary* and a *rollup* are derived files with the same schema as a segment. `Sums` collects the result lines:
 //! rows are *staged* in batches, and then the line of each is looked up.
+//!
+//! `position` gives the index of a text column in a file. For the columns up to `Tags`, that equals `column as usize`.
+//! Text columns that were added later follow the counters, and older files lack them.
 
 use parquet::bloom_filter::Sbbf;
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
@@ -24,7 +27,8 @@ pub(crate) type Caller = (ByteArray, ByteArray);
 /// The first caller (inclusive) and the last (exclusive). `None` means no bound.
 pub(crate) type CallerRange<'a> = (Option<&'a Caller>, Option<&'a Caller>);
 
-/// Adds the matching rows of a segment, summary or rollup to `sums`.
+/// Adds the matching rows of a segment, summary or rollup to `sums`. It stops early once `sums` has more than
+/// `MAX_LINES` lines, so the caller must check that limit and fail.
 pub(crate) fn scan(file: &VerifiedFile, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
     scan_callers(file, query, (None, None), sums)
 }
@@ -154,6 +158,7 @@ fn add_provisional(
     mut lines: Vec<(usize, usize)>,
     sums: &mut Sums<'_>,
 ) -> Result<()> {
+    // The mark for a fallback price is one of a row's tags, so a row group without tags has no such request.
     let untagged = &b"{}"[..];
     if lines.is_empty()
         || bounds(group.metadata().column(Column::Tags as usize)) == Some((untagged, untagged))

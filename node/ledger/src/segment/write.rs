@@ -1,4 +1,7 @@
 //! Writes rows to Parquet, one row group at a time.
+//!
+//! A file's columns are, in order: the original text columns, `start`, `until`, `prices`, the counters, and the text
+//! columns that were added later. `START_COLUMN` is the index of `start`, and so the number of original text columns.
 
 use std::fs::File;
 use std::io::Write;
@@ -67,7 +70,8 @@ pub(crate) fn summary(segment: &VerifiedFile) -> Result<Vec<u8>> {
 }
 
 /// Writes the sums of `segments` over their whole time range, grouped by all columns. Each output row has the hour of
-/// its newest input row. Callers are processed in ranges of about `part_rows` rows to bound memory use.
+/// its newest input row. To bound memory use, the callers (pairs of a consumer and an end user) are split into ranges
+/// of about `part_rows` input rows, which are summed one at a time.
 pub(crate) fn rollup(segments: &[VerifiedFile], part_rows: usize, output: &File) -> Result<()> {
     const SAMPLES_PER_PART: usize = 512;
     let mut samples = Vec::new();
@@ -123,7 +127,7 @@ fn write_lines<W: Write + Send>(
     Ok(())
 }
 
-/// `label` is a key and a value for the file's metadata.
+/// Creates a Parquet writer with the ledger's schema. `label` is a key and a value for the file's metadata.
 pub(super) fn new_writer<W: Write + Send>(
     output: W,
     label: Option<(&str, String)>,

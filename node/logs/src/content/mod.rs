@@ -52,7 +52,7 @@ pub struct Setup {
     pub directory: PathBuf,
     /// The size limit for all entries together.
     pub max_bytes: u64,
-    /// The secret that the key is derived from. It is asked for once, at the first use.
+    /// Returns the secret that the encryption key is derived from. It is called once, when the key is first needed.
     pub secret: Box<dyn Fn() -> [u8; 32] + Send + Sync>,
     /// The current ContentLogs.
     pub policies: Box<dyn Fn() -> Arc<[Arc<ContentLog>]> + Send + Sync>,
@@ -62,7 +62,7 @@ pub struct Setup {
 
 /// The prompts and responses that this node has stored.
 pub struct ContentStore {
-    /// The memory for the queue, and for the responses that are still being collected.
+    /// The memory limit that the queue shares with the responses that are still being collected.
     pub memory: Allowance,
     setup: Setup,
     cipher: OnceLock<Cipher>,
@@ -160,7 +160,7 @@ impl ContentStore {
         self.cipher.get_or_init(|| Cipher::new(&(self.setup.secret)()))
     }
 
-    /// Writes the queue, and applies the limits.
+    /// Encrypts and writes the queued entries, applies the retention and size limits, and updates `is_stalled`.
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
         let mut writer = lock(&self.writer);
         let entries = std::mem::take(&mut *lock(&self.queue));
@@ -267,7 +267,8 @@ impl ContentStore {
         Ok(self.cipher().header(&slot.read(file, MAX_HEADER_BYTES)?))
     }
 
-    /// Overwrites a person's entries with zeros, and drops those in the queue. Returns their number.
+    /// Overwrites the entries of the person whom `names` identifies with zeros, and drops those in the queue. Returns
+    /// their number.
     pub fn erase(&self, names: &Pseudonymizer) -> io::Result<u64> {
         let is_named = |Header { consumer, key, user, end_user, .. }: &Header| {
             names.roles([consumer, key, user, end_user]).any()

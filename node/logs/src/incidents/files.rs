@@ -98,16 +98,16 @@ impl IncidentFiles {
         hours
     }
 
-    /// Adds matches to `found`. Reads the best-ranked hours first and stops when no remaining hour can improve the
-    /// result.
+    /// Returns the best matches among `found`, which has those that are not on disk yet, and the files in `hours` (see
+    /// [`Self::hours`]). Reads the best-ranked hours first, and stops when no remaining hour can improve the result.
     pub(super) fn search(
         &self,
         search: &Search,
         mut hours: Vec<(u64, u64)>,
         mut found: Vec<Incident>,
     ) -> SearchResults {
-        // A lower rank is better. Without `near_ms`, the newest incidents rank best.
-        // The best rank that an incident in this hour can have: that of the time closest to the wanted one.
+        // An incident's rank is its distance from `near_ms`, or without that from the end of time. Lower is better.
+        // `best_rank` is the lowest rank that any incident in an hour can have.
         let best_rank = |hour: u64| {
             search.rank(search.near_ms.unwrap_or(u64::MAX).clamp(hour * HOUR_MS, (hour + 1) * HOUR_MS))
         };
@@ -161,6 +161,7 @@ impl IncidentFiles {
     }
 }
 
+/// Sorts `found` by rank, and keeps the best `MAX_RESULTS`.
 fn keep_best(search: &Search, found: &mut Vec<Incident>) {
     found.sort_by_key(|incident| search.rank(incident.time_ms));
     found.truncate(MAX_RESULTS);

@@ -1,5 +1,5 @@
-//! Incidents: the requests that were refused, truncated or failed over. They have files of their own, so that other
-//! traffic does not evict them as it does in the request log.
+//! Incidents: the requests that were refused, truncated, failed over, flagged by a guardrail or delayed for provider
+//! capacity. They have files of their own, so that other traffic does not evict them as it does in the request log.
 //!
 //! Each node stores its own incidents, outside Raft. A flood of refusals therefore adds no cluster load, and a node
 //! without a quorum still records why it refuses requests.
@@ -124,7 +124,8 @@ struct Tally {
 }
 
 impl Incident {
-    /// The incident of a request that has a `kind`. After a failover, the reason is that of the first failure.
+    /// Builds the incident for a request, or returns `None` for an ordinary request, whose `kind` is empty. After a
+    /// failover, the reason is that of the first failure.
     pub fn of(request: &Request<'_>) -> Option<Self> {
         let reason = match &*request.kind {
             "" => return None,
@@ -265,6 +266,7 @@ impl Incidents {
         Ok(changed)
     }
 
+    /// Appends the pending records to the files, and removes old files once per minute.
     fn write(&self, now_ms: u64) -> Result<(), String> {
         let mut last_pruned_minute = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let minute = now_ms / MINUTE_MS;

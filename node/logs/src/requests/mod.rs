@@ -6,7 +6,8 @@
 //!
 //! A request never waits for the disk. If the buffers are full, its record is dropped and counted.
 //!
-//! To *seal* a file is to rewrite it sorted, compressed and indexed.
+//! The *open* file is the one that records are appended to. To *seal* it is to rewrite it sorted, compressed and
+//! indexed. A *row* is an encoded record.
 
 mod files;
 mod pseudonymize;
@@ -61,7 +62,7 @@ pub struct RequestLog {
     dropped: AtomicU64,
 }
 
-/// What is needed to change the directory.
+/// The state for writing, sealing and deleting files. Its lock allows only one of these at a time.
 struct Writer {
     files: Files,
     /// An empty buffer, which is swapped with a shard's full one.
@@ -133,6 +134,7 @@ impl RequestLog {
         let started = Instant::now();
         let mut incomplete = self.write(now_ms).err().map(|error| format!("cannot write the log: {error}"));
 
+        // List both kinds of file under the lock, so that no row is missed while its file is being sealed.
         let (open, sealed_files): (Vec<_>, _) = {
             let _nothing_is_sealed = lock(&self.writer);
             let open = files::open_files(&self.directory).into_iter().map(|(_, path)| File::open(path));
@@ -208,7 +210,7 @@ impl RequestLog {
     }
 }
 
-/// Offers all rows of an open file, newest first.
+/// Offers all rows of an unsealed file to `page`, which keeps those that match. The newest come first.
 fn search_open(mut file: File, page: &mut Page<'_>) -> io::Result<()> {
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;

@@ -39,7 +39,8 @@ enum State {
 }
 
 impl Connection {
-    /// Starts a request. `client` receives the server's requests and logs meanwhile.
+    /// Registers a request under a new ID, which replaces its own. It is sent when [`OpenCall::next`] is first polled.
+    /// `client` receives the server's requests and logs meanwhile.
     pub(super) fn start(
         self: &Arc<Self>,
         mut request: Message,
@@ -59,6 +60,7 @@ impl Connection {
         let connection = Arc::clone(self);
 
         let sending = Box::pin(async move {
+            // If the server has another client's roots (exposed directories), make it ask for this client's.
             if let Some(client) = client {
                 roots::refresh(&connection, &client).await;
             }
@@ -131,7 +133,8 @@ impl OpenCall {
                     }
                 }
                 closed = self.connection.closed(), if !has_own_stream => {
-                    // If the server rejects the message that is on its way, the call has not run and can be repeated.
+                    // The request may still be on its way. If the server rejects it for a lost session, it has not run
+                    // and can be repeated, so wait briefly for that result.
                     let sending = OptionFuture::from(self.sending.as_mut());
                     let sent = tokio::time::timeout(REJECTION_TIMEOUT, sending).await;
                     self.sending = None;
@@ -197,7 +200,8 @@ impl Drop for OpenCall {
         for question in questions {
             connection.broker.state.waiters.withdraw(question);
         }
-        // For a stateless HTTP server, closing the response stream is the cancellation.
+        // For a stateless HTTP server, closing the response stream is the cancellation, and dropping `sending` does
+        // that. Any other server needs a notification.
         let is_closed = connection.is_stateless() && matches!(connection.transport, Transport::Http(_));
         if self.state == State::Open && !is_closed {
             connection.write_later(Message::notification(

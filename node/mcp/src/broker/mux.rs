@@ -155,8 +155,8 @@ impl Mux {
     }
 
     /// Selects the receiver of a server's request: the call that it most likely belongs to, or else the newest listener
-    /// that can receive requests. `origin` is the call on whose stream the request arrived. Only Streamable HTTP has
-    /// such streams.
+    /// that can receive requests. A selected call is marked as waiting for an answer until `end_question`. `origin` is
+    /// the call on whose stream the request arrived. Only Streamable HTTP has such streams.
     pub(super) fn recipient(&mut self, origin: Option<u64>) -> Option<Recipient> {
         if let Some(id) = self.guess_call(origin)
             && let Some(call) = self.calls.get_mut(&id)
@@ -231,7 +231,7 @@ impl Mux {
         }
     }
 
-    /// Records that the server's request to `recipient` is being answered.
+    /// Forgets a question whose answer is being sent, and marks the call `recipient` as working again.
     pub(super) fn end_question(&mut self, server_id: &RawValue, recipient: u64) {
         self.questions.remove(server_id.get());
         if let Some(call) = self.calls.get_mut(&recipient) {
@@ -239,8 +239,9 @@ impl Mux {
         }
     }
 
-    /// Delivers a notification.
+    /// Delivers a notification to the calls and listeners that it concerns. `origin` is as in `recipient`.
     pub(super) fn notify(&self, mut message: Message, origin: Option<u64>, subscriptions: &Subscriptions) {
+        // This field names the gateway's own subscription, which means nothing to a client.
         message.edit_meta(|meta| meta.remove(SUBSCRIPTION_META));
         let params = message.params();
         // List changes and resource updates are public: they concern every client, not one call.

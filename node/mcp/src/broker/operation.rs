@@ -31,7 +31,8 @@ const INVALID_PARAMS: i64 = -32_602;
 pub(crate) enum Operation {
     /// Uses a connection, and opens it if needed.
     Use(Box<Spec>, Action),
-    /// Delivers a client's response to a server's request. The client is one of `principals`. Succeeds with `Ready`.
+    /// Delivers a client's response to a server's request, if that request went to one of `principals`. Produces
+    /// [`Event::Ready`] if it was delivered.
     Respond { principals: Vec<String>, response: Message },
     /// Continues a suspended call with a stateless client's input.
     Resume { principal: String, request: Message },
@@ -40,8 +41,9 @@ pub(crate) enum Operation {
 /// What an operation does with its connection.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Action {
-    /// Succeeds with `Info`.
+    /// Only opens the connection. Produces [`Event::Ready`] and [`Event::Info`].
     Connect,
+    /// Sends a request, and produces the server's messages up to its response.
     Request(Message),
     /// Passes on a message that needs no response, if the connection is open.
     Notify(Message),
@@ -56,7 +58,8 @@ pub(crate) struct Spec {
     pub client: Client,
     /// The client's session, if the connection is for that session alone.
     pub session: Option<String>,
-    /// The result of the client's own `initialize`, if the server issued no session ID.
+    /// The result of the client's own `initialize`, if the server issued no session ID. The first connection reuses it
+    /// instead of repeating the handshake.
     pub(crate) negotiated: Option<BackendSession>,
 }
 
@@ -144,7 +147,7 @@ async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::
             () = events.closed() => Ok(()),
         },
         Action::Request(request) => {
-            // Register the request, so that the client can cancel it.
+            // Register the request, so that the client can cancel it for as long as `running` is alive.
             let running = broker.state.waiters.track(&broker, &spec.client.id, request.id_or_null());
             let client = Arc::new(spec.client.clone());
             let cancelled = Arc::clone(&running.cancelled);
@@ -252,6 +255,7 @@ async fn listen(
     loop {
         let (id, mut inbox) = lock(&connection.mux).add_listener(Arc::clone(&client), filter.clone());
         let listening = Listening { connection: Arc::clone(&connection), id, client: &client };
+        // `added` has the URIs that are within the subscription limits. A session-based server must be told of each.
         let added =
             uris.iter().filter(|uri| connection.subscriptions.add(&client.id, uri)).cloned().collect();
         start_receiving(&connection).await;

@@ -44,7 +44,8 @@ struct Page<T> {
     data_refreshed_at: Option<String>,
 }
 
-/// The rows of all pages, and the earliest time that a page is current for.
+/// The rows of all pages. `refreshed_at` is the oldest `data_refreshed_at` of any page: the time at which the provider
+/// last updated the report.
 struct Rows<T> {
     rows: Vec<T>,
     refreshed_at: Option<jiff::Timestamp>,
@@ -76,7 +77,7 @@ fn redact(account: &BillingAccount, text: &str) -> String {
     text.replace(account.admin_key.expose(), "[redacted]")
 }
 
-/// The note for a list of keys that cannot be read. The amounts are right without it.
+/// The note that the report shows if the provider's API keys cannot be listed. The amounts do not depend on them.
 fn without_keys(error: &str) -> String {
     format!("the provider's keys cannot be told from the gateway's: {error}")
 }

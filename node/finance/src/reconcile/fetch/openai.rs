@@ -68,6 +68,7 @@ pub(super) async fn read(
     let client =
         Client::new(account, &[("authorization", &format!("Bearer {}", account.admin_key.expose()))])?;
 
+    // The projects in which an API key has costs. Keys can be listed only per project.
     let mut projects = BTreeSet::new();
     let by_item = parameters(days, &["project_id", "api_key_id", "line_item"]);
     let costs = client.list::<Bucket<Cost>>("/v1/organization/costs", &by_item, "page").await?;
@@ -85,8 +86,8 @@ pub(super) async fn read(
     Ok(invoice)
 }
 
-/// Adds the usage reports to an invoice that has the costs. A cost and its own quantity are equally recent, so the
-/// tokens of a usage report count only where the costs have no quantity.
+/// Adds the usage reports' requests and tokens to an invoice that has the costs. A cost may state its own token count
+/// (`quantity`). That count is preferred, because a usage report may have been refreshed at another time.
 async fn add_usage(client: &Client<'_>, days: &Range<Day>, invoice: &mut Invoice) -> Result<(), String> {
     let lacks_quantity = |line: &InvoiceLine| line.item.is_tokens() && line.nano_usd != 0 && line.tokens == 0;
     // If a cost has no quantity, its tokens must come from a usage report, which may be of another age.
