@@ -112,7 +112,8 @@ impl McpContext {
             [(_, info)] if self.namings.len() == 1 && info.get("protocolVersion").is_some() => {
                 let mut info = info.clone();
                 if legs[0].version.is_none() {
-                    // The result is from a connection's handshake, whose version may differ from the client's.
+                    // A leg has no version if the gateway negotiated it for a connection. That version may differ from
+                    // the client's.
                     info.set("protocolVersion", version);
                 }
                 remove_task_list(&mut info);
@@ -121,6 +122,7 @@ impl McpContext {
             _ => initialize_result(version, &infos),
         };
 
+        // For `initialize`, `self.client.session` is a new session that lacks only its legs.
         let session = ClientSession { legs, ..self.client.session.clone().unwrap_or_default() };
         let id = self.gateway.mcp.cipher.encrypt(&self.route.name.to_string(), &session);
         let mut response = result_response(request, &result);
@@ -272,6 +274,7 @@ impl Link {
         {
             return Ok(info);
         }
+        // A stateless client has no session in which to record the connection's node.
         self.describe().await.map(|(info, _)| info)
     }
 

@@ -147,7 +147,8 @@ impl Link {
         outgoing
     }
 
-    /// Sends a direct request. After `SessionLost`, use a connection instead.
+    /// Sends a direct request. If it fails with `SessionLost`, this node remembers that, so that `own_session` returns
+    /// `None` from then on. The caller may then repeat the request on a connection.
     pub(super) async fn send(
         &self,
         session: &BackendSession,
@@ -221,7 +222,7 @@ impl Link {
         self.leg().and_then(|leg| leg.node).or(self.context.client.session.as_ref()?.node)
     }
 
-    /// The result of the client's `initialize`, if an HTTP server issued no session ID.
+    /// This server's leg, if it is an HTTP server that answered the client's own `initialize` without a session ID.
     fn sessionless_leg(&self) -> Option<&BackendSession> {
         let is_http = self.server().transport == McpTransport::Http;
         self.leg().filter(|leg| is_http && leg.id.is_none() && leg.version.is_some())
@@ -274,7 +275,8 @@ impl Link {
         within(SHORT_TIMEOUT, response).await
     }
 
-    /// Rewrites the server's messages for the client. `node` holds the connection, if one is used.
+    /// Creates the `Relay` that rewrites the server's messages for the client. `method` is that of the client's
+    /// request. `node` holds the connection, if one is used.
     pub(super) fn relay(&self, method: &str, node: Option<u64>) -> Relay {
         let gateway = Arc::clone(&self.context.gateway);
         let principal = self.principal.clone();
@@ -282,6 +284,7 @@ impl Link {
         let sign = Box::new(move |id: &str| gateway.mcp.cipher.sign_task(&principal, id, node));
         let mut relay = Relay::new(self.naming().clone(), method, sign);
         relay.is_private = self.context.is_per_user(self.index);
+        // On a connection, the gateway has already given each of the server's requests an ID of its own.
         relay.has_unique_ids = node.is_some();
         relay
     }

@@ -48,9 +48,10 @@ const LIST_CHANGES: [&str; 3] = [
 enum Update {
     /// The stream is open. The value is the node that holds the connection, or `None` for a direct stream.
     Open(Option<u64>),
-    /// The server has failed, or offers no stream.
+    /// The stream has ended or could not be opened. The client is not told, but a subscription's acknowledgement stops
+    /// waiting for this server.
     Unavailable,
-    /// The server is back, so its lists may have changed.
+    /// The server's lists must be announced, for example because it is back after a failure.
     Recovered,
     Event(Block),
 }
@@ -61,7 +62,7 @@ impl McpContext {
         self: &Arc<Self>,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
-        // A GET has no message, so authorize it like a `subscriptions/listen` request.
+        // A GET has no message, so authorize it like a `subscriptions/listen` request. The ID 0 is a placeholder.
         let links = self.links(&Message::request(&0, LISTEN, &json!({})));
         let last_event_id = header_str(&self.head.headers, "last-event-id");
         let cursor = if self.is_passthrough() {
@@ -296,7 +297,8 @@ impl Link {
             };
             out.send(Update::Unavailable).await;
             match result {
-                // The server offers no stream to this client, so a retry would not help.
+                // The server offers no stream to this client, so a retry would not help. From 408 (timeout) on, a
+                // status is treated as temporary.
                 Err(Failure::Status(400..=407)) => return,
                 // After a failure, the next successful attempt announces the server's lists.
                 result => was_missing = result.is_err(),
@@ -342,7 +344,8 @@ impl Link {
         Ok(())
     }
 
-    /// Listens on the principal's connection until it fails.
+    /// Listens on the principal's connection until it fails. Always returns `SessionLost`, after which `follow`
+    /// retries.
     async fn follow_connection(&self, filter: Option<Fields>, attempt: &Attempt<'_>) -> Result<(), Failure> {
         let mut events = self.connect(Action::Listen(filter), None);
         let mut is_first = true;
@@ -356,8 +359,8 @@ impl Link {
                     let block = Block { data: message.to_json(), ..Block::default() };
                     attempt.out.send(Update::Event(block)).await;
                 }
-                // Do not pass the failure on. The caller gives up on some HTTP statuses, but here they may only mean
-                // that the server is still being deployed.
+                // Drop the failure, because `follow` gives up on some HTTP statuses. Here they may only mean that the
+                // server is still being deployed.
                 Event::Failed(_) => break,
                 Event::Ready(_) | Event::Sessionless | Event::Info(_) => {}
             }

@@ -1,4 +1,7 @@
 //! Merges the tool, prompt or resource lists of all servers, filtered to the entries that the client may see.
+//!
+//! A `Link` reaches one server of the route. `namings` has one element for each server, which says whether its names
+//! get a prefix. A *subject* is the tool, prompt, resource or task that a message names.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,11 +34,12 @@ impl McpContext {
         // Fail if a server's authentication challenge has to reach the client.
         self.check_token(&links, &outcomes)?;
 
-        // Probe the servers that failed, but not for a request with a cursor, which may be the client's mistake.
+        // Probe the servers that failed: repeat the request in the background, and notify listening clients when it
+        // succeeds. A request with a cursor is not repeated, because the cursor may be the client's mistake.
         if request.params().get("cursor").is_none() {
             for (link, outcome) in links.iter().zip(&outcomes) {
                 match outcome {
-                    // A probe retries in the background. That cannot fix a missing token or an unsupported method.
+                    // Retries cannot fix a missing token or an unsupported method.
                     Ok(_) | Err(Failure::Challenge(..)) => {}
                     Err(Failure::Rejected(error)) if error.error_code() == Some(UNKNOWN_METHOD) => {}
                     Err(_) => probe(link.clone(), request.clone()),
@@ -127,8 +131,9 @@ impl Link {
         Ok(merged)
     }
 
-    /// Fetches the list, one result per page. If the route has several servers, a server that does not support the
-    /// method returns no pages instead of an error.
+    /// Fetches the list, one result per page. For a route's only server, that is just the requested page, because the
+    /// client follows the cursor itself. With several servers, it is up to `MAX_PAGES` pages, and a server that does
+    /// not support the method returns no pages instead of an error.
     async fn fetch_pages(&self, mut request: Message) -> Result<Vec<Fields>, Failure> {
         let is_only_server = self.context.namings.len() == 1;
         let mut results = Vec::new();

@@ -33,7 +33,7 @@ pub(crate) fn describe(message: &Message) -> McpMessageInfo {
 }
 
 impl McpContext {
-    /// Admits and forwards one message, or a GET or DELETE request.
+    /// Admits and forwards one message. `message` is `None` for a GET or DELETE request.
     pub(super) async fn serve_message(
         self: &Arc<Self>,
         message: Option<Message>,
@@ -72,6 +72,7 @@ impl McpContext {
 
         let mut admitted = authorized.admit(context).await?;
         let mut response = self.forward(request, &mut admitted, context).await;
+        // `forward` attaches the error code of the server's response as an extension. Move it to the request's record.
         let error =
             response.as_mut().ok().and_then(|response| response.extensions_mut().remove::<ServerError>());
         if let Some(message) = &mut context.mcp {
@@ -140,7 +141,9 @@ impl McpContext {
         Ok(Content::Call(ServerCall { link, message, subject: Some(server_subject), node, resumes }))
     }
 
-    /// A stateless server validates the headers itself, if it receives the message unchanged.
+    /// Whether the gateway can leave the validation of the MCP headers to the server. That requires a stateless server
+    /// that gets the message directly and unchanged, so the route must be passthrough, with its server at index 0. The
+    /// gateway still validates a request for a list that it filters.
     async fn server_checks_headers(self: &Arc<Self>, message: &Message) -> Result<bool, Refusal> {
         let is_list = tollgate_api::mcp::list_member(message.method()).is_some();
         if !self.is_passthrough()
@@ -180,6 +183,7 @@ impl McpContext {
             ));
         }
 
+        // `mcp-name` is checked only if the message names a tool, prompt or resource, and is not a completion request.
         let Some(subject) = Subject::of(message) else { return Ok(()) };
         if matches!(subject, Subject::Task(_)) || message.method() == "completion/complete" {
             return Ok(());

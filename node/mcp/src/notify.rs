@@ -39,7 +39,7 @@ impl McpContext {
             (_, None) => links.clear(),
             ("notifications/cancelled", _) if !links.is_empty() => {
                 let is_cancelled = params.get("requestId").is_some_and(|request| self.cancel(request));
-                // The connection tells its server itself, so no other server needs the notification.
+                // The connection that ran the request notifies its server itself, so nothing is forwarded here.
                 if is_cancelled {
                     links.clear();
                 }
@@ -56,7 +56,8 @@ impl McpContext {
         empty_response(StatusCode::ACCEPTED)
     }
 
-    /// Cancels one of the session's requests if it runs on a connection. Returns whether that is on this node.
+    /// Cancels one of the session's requests, if it runs on a connection. Returns `true` if it was found on this node.
+    /// Otherwise the other nodes are told to cancel it, without waiting for their responses.
     pub(super) fn cancel(&self, request: &RawValue) -> bool {
         let Some(session) = &self.client.session else { return false };
         if request.get().len() > MAX_ID_BYTES {
@@ -64,6 +65,7 @@ impl McpContext {
         }
         let notice = McpNotice::Cancelled { session: session.id.clone(), request: request.get().to_owned() };
         let is_local = apply_notice(&self.gateway, notice.clone());
+        // `broadcast` spawns a task, which continues when its handle is dropped.
         if !is_local {
             broker::broadcast(&self.gateway.broker(), &PeerRequest::McpNotice(notice));
         }
@@ -108,7 +110,8 @@ impl McpContext {
         Ok(empty_response(sent.map_err(|failure| link.refusal(failure))?.status()))
     }
 
-    /// Delivers the response to a request that came from a connection.
+    /// Delivers the client's response to the node whose connection asked `question`. Returns whether a call was waiting
+    /// for it.
     async fn answer(&self, question: QuestionId, links: &[Link], response: &Message) -> bool {
         // The ID of an earlier release does not say which node waits, so all nodes are offered the response.
         let Some(node) = question.node else {

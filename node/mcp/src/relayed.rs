@@ -1,4 +1,7 @@
 //! Streams one server's response to the client, and decides from its messages whether the call is charged.
+//!
+//! A *stateless* client has no session. If a server needs its input, the call takes several *rounds*: each but the last
+//! ends with `input_required`, and the client then repeats the request with the input.
 
 use std::sync::Arc;
 
@@ -59,7 +62,8 @@ impl Relayed {
         self.request.as_ref().map_or("", |request| &request.method)
     }
 
-    /// Records which node holds the connection to the server. The task IDs that the client gets name that node.
+    /// Replaces the relay with one whose task IDs name `node`, which holds the connection to the server. This resets
+    /// the relay's state, so it must precede the server's first message.
     pub(super) fn set_node(&mut self, node: u64) {
         self.relay = self.link.relay(self.method(), Some(node));
     }
@@ -174,7 +178,8 @@ impl Relayed {
         let is_suspended =
             |state: &String| QuestionId::of_request_state(&mcp.gateway.mcp.cipher, state).is_some();
         match &self.relay.outcome {
-            // This round may still end with `input_required`, so it is too early to decide.
+            // The client has capabilities with which it can give input, so this round may still end with
+            // `input_required`. It is too early to decide.
             Outcome::Pending | Outcome::Running
                 if mcp.client.is_stateless && !mcp.client.capabilities.is_empty() =>
             {

@@ -152,7 +152,7 @@ impl Accounts {
             }
             (method, ..) => {
                 let at = position(&all, &account, &path.join("/"))?;
-                // A deletion returns `null`, which is the content of every Gemini object.
+                // Gemini objects are stored without content, so a deletion responds with `null`.
                 Ok(if method == "DELETE" { all.remove(at).content } else { all[at].object.clone() })
             }
         }
@@ -225,7 +225,7 @@ impl Accounts {
         Ok(all[position(&all, &account(request), id)?].content.as_str().unwrap_or_default().to_owned())
     }
 
-    /// Stores the results of a batch, and returns the file's ID.
+    /// Stores the results of a batch as a file called `name`, and returns the file's ID as a JSON string.
     pub(crate) fn add_results(&self, request: &RecordedRequest, name: &str, content: String) -> Value {
         let form = json!({"file": {"file": name}, "purpose": "batch_output"});
         let stored = Stored { content: content.into(), ..create(request, "files", &form) };
@@ -269,7 +269,8 @@ fn unfinished(response: &Value, status: &str) -> Value {
     response
 }
 
-/// Builds a new object of a collection.
+/// Builds a new file or vector store, or a conversation for any other collection. For a file, `body` is the parsed
+/// form, in which `file.file` is the file's name.
 fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
     let (prefix, mut object, content) = match collection {
         "files" => (

@@ -13,7 +13,7 @@ use super::error::ApiError;
 use super::request::array_items;
 use super::stats::RecordedRequest;
 
-/// Sets how many seconds a new batch takes.
+/// Sets how many seconds a new batch takes. The default is 1.
 const DURATION_HEADER: &str = "x-batch-seconds";
 
 /// Runs one request of a batch, given its path and body.
@@ -31,11 +31,12 @@ struct Batch {
     running: Value,
     /// The batch object from `ends_at` on.
     ended: Value,
-    /// Anthropic's results.
+    /// The JSON Lines that Anthropic's `/results` path returns. Empty for other providers.
     results: String,
 }
 
-/// The part of a new batch that depends on the provider.
+/// The outcome of running a new batch's requests, in the provider's format. Clients still see the batch as running
+/// until `Batch::ends_at`.
 struct Finished {
     id: String,
     /// The batch object while it runs.

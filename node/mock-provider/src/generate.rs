@@ -34,7 +34,7 @@ pub(crate) enum Persona {
 pub(crate) struct Completion {
     pub(crate) parts: Vec<Part>,
     pub(crate) finish: FinishReason,
-    /// Reasoning tokens that are billed, but appear in none of the parts.
+    /// Hidden reasoning: tokens that are billed, but appear in none of the parts.
     pub(crate) silent_tokens: u64,
 }
 
@@ -78,6 +78,7 @@ pub(crate) struct Usage {
 }
 
 impl Completion {
+    /// The tokens of all parts, which excludes `silent_tokens`.
     pub(crate) fn output_tokens(&self) -> u64 {
         self.parts.iter().map(Part::tokens).sum()
     }

@@ -2,6 +2,9 @@
 //!
 //! Tokens are counted when the connection takes the frame that carries them, so a client that disconnects is charged
 //! for the output produced so far. Hyper signals a disconnect by dropping the body.
+//!
+//! A *frame* is one event of a stream, or a part of another body. A *chunk* is a frame with visible output, which is
+//! what the script counts. `chunk_bytes` is unrelated: it is the script's `bytes=` option, the max size of one write.
 
 use std::collections::VecDeque;
 use std::io;
@@ -42,7 +45,7 @@ pub(crate) struct Playback {
     next: usize,
     /// The index of the frame before which the fault occurs, and its kind.
     fault: Option<(usize, FaultKind)>,
-    /// The protocol's error event. Empty if the protocol has none.
+    /// The protocol's error event. It is empty unless the body is an event stream, so it also tells the two apart.
     error: Bytes,
     config: PlaybackConfig,
     /// When the frame at index `due_for` is to be sent.
@@ -51,7 +54,7 @@ pub(crate) struct Playback {
     sleep: Option<Pin<Box<Sleep>>>,
     /// Bytes that are ready to send, already split as the `bytes=` option requires.
     outbox: VecDeque<Bytes>,
-    /// Whether the next poll returns `Pending` once, so that the previous chunk is flushed.
+    /// Whether the next poll returns `Pending` once, so that the previous write is flushed.
     should_yield: bool,
     stage: Stage,
 }
@@ -247,7 +250,7 @@ impl Playback {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<BodyFrame<Bytes>>>> {
         loop {
             if std::mem::take(&mut self.should_yield) {
-                // Hyper flushes when the body is pending, so yielding here sends each chunk separately.
+                // Hyper flushes when the body is pending, so yielding here sends each write separately.
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }

@@ -72,7 +72,8 @@ pub(crate) struct Route {
     pub(crate) model: Option<String>,
 }
 
-/// Infers the dialect, for errors and for paths that several dialects share.
+/// Infers a request's dialect, for errors and for paths that several dialects share. `dialects` is the server's
+/// setting, which enables either one dialect or all.
 pub(crate) fn infer_dialect(dialects: Dialects, path: &str, headers: &HeaderMap) -> Dialect {
     let looks_anthropic = || path.contains("/messages") || headers.contains_key("anthropic-version");
     match dialects {
@@ -92,6 +93,8 @@ pub(crate) fn infer_dialect(dialects: Dialects, path: &str, headers: &HeaderMap)
     }
 }
 
+/// Routes a request. Fails if its path is unknown or belongs to a dialect that is not enabled, if its method is wrong,
+/// or if it lacks Azure's `api-version` or Gemini's `alt=sse`.
 pub(crate) fn find(
     dialects: Dialects,
     method: &Method,
@@ -148,6 +151,7 @@ fn parse_amazon_path(path: &str) -> Option<(&str, &str)> {
 /// Returns a path's endpoint, the HTTP method that it accepts, and its dialect. Model lists have the same path in
 /// several dialects, so they get the `inferred` one.
 fn endpoint(path: &str, inferred: Dialect) -> Option<(Endpoint, Method, Dialect)> {
+    // The first matching suffix wins, so `/chat/completions` must precede `/completions`.
     #[rustfmt::skip]
     const POSTS: [(&str, Endpoint, Dialect); 18] = [
         ("/chat/completions",      Endpoint::Chat,        Dialect::OpenAi),

@@ -2,7 +2,8 @@
 //! also passes in production. Each rule comes from a provider's documentation or error responses, and its message
 //! resembles the provider's.
 //!
-//! The model name selects the provider whose rules apply.
+//! The endpoint selects the provider whose rules apply. Many providers share Chat Completions, so there the model name
+//! selects it.
 
 use http::StatusCode;
 use serde_json::Value;
@@ -138,7 +139,8 @@ fn openai(model: &str, body: &Value) -> Result<(), ApiError> {
     check_sampling(model, body, &body["reasoning_effort"])
 }
 
-/// Reasoning models reject sampling parameters.
+/// Checks the reasoning `effort` against the model. If one of OpenAI's models reasons, also rejects sampling
+/// parameters.
 fn check_sampling(model: &str, body: &Value, effort: &Value) -> Result<(), ApiError> {
     let never_reasons = ["gpt-3", "gpt-4", "-chat"].iter().any(|name| model.contains(name));
     let reasoning_is_optional = model.starts_with("gpt-5.") || model.starts_with("gpt-6");
@@ -158,7 +160,8 @@ fn check_sampling(model: &str, body: &Value, effort: &Value) -> Result<(), ApiEr
     {
         return Ok(());
     }
-    // The model reasons, so these parameters must be absent or 1.
+    // The model reasons, so these parameters must be absent. The value 1, which is the default of `temperature` and
+    // `top_p`, is tolerated for all of them.
     for name in ["temperature", "top_p", "stop", "presence_penalty", "frequency_penalty", "max_tokens"] {
         if !(body[name].is_null() || body[name] == 1 || body[name] == 1.0) {
             return reject(&format!("Unsupported parameter: '{name}' is not supported with this model."));

@@ -47,6 +47,7 @@ impl Target {
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<Response<PermitBody>, Failure> {
+        // The address that `send` returns is of use only when a session is opened, so it is dropped here.
         match self.send(client, &session.address, outgoing, timeout).await {
             Ok((response, _))
                 if Box::pin(negotiate::is_lost(client, self, session, response.status())).await =>
@@ -61,8 +62,8 @@ impl Target {
         }
     }
 
-    /// Sends a request, preferably to the replica at `address`, and waits for the response headers. Also returns the
-    /// address that was used.
+    /// Sends a request, preferably to the replica at `address`, and waits for the response headers. An empty `address`
+    /// allows any replica. Also returns the address that was used.
     ///
     /// An `Authorization` value without a scheme is sent as written. If it is rejected, it is sent as a bearer token,
     /// because early releases added that scheme to the values of `mcpServers` files.
@@ -160,8 +161,9 @@ impl Target {
         Err(Failure::NotSent("too many redirects".to_owned()))
     }
 
-    /// Only a client whose token the server got can answer a challenge (MCP, "Authorization": 401 for a missing or
-    /// invalid token, and 403 for missing scopes).
+    /// The failure for a response that rejects the credential: 401 for a missing or invalid token, or 403 for missing
+    /// scopes (MCP, "Authorization"). It is a challenge for the client only if the server got the client's own token. A
+    /// 401 for the gateway's credential is `CredentialRejected`.
     fn rejection(&self, response: &Response<PermitBody>) -> Option<Failure> {
         let challenges = response.headers().get_all(header::WWW_AUTHENTICATE).iter();
         let challenge = challenges.filter_map(|value| value.to_str().ok()).collect::<Vec<_>>().join(", ");

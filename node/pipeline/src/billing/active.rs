@@ -1,7 +1,7 @@
 //! The reservation of an in-flight request, and estimates of its usage when the provider reports none.
 //!
-//! `counted` is the usage to charge, and `stats` is what the gateway has seen of the response. A *full* reservation
-//! covers the request's worst case. A *growing* one starts smaller, and is extended as the output arrives.
+//! A `MeteredUsage` is the usage to charge, and `ResponseStats` is what the gateway has seen of the response. A *full*
+//! reservation covers the request's worst case. A *growing* one starts smaller, and is extended as the output arrives.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,11 +28,11 @@ pub(crate) struct ActiveReservation {
     pub(crate) bound: UsageBound,
     /// The number of choices (alternative completions) that the request asks for.
     pub(crate) choices: u64,
-    /// The output tokens that were reserved initially.
+    /// The output tokens that were reserved initially, for all choices together.
     pub(crate) length: u64,
     /// The max output tokens, if the model may reason without streaming it.
     pub(crate) max_hidden_output: Option<u64>,
-    /// The output token cap to send to the upstream.
+    /// The output token cap to send to the upstream. It applies to each choice.
     pub(crate) cap: Option<u64>,
     /// Tracks the output against the reservation. Set if a budget limits the output, even if the reservation is capped
     /// and so does not grow.
@@ -91,8 +91,9 @@ impl ActiveReservation {
         self.cap.is_some_and(|cap| output >= cap.saturating_mul(self.choices))
     }
 
-    /// Adds the output that the gateway did not see to an estimate: reasoning during `silence`, the time before the
-    /// first output, and what the provider generates before it notices a disconnect.
+    /// Raises the estimate in `counted` by the output that the gateway did not see: reasoning during `silence`, which
+    /// is the time before the first output, and what the provider generates before it notices a disconnect. For a full
+    /// reservation, the worst case may replace the estimate.
     pub(crate) fn refine_estimate(
         &self,
         counted: &mut MeteredUsage,
@@ -114,7 +115,8 @@ impl ActiveReservation {
             && !growing.is_capped()
             && !stats.stopped
         {
-            // The stream was cut off. Charge what the provider has probably generated, up to the reservation.
+            // The stream ended before the provider's stop reason. Charge what the provider has probably generated, up
+            // to the reservation.
             usage.output = growing.generated().min(growing.reserved()).max(usage.output);
         } else if let Some(max) = self.max_hidden_output
             && !stats.complete

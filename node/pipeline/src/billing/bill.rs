@@ -3,8 +3,7 @@
 //!
 //! A *candidate* is one of the backends that a route's rule may send the request to. An `Account` holds what requests
 //! of one consumer for one model at one candidate have in common: buckets, price and ledger key. The *terms* are the
-//! options that change a price: the service tier and the location. The *cap* is the max number of output tokens that a
-//! reservation allows for.
+//! options that change a price: the service tier and the location.
 
 mod charge;
 
@@ -139,7 +138,8 @@ impl<'a> Bill<'a> {
         self.account.key.hour / 24
     }
 
-    /// The max cost in nano-dollars if the cap is `output` tokens. `None` if no price is known.
+    /// The max cost in nano-dollars of a request within `bound` that writes `output` tokens, over all its choices.
+    /// `None` if no price is known.
     pub(crate) fn max_cost(&self, bound: &UsageBound, output: u64) -> Option<Amount> {
         let Usage { input, output, .. } = bound.main_usage(output);
         let searches = meter::to_priced_searches(bound.searches);
@@ -153,6 +153,7 @@ impl<'a> Bill<'a> {
         // `learned` has the higher prices that earlier responses turned out to cost, if there were any.
         let tokens = self.highest_cost(price, &bounds).max(self.account.learned.cost([input, output]));
         let audio = price.audio_cost(bound.audio_ms);
+        // The bound has the usage of the other model calls, and their cost at their own prices. Only the cost matters.
         let (_, other_calls) = bound.other_calls;
         Some(tokens.saturating_add(audio).saturating_add(other_calls).min(MAX_AMOUNT))
     }
@@ -175,7 +176,8 @@ impl<'a> Bill<'a> {
         price.terms().map(|tier| cost(BillingTerms { tier, ..self.terms })).fold(expected, Amount::max)
     }
 
-    /// The max amount that `budget` can be charged if the cap is `output` tokens.
+    /// The amount to reserve from `budget` for a request within `bound` that writes `output` tokens, over all its
+    /// choices.
     pub(crate) fn max_charge(
         &self,
         budget: &CompiledBudget,

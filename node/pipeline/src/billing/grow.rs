@@ -52,7 +52,8 @@ pub(crate) struct ReservationGrowth {
     /// Set once the reservation cannot grow any more. The response is truncated when this timer expires.
     grace: Option<Pin<Box<Sleep>>>,
     member: Arc<Member>,
-    /// Tells the wallet how much this response is expected to grow, so that it gets the leases in advance.
+    /// While this value exists, the wallet counts the response's expected growth, and gets the leases for it in
+    /// advance.
     pub(crate) expected: Option<ExpectedGrowth>,
     /// The tokens that the provider is expected to generate while an extension waits for the cluster. The response
     /// waits for an extension only if the budgets can pay for these too. Otherwise it is truncated.
@@ -126,13 +127,15 @@ impl ReservationGrowth {
         self.output_times.map(|(first, last)| last.since(first))
     }
 
-    /// The output tokens that the provider will have generated if it is stopped now.
+    /// The output tokens that the provider will have generated if it is stopped now: those received, and an estimate of
+    /// those in flight.
     pub(crate) fn generated(&self) -> u64 {
         self.progress.tokens + self.growth.ahead(self.progress)
     }
 
-    /// Whether the pending extension is likely to be granted. `needed` has an amount for each budget. It must fit into
-    /// this node's even part of the budget's last known balance, such as a third of it with three nodes.
+    /// Whether the pending extension is likely to be granted. `needed` has, for each budget, the cost of the output
+    /// until the grant arrives. It must fit into this node's even part of the budget's last known balance, such as a
+    /// third of it with three nodes.
     fn is_grant_likely(&self, account: &Account, needed: &[Amount]) -> bool {
         let Some(PendingExtension { amounts, .. }) = &self.pending else { return false };
         let mut buckets = account.buckets.iter().zip(needed.iter().zip(amounts));

@@ -166,8 +166,8 @@ impl JobCost {
         self.parts.len() - 1
     }
 
-    /// Sets all amounts to 0, and keeps the budgets and the ledger keys. Such a job reserves nothing. It serves to
-    /// charge usage that has already happened.
+    /// Sets all amounts to 0, and keeps the budgets and the ledger keys. `jobs::unreserved` uses such a job, which
+    /// reserves nothing, to charge usage that has already happened.
     pub(crate) fn emptied(mut self) -> Self {
         for (_, amount) in &mut self.parts {
             *amount = 0;
@@ -183,6 +183,7 @@ impl JobCost {
         self.parts.iter().map(|(bucket, amount)| (bucket.local_bucket.name().clone(), *amount)).collect()
     }
 
+    /// What to store with the reservation, so that any node can settle the job.
     pub(crate) fn charges(&self) -> JobCharges {
         let parts = self.parts.iter().map(|(bucket, amount)| (bucket.budget.budget.name.clone(), *amount));
         JobCharges { parts: parts.collect(), models: self.models.clone() }
@@ -293,12 +294,12 @@ impl Admission {
         Some(cost)
     }
 
-    /// Ends a reservation that a job has replaced. The request still counts toward rate limits.
+    /// Ends a reservation that the job from `as_job` has replaced. The request still counts toward rate limits.
     pub(crate) fn hand_over(mut self) {
         // Taking the reservation leaves nothing for `Admission::drop` to charge.
         let Some(active) = self.active.take() else { return };
-        // A rate limit is charged 1 for this request. The other budgets are charged 0 now, and their actual amounts
-        // when the job is settled.
+        // `as_job` allows only rate limits that count requests, so each is charged 1. The other budgets are charged 0
+        // now, and their actual amounts when the job is settled.
         let charge_now = |bucket: &RequestBucket| Amount::from(limits_rate(&bucket.budget));
         let actual: Charges = active.account.buckets.iter().map(charge_now).collect();
         active.reservation.settle(&actual, Arc::clone(&active.account.key), Row::default());

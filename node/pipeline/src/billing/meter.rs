@@ -1,7 +1,10 @@
 //! Meter: measures a response's token usage and timing as it passes through, without delaying it.
 //!
 //! The API crate and the pricing crate each have their own `Usage`, `Modalities` and `Searches`, so this file also
-//! converts between them. `ResponseStats::estimate` is set only for audio and image requests.
+//! converts between them.
+//!
+//! `ResponseStats::estimate` is the likely usage of an audio or image request. It is set for no other request, so
+//! `estimate.is_some()` tests for a *media* response.
 
 use tollgate_api::bound::TYPICAL_BYTES_PER_TOKEN;
 use tollgate_api::exchange::ResponseStats;
@@ -65,7 +68,8 @@ fn modalities(stats: &ResponseStats, usage: &Usage) -> Modalities {
     let tokens = |tollgate_api::modalities::Tokens { input, cached_input, output }| Tokens {
         input,
         cached_input,
-        // Without reported usage, all output of a media response counts as media.
+        // Without reported usage, all output of a media response counts as both audio and image tokens. Pricing charges
+        // each token once, at the first of these two rates that the model has.
         output: if stats.usage.is_none() && stats.estimate.is_some() { usage.output } else { output },
     };
     // Some image responses do not report output tokens by modality.
@@ -77,7 +81,8 @@ fn modalities(stats: &ResponseStats, usage: &Usage) -> Modalities {
     Modalities { audio: tokens(audio), images: tokens(images) }
 }
 
-/// The token counts of a response. They are certain only if it is free, or complete with a reported input count.
+/// The token counts of a response. They are `Reported` if the request only counts tokens (`stats.free`), or if the
+/// response is complete and has an input count. Otherwise they are `Estimated`.
 fn usage(stats: &ResponseStats, typical_input: u64) -> (Usage, Certainty) {
     // The output that passed through the gateway: its bytes as tokens, but at least one token per event.
     let observed = stats.output_events.max(stats.output_bytes.div_ceil(TYPICAL_BYTES_PER_TOKEN));

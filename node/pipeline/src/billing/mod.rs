@@ -71,7 +71,7 @@ pub(crate) struct Admission {
     /// window.
     pub(crate) skipped: Tried,
     pub(crate) attempt: AttemptState,
-    /// Set when the current attempt's request body starts to go out.
+    /// Set when the current attempt's request body starts to go out. Until then, a `Started` attempt costs nothing.
     pub(crate) was_sent: Arc<AtomicBool>,
     /// The usage that the current attempt reported before any output.
     pub(crate) early_usage: Option<Box<MeteredUsage>>,
@@ -97,7 +97,7 @@ pub enum AttemptState {
     NotStarted,
     /// The upstream rejected the request.
     Rejected,
-    /// The upstream is processing the request, or did so until `ended`.
+    /// The attempt began `at` that time, so the upstream may be processing it. `ended` is set once it has failed.
     Started { at: Instant, ended: Option<Instant> },
 }
 
@@ -133,8 +133,8 @@ impl Admission {
     }
 
     /// Prepares an attempt at `candidate`, and returns whether the current reservation can be used for it. That
-    /// requires the same candidate, and that the upstream did not receive the last attempt. Otherwise the reservation
-    /// is ended first, because the new one may need the same quota.
+    /// requires the same candidate, and that the upstream cannot have received the last attempt. Otherwise the
+    /// reservation is ended first, because the new one may need the same quota.
     pub(crate) fn keep_for(&mut self, candidate: usize) -> bool {
         let is_kept = candidate == self.candidate && self.active.is_some() && !self.was_received();
         if !is_kept {
@@ -228,9 +228,11 @@ impl Admission {
         self.early_usage = (stats.usage.is_some() || stats.has_output()).then(|| Box::new(self.count(stats)));
     }
 
-    /// Records that the attempt ended without a response.
+    /// Records that the attempt ended without a response. `state` says how far the upstream got with it. The
+    /// reservation stays until `end_attempt` charges or releases it.
     pub(crate) fn fail_attempt(&mut self, state: AttemptState) {
         // If the upstream had started on the attempt, keep the start time and add the end, to estimate the usage from.
+        // Also set `was_sent`, because `end_attempt` charges nothing without it.
         self.attempt = match (state, self.attempt) {
             (AttemptState::Started { .. }, AttemptState::Started { at, .. }) => {
                 self.was_sent.store(true, Ordering::Relaxed);
@@ -260,7 +262,8 @@ impl Admission {
             || buckets.any(|bucket| bucket.budget.reservation_mode == ReservationMode::Concurrency)
     }
 
-    /// Whether the upstream received the current attempt.
+    /// Whether the upstream may have received the current attempt: it has started, and is not known to be rejected or
+    /// unsent. Unlike `was_sent`, this is already true while the gateway connects.
     pub(crate) const fn was_received(&self) -> bool {
         matches!(self.attempt, AttemptState::Started { .. })
     }
@@ -315,8 +318,10 @@ impl Admission {
         })
     }
 
-    /// Settles the request, and updates `counted` to what was charged. Returns the cost of all its attempts in
-    /// nano-dollars, if a price is known, and the journal record that the end of the response must wait for.
+    /// Settles the request, and updates `counted` to what was charged. Returns `None` if there is no reservation.
+    ///
+    /// The result has the cost of all attempts in nano-dollars, if a price is known, and the pending journal write. The
+    /// end of a response awaits that write. Dropping it writes the record too.
     pub(crate) fn settle(
         &mut self,
         counted: &mut MeteredUsage,
@@ -348,7 +353,7 @@ impl Admission {
 
     /// Settles a request whose usage does not come from a response.
     pub(crate) fn settle_with(&mut self, mut counted: MeteredUsage) -> Option<Amount> {
-        // No response waits for the journal record, so its handle is dropped.
+        // No response waits for the journal record, so it is written by dropping its handle.
         let (cost, _written_on_drop) =
             self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())?;
         cost
@@ -369,7 +374,9 @@ impl Admission {
         self.take_cost()
     }
 
-    /// Charges the usage to all budgets and records it in the ledger.
+    /// Ends the reservation: charges the usage to all budgets, records it in the ledger, and adds its cost to
+    /// `cost_nano_usd`. Returns the sum of the ledger rows and the pending journal write, or `None` without a
+    /// reservation.
     fn charge(
         &mut self,
         counted: MeteredUsage,
@@ -392,6 +399,7 @@ impl Admission {
             details: &stats.details,
             model: stats.response_model.as_deref(),
             delivery: self.delivery,
+            // Unknown usage is charged at its max, and that includes the audio.
             assumed_audio_ms: if counted.certainty == Certainty::Unknown {
                 bound.audio_ms
             } else {
@@ -437,7 +445,8 @@ impl Admission {
         Some((row, write))
     }
 
-    /// Ends an attempt that has no final usage. If the provider started on it, an estimate is charged.
+    /// Ends the reservation of an attempt that has no final usage. If the provider started on it, an estimate is
+    /// charged. If it rejected the last attempt, only the request is counted. Otherwise the reservation is released.
     fn end_attempt(&mut self, final_attempt: FinalAttempt) {
         let mut attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
         // The provider cannot have worked on a request whose body never went out.
@@ -458,6 +467,7 @@ impl Admission {
                 active.estimate_from_duration(elapsed, self.early_usage.take().map(|early| *early))
             }
         };
+        // The result is not needed: the cost is in `cost_nano_usd`, and the journal record is written on drop.
         self.charge(counted, &ResponseStats::default(), final_attempt);
     }
 

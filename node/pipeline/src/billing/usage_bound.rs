@@ -82,7 +82,8 @@ impl UsageBound {
                 ToolKind::Call { model, max_tokens } => {
                     let output = max_tokens.unwrap_or_else(|| models.max_output(model.as_deref()));
                     call(model.as_deref(), output);
-                    // A compaction replaces the prompt, so the main model does not read it twice.
+                    // A call to the main model (`None`) is a compaction. Its result replaces the prompt, so it adds no
+                    // turn that reads the prompt again.
                     if model.is_none() {
                         continue;
                     }
@@ -102,7 +103,8 @@ impl UsageBound {
                     TOKENS_PER_SEARCH
                 }
                 ToolKind::Fetch { max_tokens: Some(page) } => *page,
-                // Nothing is known about these results, so earlier responses do not lower the bound.
+                // The size of these results is unknown, so they are assumed to fill the context window, even if the
+                // expected `count` is 0.
                 ToolKind::Fetch { max_tokens: None } | ToolKind::Other => {
                     if tool.max_uses != Some(0) {
                         results = max_input;
@@ -128,7 +130,8 @@ impl UsageBound {
         }
     }
 
-    /// The main model's max usage, with `output` tokens under the cap.
+    /// The main model's max usage, if its capped output is `output` tokens in total. The caller has already multiplied
+    /// the cap by `outputs`.
     pub(crate) fn main_usage(&self, output: u64) -> Usage {
         usage(self.input, output.saturating_add(self.uncapped_output))
     }

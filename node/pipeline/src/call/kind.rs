@@ -1,4 +1,7 @@
 //! The kinds of call, and the one table of the steps that do not apply to them.
+//!
+//! A backend or API key is *paused*, for example after a rate limit, so that calls avoid it for a while. Pauses are
+//! normally recorded per model name.
 
 use tollgate_api::endpoint::{Dialect, Endpoint};
 use tollgate_crds::Candidate;
@@ -97,7 +100,8 @@ impl Kind {
         self.exemption(step).is_none()
     }
 
-    /// Why a step does not apply. There is no wildcard for a kind, so a new one needs a decision for each step.
+    /// The reason why `step` does not apply to this kind, or `None` if it applies. The texts only document the table.
+    /// No arm has a wildcard, so a new kind needs a decision for each step.
     #[rustfmt::skip]
     const fn exemption(self, step: Step) -> Option<&'static str> {
         use Kind::{BatchLine, Http, Lookup, McpMessage, Model, NewBatch, ObjectRead, ObjectWrite, Realtime, ToolCall, UploadPart};

@@ -157,7 +157,8 @@ impl Call {
         Self { kind, ..self }
     }
 
-    /// Copies the request line and the headers.
+    /// Copies the call without its body, upgrade and connection. The copy has an empty memory permit for the same
+    /// consumer.
     #[must_use]
     pub fn without_body(&self) -> Self {
         Self {
@@ -187,7 +188,7 @@ impl Call {
 
     /// Replaces the body with an edited one that has the same model.
     pub(crate) fn rewrite_body(&mut self, body: Bytes) {
-        // The index has byte offsets into the old body, which are not valid for a different one.
+        // `peek.index` has byte offsets into the old body, so it is cleared unless `body` is that same buffer.
         self.peek.index.keep_only_for(&body);
         self.body = body;
     }
@@ -236,12 +237,14 @@ impl Call {
         Ok(Either::Left(unread))
     }
 
-    /// Takes the memory for parsing or translating `body`, which may be far more than its size.
+    /// Returns a permit that counts the memory for parsing or translating `body` toward the node's limit. That may be
+    /// far more than its size.
     pub fn memory_to_parse(&self, body: &[u8]) -> Result<Permit, Refusal> {
         self.memory_for(body, tollgate_api::json::parsed_bytes)
     }
 
-    /// Takes the memory that `estimate` finds `body` to need.
+    /// Returns a permit for the bytes that `estimate` computes for `body`. For a small body, its length is used
+    /// instead.
     pub fn memory_for(&self, body: &[u8], estimate: fn(&[u8]) -> usize) -> Result<Permit, Refusal> {
         let bytes = if body.len() > MAX_UNCOUNTED_PARSE_BYTES { estimate(body) } else { body.len() };
         Ok(self.memory.more(bytes)?)

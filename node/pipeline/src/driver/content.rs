@@ -1,4 +1,6 @@
 //! Selects the ContentLogs of a call, and records its prompt once that has passed the Guardrails.
+//!
+//! A *ContentLog* is a policy that stores prompts and responses. A `Recorder` writes those of one call.
 
 use std::sync::Arc;
 
@@ -58,12 +60,13 @@ impl State {
         context: &mut RequestContext,
     ) -> Result<(), Refusal> {
         let Some(mut recorder) = self.select_recorder(context.request_id()) else { return Ok(()) };
-        // If the request is traced and a ContentLog copies content to spans, the recorder gets the `PendingCheck`. That
-        // delays the request's span until the response has been collected, and carries the content to it.
+        // If the request is traced and a ContentLog copies content to spans, the span must wait for the response. The
+        // context and the recorder share a `PendingCheck`, which holds the span back and carries the content to it.
         if context.span.is_some() && recorder.policies.iter().any(|policy| !policy.spans.is_empty()) {
             let check = Arc::clone(context.pending_check.get_or_insert_default());
             recorder.span = Some((check, self.gateway.span_memory.clone()));
         }
+        // `request` stores the prompt, and returns whether any ContentLog took it.
         context.has_content |= recorder.request(body)?;
         self.recorder = Some(Arc::new(recorder));
         Ok(())
@@ -88,8 +91,8 @@ fn sample_percentile(request_id: &str) -> u32 {
 }
 
 impl Authorized {
-    /// Records a prompt that the protocol holds instead of the call, after [`Authorized::guard`].
-    /// `body` is called only if ContentLogs may apply.
+    /// Records a prompt that is not in the call's body, such as an MCP message that the caller has parsed. It must have
+    /// passed [`Authorized::guard`]. `body` is called only if ContentLogs may apply.
     pub fn record<B: AsRef<[u8]>>(
         &mut self,
         body: impl FnOnce() -> B,

@@ -32,7 +32,7 @@ pub struct DryRun {
     pub model: String,
     /// The consumer, and the name of its key.
     pub caller: Option<(Consumer, Option<Arc<str>>)>,
-    /// The consumer and its agent session.
+    /// The name of the agent session, qualified by its consumer. Set only if anything depends on sessions.
     pub session: Option<Arc<str>>,
     /// For each of the rule's candidates, the Capacities that cover it.
     pub capacities: Vec<Vec<Preview>>,
@@ -46,7 +46,8 @@ pub struct DryRun {
 }
 
 impl DryRun {
-    /// Runs `sample`, which has the caller's credentials unless the caller is `named`.
+    /// Runs `sample`. If `named` is set, it runs as that key or consumer, whose secret is not needed. Otherwise it is
+    /// authenticated by its own credentials.
     pub async fn of(
         gateway: &Arc<Gateway>,
         config: &Arc<ActiveConfig>,
@@ -66,11 +67,12 @@ impl DryRun {
         run
     }
 
-    /// What the client would get, unless the request would go upstream.
+    /// The refusal that the client would get, or `None` if the request would go upstream.
     pub fn refusal(&self) -> Option<&Refusal> {
         if let Some(refusal) = &self.refusal {
             return Some(refusal);
         }
+        // No step has refused, so the budgets of the deciding candidate do. Their `OnExhausted` action is not needed.
         let (refusal, _) = self.verdicts[self.deciding?].as_ref().err()?;
         Some(refusal)
     }
@@ -99,7 +101,8 @@ impl DryRun {
 
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;
-        // Only a refusal matters here, because the Guardrails are not run. The empty list names no additional ones.
+        // A dry run does not run the Guardrails, but selecting them can already refuse the call. The empty list names
+        // none besides those that cover it.
         state.select_guard(&[], context)?;
         let routed @ Routed { plan, call, .. } = state.routed();
         for candidate in 0..plan.rule.candidates.len() {

@@ -78,7 +78,8 @@ impl Ingress<'_> {
             }
         }
 
-        // An unknown client gets an authentication error. A known one gets the first refusal, if it may see that.
+        // Without a grant, an unknown client gets the error from `authenticate`, whose identity is not needed. A known
+        // client gets the first refusal, if it may see that.
         if grants.is_empty() {
             self.authenticate(call, ExternalCheck::Skipped).await?;
             if let Some(refusal) = refusal
@@ -132,7 +133,7 @@ impl Ingress<'_> {
     /// is the credential, as it is at Google.
     ///
     /// The gateway made `id` by encrypting the provider's query string together with the upload's origin: its owner,
-    /// backend and API key. Both are returned with the grant.
+    /// backend and API key. Returns the grant, that origin and the query string.
     pub async fn authorize_upload_part(
         self,
         call: &mut Call,
@@ -169,6 +170,7 @@ impl Ingress<'_> {
         // see, because it approved the start of the upload.
         let external = rule.access.as_ref().and_then(|access| access.external.as_ref());
         if let Some(settings) = external.filter(|settings| settings.max_body_bytes.is_some()) {
+            // Only the service's verdict is used, not its header changes.
             self.ask_ext_auth(settings, call).await?;
         }
 
@@ -202,7 +204,8 @@ impl Authorized {
         self.0.granted.retain(keep);
     }
 
-    /// Sends the call to a candidate of the granted rule with the index `rule`.
+    /// Chooses where the call will be sent. `rule` is an index into [`Authorized::granted`], and `candidate` is an
+    /// index into that rule's candidates.
     pub fn select(&mut self, rule: usize, candidate: usize) {
         let State { plan, granted, .. } = &mut *self.0;
         plan.rule = Arc::clone(&granted[rule]);

@@ -120,8 +120,8 @@ impl State {
         }
         let body = self.call.body.clone();
         let content_type = guardrails::content_type(&self.call.headers).to_owned();
-        // `Foreign` is a body of an unknown API. `unless_form` switches to the multipart format if the content type
-        // says so.
+        // `Format::API` is a body of an API that the gateway knows, and `Foreign` is any other. `unless_form` switches
+        // to the multipart format if the content type says so.
         let format = if is_http {
             Format::Foreign.unless_form(&content_type)
         } else if self.call.peek.form.is_some() {
@@ -142,7 +142,8 @@ impl State {
         Ok(())
     }
 
-    /// Reads the body of an HTTPRoute's request if rules need it. Returns whether it can be checked.
+    /// Prepares an HTTPRoute's request for its Guardrails: asks for an uncompressed response, reports content that
+    /// cannot be checked, and reads the body if rules need it. Returns whether the body can be inspected.
     async fn open_http_body(&mut self, context: &mut RequestContext) -> Result<bool, Refusal> {
         let Some(guard) = self.guard().cloned() else { return Ok(false) };
         // Guardrails cannot read a compressed response.
@@ -153,7 +154,8 @@ impl State {
         let is_opaque = has_body && guardrails::is_opaque(&self.call.headers);
         let is_url_encoded = guardrails::content_type(&self.call.headers).contains("urlencoded");
         // `unreadable` blocks or flags content that cannot be checked, as the Guardrails are configured. After a
-        // protocol upgrade, that applies to both directions.
+        // protocol upgrade, that applies to both directions. A URL-encoded body counts as unreadable too, but unless
+        // that blocks it, its text is still inspected.
         let result = match self.call.upgrade {
             Some(_) => guard.unreadable(Phase::Request).and_then(|()| guard.unreadable(Phase::Response)),
             None if is_opaque || is_url_encoded => guard.unreadable(Phase::Request),
@@ -184,7 +186,7 @@ impl State {
         result
     }
 
-    /// What the response has to pass, if anything reads it.
+    /// The guard for the response, or `None` if no rule reads responses. `protocol` tells it the response's format.
     fn response_guard(&self, protocol: Protocol, context: &mut RequestContext) -> Option<ResponseGuard> {
         let guard = self.guard().filter(|guard| guard.reads(Phase::Response))?;
         Some(ResponseGuard::new(Arc::clone(guard), protocol, self.call.memory.sibling(), context))

@@ -1,5 +1,5 @@
-//! Finds out who calls. Each rule defines its own authentication, and authentication can select another rule, so the
-//! two are resolved together.
+//! Identifies the client of a call. Each rule defines its own authentication, and authentication can select another
+//! rule, so the two are resolved together.
 //!
 //! A *rule* is a route rule, and its `access` is the SecurityPolicy that protects it. *External authorization*
 //! (`ext_auth`) is a service that a policy names. It can refuse a call or change its headers.
@@ -100,6 +100,7 @@ pub(super) async fn find_session(
     caller: &mut Caller,
     call: &Call,
 ) {
+    // `history.sessions` is set if spend alerts are on.
     if config.snapshot.quota.uses_sessions() || gateway.history.sessions.is_some() {
         let consumer = caller.consumer.name();
         let session =
@@ -162,6 +163,7 @@ impl Ingress<'_> {
                 && result.is_ok()
                 && check == ExternalCheck::Now
             {
+                // Only the service's refusal matters here. Its header changes are dropped.
                 result = ext_auth::check(self, settings, &call.without_body()).await.and(result);
             }
             match result {
@@ -176,7 +178,8 @@ impl Ingress<'_> {
         }
     }
 
-    /// Names the client of a call that is refused before its rule is known, so that the client can find the record.
+    /// Adds the client's consumer and key to the log record of a call that is refused before its rule is known, so that
+    /// the client can find that record.
     pub async fn attribute(self, call: &Call, context: &mut RequestContext) {
         if let Ok(Some(KeyRecord { consumer, key, .. })) =
             self.authenticate(call, ExternalCheck::Skipped).await

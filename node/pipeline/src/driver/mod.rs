@@ -89,8 +89,8 @@ struct State {
 }
 
 impl Ingress<'_> {
-    /// Reads the call's body. If `accept::begin` leaves a rest to read, the client is authenticated first, so that an
-    /// unknown client cannot occupy much memory.
+    /// Reads the call's body. If it is compressed or has more than one chunk, the client is authenticated before the
+    /// rest is read, so that an unknown client cannot occupy much memory.
     pub async fn read_body(self, call: &mut Call) -> Result<(), Refusal> {
         if let Some(rest) = accept::begin(call, self.max_body_bytes()).await? {
             Box::pin(self.require_client(call)).await?;
@@ -145,8 +145,8 @@ impl Authorized {
         Ok(Admitted { state: self.0, admission })
     }
 
-    /// Authorizes more content from the same client, such as the next line of a batch. `head` is the original request,
-    /// which still has the client's credentials.
+    /// Replaces this call's content with `new` from the same client, such as the next line of a batch, and authorizes
+    /// it. `head` is the original request, which still has the client's credentials.
     pub async fn authorize_next(
         &mut self,
         ingress: Ingress<'_>,
@@ -155,6 +155,7 @@ impl Authorized {
         context: &mut RequestContext,
     ) -> Result<(), Refusal> {
         let State { call, plan, .. } = &mut *self.0;
+        // `new` has no alias resolved yet, so it is compared with the model as the client wrote it.
         let is_same_route =
             Arc::ptr_eq(&plan.config, ingress.config) && new.peek.model == call.peek.written_model();
         let ext_auth_reads_body = ext_auth::max_body_bytes(plan.rule.access.as_ref()).is_some();
@@ -235,7 +236,7 @@ impl Admitted {
         self.admission.start_attempt();
     }
 
-    /// Records that the backend has not run the call.
+    /// Records that the call got no response. `state` says how far the backend got with it.
     pub fn fail_attempt(&mut self, state: AttemptState) {
         self.admission.fail_attempt(state);
     }
@@ -292,7 +293,8 @@ impl State {
             reserved => return reserved,
         }
 
-        // No fallback was admitted. Choose again as if all backends were healthy.
+        // No fallback was admitted. Choose again as if all backends were healthy, and keep the refused fallbacks out of
+        // the log.
         context.failed_attempts.clear();
         self.plan.affinity.ignores_health = true;
         let reserved = Box::pin(admit::reserve(self.routed(), token_count::count_input, context)).await;

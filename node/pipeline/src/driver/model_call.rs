@@ -55,6 +55,7 @@ struct ModelCall<'a> {
 }
 
 impl Admitted {
+    /// Sends the call to its backends, with failover, and passes the response through its Guardrails and ContentLogs.
     /// Returns when the first output arrives. For a stream, may return earlier if the backend is slow.
     pub async fn call_model(
         mut self,
@@ -68,7 +69,8 @@ impl Admitted {
         steps.apply(self.forward(context).await).await
     }
 
-    /// Runs the attempts in a future that owns the call, so that they can outlive the client's request.
+    /// Runs the attempts and builds the client's response. They run in a future that owns the call, so that they can
+    /// outlive the client's request if its final usage is needed.
     async fn forward(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {
         let Self { state, mut admission } = self;
         let Kind::Model(endpoint) = state.call.kind else { return Err(route::not_found(&state.call)) };
@@ -77,6 +79,7 @@ impl Admitted {
         // A slow stream normally gets its 200 headers early, with keep-alives. That is not possible if the rule sets
         // its own timeouts, because they must result in a 504. `headers_timeout` is set only if it does not.
         let has_default_timeouts = state.plan.rule.retry_policy.headers_timeout.is_some();
+        // `client` tells the attempts when the client has gone, and tells `Forwarding` whether they must then continue.
         let client = Arc::new(ClientLink::default());
         let was_sent = Arc::clone(&admission.was_sent);
         let future = Box::pin({
@@ -134,12 +137,14 @@ impl Admitted {
             return Ok(respond::when_done(output?, admission, None, context));
         };
         let State { gateway, call, plan, .. } = &*state;
+        // `scope` translates the caller's object IDs. `involvement` says whether the response can have such IDs too.
         let (scope, involvement) = *objects;
         let output = output.map_err(|refusal| scope.explain(refusal))?;
         let candidate = admission.candidate;
 
-        // `output.key` is `None` if the response was translated from another API. The provider then does not know the
-        // response's output items, so the gateway stores them for later requests that refer to them.
+        // `output.key` is the number of the API key that was used, or `None` if the response was translated from
+        // another API. The provider then does not know the response's output items, so the gateway stores them for
+        // later requests that refer to them.
         let has_own_items = call.kind == Kind::Model(Endpoint::Responses) && output.key.is_none();
         let owner = scope.owner_with(plan.rule.objects.sharing);
         let recorder = if has_own_items { Recorder::new(&gateway.items, owner, &call.body) } else { None };
@@ -224,12 +229,13 @@ impl<'a> ModelCall<'a> {
         };
 
         // `Gather` builds a complete response from a stream. `Stream` waits for the first output, while failover is
-        // still possible.
+        // still possible. In the other modes, the relay step reads the body.
         match response.processor.mode() {
             Mode::Gather => response = Box::pin(attempt.gather(response, self.admission)).await?,
             Mode::Stream => response = attempt.await_output(response, self.admission).await?,
             Mode::Pass | Mode::Collect => {}
         }
+        // A response with a success status may report an error in its body.
         let response = attempt.reject_failure(response, self.admission)?;
         dropped_fields::record(&attempt.candidate().backend.name, response.processor.dropped());
         self.record_attempt();
@@ -255,6 +261,7 @@ impl<'a> ModelCall<'a> {
         if let Refusal::Upstream { headers, .. } = &error.refusal {
             self.observe(headers);
         }
+        // `throttle` is set if the provider has rate limited all API keys of the backend.
         let throttle = self.attempt.as_ref().and_then(|(_, tracking)| tracking.throttle.get());
         // `spent` is usage that the failed attempt is charged for. Such an attempt does not count as throttled.
         if let Some(throttle) = throttle
@@ -313,7 +320,8 @@ impl Exchange for ModelCall<'_> {
 
     fn end_attempt(&mut self, candidate: usize, error: &AttemptError) {
         self.record_attempt();
-        // The attempt failed after the provider had reported usage, which is charged.
+        // The attempt failed after the provider had reported usage, such as for some of its parts. That usage is
+        // settled now, which ends the reservation.
         if let Some(spent) = &error.spent {
             let counted =
                 MeteredUsage { usage: **spent, extra: ExtraUsage::default(), certainty: Certainty::Reported };
@@ -337,7 +345,8 @@ impl Exchange for ModelCall<'_> {
 /// The error of an attempt that got no reservation or no capacity.
 fn unstarted_attempt(refusal: Refusal) -> AttemptError {
     let cause = if let Refusal::NoCapacity(lack) = &refusal {
-        // `Spilled` means that the rule prefers another backend to waiting for this one.
+        // `Spilled` means that the rule prefers another backend to waiting for this one. It is unrelated to Azure's
+        // `has_spilled`.
         if lack.reason == Reason::Spilled { Cause::Spilled } else { Cause::Request }
     } else {
         // Another backend may have other budgets.

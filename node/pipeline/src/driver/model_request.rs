@@ -1,4 +1,8 @@
-//! One body on its way to one backend: translates it, sends it, and changes it as the attempt loop decides.
+//! Translates one request body for one backend, and sends it. After a failure, `attempts::run` may have it amended and
+//! sent again.
+//!
+//! Some OpenAI-compatible servers have only Chat Completions. If the path of the requested API is unknown to a server,
+//! the request is translated to that API instead.
 
 use std::sync::atomic::Ordering;
 
@@ -23,9 +27,9 @@ pub(super) struct ModelRequest<'a> {
     candidate: usize,
     body: &'a Bytes,
     options: RequestOptions,
-    /// The translated request, after one of several addresses has failed.
+    /// The translated request, kept for the backend's next address after one has failed.
     unsent: Option<Box<Addressed<'a>>>,
-    /// The error for the requested API, while Chat Completions is tried instead.
+    /// The backend's "unknown path" error for the requested API. It is set while Chat Completions is tried instead.
     unknown_path: Option<Box<AttemptError>>,
 }
 
@@ -49,7 +53,7 @@ impl<'a> ModelRequest<'a> {
         self.options
     }
 
-    /// Returns when the response has started.
+    /// Translates the request, unless it is kept in `unsent`, and sends it. Returns when the response has started.
     pub(super) async fn send(&mut self, attempt: &Attempt<'_>) -> Result<ModelResponse, AttemptError> {
         let upstream = self.upstream().ok_or_else(|| attempt.unreachable("its configuration is invalid"))?;
         let addressed = match self.unsent.take() {
@@ -71,20 +75,20 @@ impl<'a> ModelRequest<'a> {
         }
     }
 
-    /// OpenAI-compatible servers support only part of the API, and only a request reveals which part. Rejected fields
-    /// are therefore omitted from later calls too.
+    /// Prepares the next request after `error`. `next` is the change that the attempt loop has chosen: a smaller output
+    /// cap, omitting the fields that the gateway added, translating to Chat Completions, or another API key.
     pub(super) fn amend(&mut self, next: Next, error: AttemptError, tracking: &Tracking) {
-        // `next` is the change that the attempt loop has chosen: a smaller output cap, omitting the fields that the
-        // gateway added, translating to Chat Completions, or another API key.
         if let Next::Cap(cap) = next {
             self.options.output_cap = Some(cap);
         } else if next == Next::FewerFields {
+            // Only a request reveals which fields a server rejects, so remember them for later calls too.
             if let Some(upstream) = self.upstream() {
                 upstream.capabilities.record_rejected(error.rejected_fields);
             }
             self.options.rejected_fields = self.options.rejected_fields.union(error.rejected_fields);
         } else if next == Next::ChatApi {
-            // The remedy is cleared, so that Chat Completions is not tried again if this error is returned later.
+            // `remedy` is the change that an error suggests. It is cleared, so that Chat Completions is not tried again
+            // if this error is returned later.
             self.unknown_path = Some(Box::new(AttemptError { remedy: None, ..error }));
         } else if next == Next::Key {
             tracking.key_retries.fetch_add(1, Ordering::Relaxed);

@@ -177,7 +177,7 @@ impl<'a> Handshake<'a> {
 
         let model = candidate.model(&call.peek.model);
         let path = objects::api(&candidate.backend).realtime_path(&model, self.protocol);
-        // Keys are paused per API, so `REALTIME` takes the place of a model name. The number 0 means no key.
+        // Keys are paused per model, and `REALTIME` takes the place of the model's name. The number 0 means no key.
         let key = self
             .keys(index)
             .and_then(|keys| keys.choose(REALTIME, gateway.elapsed_ms()))
@@ -262,8 +262,8 @@ impl RealtimeLink {
         Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).resolve(json)
     }
 
-    /// Authorizes an event that starts no response, which *clears* it for sending. `handshake` has the client's
-    /// credentials.
+    /// Authorizes an event that starts no response, and returns the proof that `send` requires. Unlike `authorize`,
+    /// this reuses the last authentication if it still applies. `handshake` has the client's credentials.
     pub async fn clear(
         &mut self,
         ingress: Ingress<'_>,
@@ -390,7 +390,8 @@ pub fn session_content(model: &str, event: Bytes) -> CallContent {
 }
 
 impl RealtimeTurn {
-    /// Records that the provider has the request. Returns the max output tokens, if a budget limits them.
+    /// Records that the provider has the request. Returns the `max_output_tokens` to send, or `None` if no cap is
+    /// needed.
     pub fn start(&mut self, size: TurnSize) -> Option<u64> {
         let context = self.settlement.context();
         context.started = Instant::now();
@@ -427,7 +428,8 @@ impl RealtimeTurn {
         self.settlement.context().take().discard();
     }
 
-    /// Ends a turn for which the provider created no response. It costs nothing.
+    /// Ends a turn for which the provider created no response. It costs nothing, and is settled and logged when `self`
+    /// is dropped.
     pub fn reject(mut self) {
         if let Some(admission) = &mut self.settlement.admission {
             admission.fail_attempt(AttemptState::Rejected);

@@ -22,11 +22,12 @@ use crate::steps::guardrails::{EventFilter, Guard};
 /// The Guardrails and ContentLogs that cover a session.
 #[derive(Default)]
 pub(super) struct SessionGuard {
-    /// The configuration revision that `guard` and `recorder` were selected from.
+    /// The configuration revision that `guard` and `recorder` were selected from. It is 0 before the first `update`.
     revision: u64,
     /// `None` if no Guardrail covers the session.
     pub(super) guard: Option<Arc<Guard>>,
-    /// Checks the provider's events. After `guard` changes, this filter keeps the old one until its texts have ended.
+    /// Checks the provider's events. After `guard` changes, this filter keeps the old one until the texts that are
+    /// being streamed have ended.
     output: Option<EventFilter<Utf8Bytes>>,
     /// The handshake's ID, under which all of the session's content is recorded.
     request_id: Option<String>,
@@ -43,7 +44,8 @@ struct EventType<'a> {
 }
 
 impl SessionGuard {
-    /// Selects the Guardrails again if the configuration has changed. The session keeps its masked values.
+    /// Selects the Guardrails and ContentLogs again if the configuration has changed. The session keeps its masked
+    /// values.
     pub(super) fn update(&mut self, state: &State, context: &RequestContext) -> Result<(), Refusal> {
         if self.revision == state.plan.config.revision {
             return Ok(());
@@ -69,6 +71,7 @@ impl SessionGuard {
         if let Some(recorder) = &self.recorder
             && !is_input_audio(event)
         {
+            // This fails if a required ContentLog is full. Whether any ContentLog took the event does not matter here.
             recorder.request(event.as_bytes())?;
         }
         Ok(())

@@ -43,7 +43,8 @@ impl Poller {
         Self { account, origin }
     }
 
-    /// `stats` are those of the unfinished response. The usage is logged as a request of its own.
+    /// Starts a task that hands the reservation over to a job, or else polls and settles the response itself. `stats`
+    /// are those of the unfinished response. The usage is logged as a request of its own.
     pub(crate) fn spawn(mut self, mut admission: Admission, stats: ResponseStats, request: &RequestContext) {
         let job = self.job(&admission, &stats, request);
         let mut context = request.for_part();
@@ -68,6 +69,7 @@ impl Poller {
             context.status = StatusCode::OK;
             context.end = EndReason::Complete;
             let mut counted = admission.count(&stats);
+            // The journal record is written when its handle is dropped, and the log line when `context` is.
             context.cost_nano_usd = admission
                 .settle(&mut counted, &stats, OutputTiming::default())
                 .and_then(|(cost, _written_on_drop)| cost);
@@ -100,7 +102,8 @@ impl Poller {
         Some((job, cost))
     }
 
-    /// Returns `None` if the provider does not tell how the response ended.
+    /// Polls the response with the provider's `id` until it ends. Returns `None` if the provider does not tell how it
+    /// ended.
     async fn final_stats(&mut self, id: Option<&str>) -> Option<ResponseStats> {
         let started = Instant::now();
         let path = ["responses", id?];
@@ -151,6 +154,7 @@ pub(crate) enum State {
     Ended,
 }
 
+/// Asks the provider for the state of the response with its `id`. `deletion` uses this and the functions below.
 pub(crate) async fn state(account: &AccountClient, id: &str) -> Result<State, Refusal> {
     let response: Value =
         serde_json::from_slice(&account.get(&["responses", id], &[]).await?).unwrap_or_default();
@@ -162,6 +166,7 @@ pub(crate) async fn state(account: &AccountClient, id: &str) -> Result<State, Re
     })
 }
 
+/// Asks the provider to cancel a response. A failure is ignored, because the response may have ended already.
 pub(crate) async fn cancel(account: &AccountClient, id: &str) {
     let segments = &["responses", id, "cancel"];
     let payload = Payload::Json(Bytes::new());
@@ -169,8 +174,8 @@ pub(crate) async fn cancel(account: &AccountClient, id: &str) {
         account.send(AccountRequest { method: Method::POST, segments, query: &[], payload }).await;
 }
 
-/// Gives the node that polls a response the time to read its usage.
-/// That is two of its longest pauses.
+/// Sleeps for two of a `Poller`'s longest pauses, so that any node that polls a response can read its final usage
+/// before it is deleted.
 pub(crate) async fn wait_for_poller() {
     tokio::time::sleep(MAX_INTERVAL * 2).await;
 }

@@ -1,4 +1,7 @@
 //! Settles jobs before a deletion or a cancellation removes the only record of their usage.
+//!
+//! A *job* holds the reservation of a batch or a background response. An object's `Origin` is its owner, and the
+//! provider account that stores it.
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
@@ -44,11 +47,11 @@ pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> 
                 )));
             }
         }
-        // Any file may be the output of a batch.
+        // Any file may be the output of a batch, so first settle all of the owner's batches that have ended.
         ["files", _] => {
             let polls = open_jobs(account, origin, None).await.into_iter().map(|job| async move {
                 match job.settle_if_ended().await {
-                    // What the provider no longer has cannot be lost, and says nothing about this file.
+                    // 404 means that the batch is already gone from the provider, so there is no usage to protect.
                     Ok(_) | Err(Refusal::Upstream { status: StatusCode::NOT_FOUND, .. }) => Ok(()),
                     Err(refusal) => Err(refusal),
                 }
@@ -69,7 +72,8 @@ pub async fn prepare_cancellation(account: &AccountClient, origin: Origin, id: &
     background_job(account, origin, id, state).await
 }
 
-/// The job of a background response. A cancelled response does not tell whether it ever ran, so that is recorded now.
+/// Finds the job of a background response. If the response is still queued, records that in the job, because after a
+/// cancellation the provider no longer tells whether it ever ran.
 async fn background_job(account: &AccountClient, origin: Origin, id: &str, state: State) -> Option<Job> {
     let mut job = open_jobs(account, origin, Some(id)).await.pop()?;
     if state == State::Queued {

@@ -145,7 +145,8 @@ impl Job {
             let command = JobCommand::Reserve { id: self.id, parts: cost.parts(), task: encode(&self.task) };
             let refusal = match self.write(command).await.ok_or(ReserveError::Unknown)? {
                 Ok(()) => return Ok(()),
-                // The missing quota is leased to nodes or regions, which may return it.
+                // The missing quota is leased to nodes or regions, which may return it. `pause` sleeps before the next
+                // try, and returns `false` once `max_wait` has passed.
                 Err(Rejected::Unfunded { is_leased: true, .. }) if wait.pause(max_wait).await => continue,
                 // `part` is the index of the budget that cannot pay. Another budget may be allowed to pay in its place.
                 Err(Rejected::Unfunded { part, .. }) if cost.use_alternative(part as usize) => continue,
@@ -182,7 +183,8 @@ impl Job {
         self.commit(command).await;
     }
 
-    /// Records that the provider has not started the job yet, so that the time so far is not charged.
+    /// Records that the provider has not started the job yet, so that the time so far is not charged. If the write
+    /// fails, it is not retried, and the stored job still counts that time.
     pub(crate) async fn record_queued(&mut self) {
         self.task.queued_ms = Some(self.age_ms());
         let _otherwise_it_is_charged =
@@ -260,7 +262,8 @@ pub async fn catch_up(gateway: &Gateway) {
         gateway.member.runtime().spawn(async move { forward.catch_up(timeout).await }).await;
 }
 
-/// An owner's jobs that are not settled. Only those are parsed.
+/// An owner's jobs that are not settled. They are found by the start of their JSON, so that other owners' tasks need
+/// not be parsed.
 pub(crate) fn tasks_of(gateway: &Arc<Gateway>, owner: Owner) -> Vec<Job> {
     let prefix = owner_prefix(owner);
     gateway.member.node.replica().with_state(|state| {
@@ -281,13 +284,15 @@ pub fn ids_of(gateway: &Gateway, owner: Owner) -> Vec<String> {
 }
 
 impl Job {
+    /// Parses a job from the quota state. Returns `None` if `task` is not valid.
     fn stored(gateway: &Arc<Gateway>, id: JobId, task: &str) -> Option<Self> {
         Some(Self { gateway: Arc::clone(gateway), id, task: serde_json::from_str(task).ok()? })
     }
 }
 
 /// Whether a consumer may open another job, if the cluster allows `limit` jobs. `tasks` has the JSON of all open jobs,
-/// and the consumer's are those that contain the text `mark`.
+/// and the consumer's are those that contain the text `mark`. `is_fair_share` limits the jobs that it holds relative to
+/// the number that stay free.
 fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit: usize) -> bool {
     // Both `used` and `held` include the new job.
     let used = tasks.len() + 1;

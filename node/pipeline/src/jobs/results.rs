@@ -28,6 +28,7 @@ use crate::refusal::budget::Unavailable;
 use crate::state::objects;
 use crate::steps::send::account::{AccountClient, AccountRequest, OVERSIZED_BATCH, Payload};
 
+/// The max length of one line in a batch's results.
 const MAX_RESULT_BYTES: usize = 64 * 1024 * 1024;
 /// The endpoints that a job's requests can call. A task stores only the path, which is looked up here.
 const ENDPOINTS: [Endpoint; 7] = [
@@ -109,7 +110,7 @@ impl Job {
         ENDPOINTS.into_iter().find(|known| known.path() == self.task.endpoint).unwrap_or(Endpoint::Responses)
     }
 
-    /// Asks the provider about the job with its `id`, and adds up the usage if the job has ended.
+    /// Asks the provider about the job, and adds up the usage if it has ended. `id` is the provider's ID.
     async fn read(&self, account: &AccountClient, id: &str) -> Result<Reading, Refusal> {
         let charges = &self.task.charges;
         let is_batch = self.task.kind == JobKind::Batch;
@@ -198,7 +199,8 @@ impl Job {
         Ok(())
     }
 
-    /// Writes one access log line per model, which also updates the metrics.
+    /// Writes one access log line per model, which also updates the metrics. Each `RequestContext` does so when it is
+    /// dropped.
     fn log(&self, usage: &JobUsage, account: Option<&AccountClient>) {
         let config = self.gateway.config.latest();
         // No client is connected, so the log line gets an empty request and an unspecified address.

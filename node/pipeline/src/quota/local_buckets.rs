@@ -215,7 +215,8 @@ pub(crate) fn remaining_uncached(member: &Member, bucket: &RequestBucket) -> Rem
     with_own_lease(bucket, member.wallet.now(), |_| unleased(member, bucket))
 }
 
-/// Adds this node's available lease to the result of `read_unleased`, which gets the size of the lease.
+/// Returns the unleased amount from `read_unleased` plus the available part of this node's lease. `read_unleased` gets
+/// the lease's whole size, including what was spent.
 fn with_own_lease(
     bucket: &RequestBucket,
     now: NodeTime,
@@ -242,7 +243,8 @@ fn unleased(member: &Member, bucket: &RequestBucket) -> Remaining {
     }
 }
 
-/// Drops a budget from this worker's cache, after the quota state reported that the cached one is outdated.
+/// Drops a budget and all accounts from this worker's caches, after the quota state reported that the cached budget is
+/// outdated.
 pub(crate) fn invalidate(budget: &CompiledBudget) {
     for cache in [&CACHE, &BYPASS_CACHE] {
         cache.with_borrow_mut(|cache| {
@@ -402,7 +404,7 @@ fn find_bucket(
     // An override gives one bucket a limit that differs from the budget's.
     if let Some(own_limit) = compiled.overrides.get(&key) {
         // If the override is lower and has not reached the quota state yet, the leader would still grant the budget's
-        // higher limit. The request must wait for it.
+        // higher limit. Report that as `NotRegistered`, which admission retries.
         if own_limit.is_below(BucketLimit::of(&compiled.budget))
             && !has_override(member, &bucket_name, compiled)
         {

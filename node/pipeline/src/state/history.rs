@@ -73,7 +73,8 @@ pub struct LogSetup {
     pub content_export: Option<String>,
 }
 
-/// The part of the history that failed, with its own message.
+/// The part of the history that failed, with its own message. `Warnings` covers the tasks that send alerts: budget
+/// warnings, spend spikes and the daily comparisons.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub enum HistoryError {
@@ -172,7 +173,7 @@ impl History {
     /// Responds to another node's ledger query.
     pub fn respond(&self, query: LedgerRequest) -> Vec<u8> {
         let response = match query {
-            // Chunks of a segment or of content are sent as raw bytes. All other responses are JSON.
+            // A chunk of a segment (`Piece`) or of content is sent as raw bytes. All other responses are JSON.
             LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
             LedgerRequest::Content(id, offset) => return self.content_chunk(&id, offset).unwrap_or_default(),
             LedgerRequest::HasContent(id) => {
@@ -186,6 +187,7 @@ impl History {
             }
             LedgerRequest::Has(digest) => json!(self.archiver.has_intact(digest)),
             LedgerRequest::Sessions(subject) => json!(self.sessions.as_ref().map(|table| table.of(&subject))),
+            // This is only a notification, so the response is `null`.
             LedgerRequest::Alerted(subject) => {
                 json!(self.sessions.as_ref().map(|table| table.set_alerted(subject)))
             }
@@ -225,7 +227,8 @@ impl LogSetup {
     }
 }
 
-/// Returns a flag that a background task sets once the cluster's data format allows all ledger columns.
+/// Returns a flag that a background task sets once the cluster's data format allows all ledger columns. That is the
+/// format that introduced the history, so `State::keeps_history` tests for it.
 fn follow_format(member: &Member) -> Arc<AtomicBool> {
     let mut changes = member.node.events().changes();
     let replica = member.node.replica().clone();

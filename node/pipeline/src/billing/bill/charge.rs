@@ -115,6 +115,7 @@ impl Bill<'_> {
         } else {
             self.terms.tier
         };
+        // From here on, `bill` has the price and the tier of the response, while `self` has those of the request.
         let bill =
             Bill { price: billing.price.as_ref(), terms: BillingTerms { tier, ..self.terms }, ..*self };
         // The operator's own price and provisioned throughput take precedence over a stated charge.
@@ -135,7 +136,8 @@ impl Bill<'_> {
         bill.rows(outcome, &billing, stated)
     }
 
-    /// The price and the ledger row for a response that names `model`. The account caches the result.
+    /// Returns the `Billing` of a response that names `model`: its price, that price's source, and the key of its
+    /// ledger row. The account caches the result.
     fn billing(&self, model: Option<&str>, circumstances: Circumstances) -> Arc<Billing> {
         let mut known = self.account.billings.lock().unwrap_or_else(PoisonError::into_inner);
         let is_same =
@@ -227,6 +229,7 @@ impl Bill<'_> {
         let Outcome { mut counted, details, assumed_audio_ms, .. } = *outcome;
         let key = Arc::clone(&billing.key);
         let source = billing.source;
+        // `charge` calls this on the response's bill, so `self.price` is `billing.price`.
         let is_priced = self.price.is_some() || stated.is_some();
         // A row's `prices` identifies the price version, and 0 means that the cost is unknown. A stated charge without
         // a price has no version, so it is recorded as 1.
@@ -280,8 +283,8 @@ impl Bill<'_> {
         charge
     }
 
-    /// The cost of one model call in nano-dollars. A model without a price is charged at the main model's price, or 0
-    /// if that is missing too.
+    /// The cost of one model call in nano-dollars. `model` is `None` for the main model. A model without a price is
+    /// charged at the main model's price, or 0 if that is missing too.
     fn cost(
         &self,
         model: Option<&str>,

@@ -9,7 +9,7 @@
 //! do not wait for the leader. It pays with a *draw*: an amount that is leased from the meter's budget and spent.
 //!
 //! A *slot* is one unit of a concurrency limit. It is leased before a request is admitted, and held until its turn
-//! ends.
+//! ends. To *draw* a slot is to lease one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -49,7 +49,7 @@ pub(crate) struct SharedQueue {
     member: Arc<Member>,
     config: Config,
     state: Mutex<State>,
-    /// Wakes the polling task when the queue has work.
+    /// Wakes the polling task (`run`) when `Queue::is_busy` is true.
     is_busy: Notify,
 }
 
@@ -237,7 +237,8 @@ impl SharedQueue {
         }
     }
 
-    /// Leases the amount of `draw` and spends it at once, then tells the queue the result.
+    /// Pays for requests that are already admitted: leases the amount of `draw` and spends it at once. Then tells the
+    /// queue the result.
     async fn repay(self: Arc<Self>, draw: Draw, latency_ms: u64) {
         let result = self.lease(Some(draw.meter), draw.amount, latency_ms).await;
         let outcome = DrawResult::of(&result);
@@ -251,7 +252,8 @@ impl SharedQueue {
     /// Leases one concurrency slot, and offers it to the queue.
     async fn draw_slot(self: Arc<Self>, latency_ms: u64) {
         let result = self.lease(None, 1, latency_ms).await;
-        // After a failure, tell the queue at once, and then pause before another draw can start.
+        // Report a failure before the pause, because the queue admits requests without slots if the leader is
+        // unreachable. Reporting it again below is harmless.
         if result.is_err() {
             self.update(|queue| queue.end_slot_draw(DrawResult::of(&result), clock::now()));
             tokio::time::sleep(POLL_INTERVAL).await; // The wallet would repeat its denial at once.

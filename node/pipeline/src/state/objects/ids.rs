@@ -91,10 +91,12 @@ impl ObjectCipher {
         self.tag(&[b"masks"])
     }
 
+    /// The owner ID of the consumer's own objects.
     pub(crate) fn consumer(&self, consumer: &Consumer) -> Owner {
         Owner(self.tag(&[b"consumer", consumer.owner().as_bytes()]))
     }
 
+    /// The owner ID of the objects that the consumer's team shares. `None` if it has no team.
     pub(crate) fn team(&self, consumer: &Consumer) -> Option<Owner> {
         let consumer = consumer.authenticated()?;
         let organization = consumer.organization.as_deref().unwrap_or_default();
@@ -143,8 +145,8 @@ impl ObjectCipher {
         Some((origin, [directory, prefix, std::str::from_utf8(rest).ok()?].concat()))
     }
 
-    /// The prefix that marks an object's name as its owner's. The name is the only field that a provider stores and
-    /// lists for the gateway.
+    /// The prefix that marks an object's name as its owner's. The mark is in the name, because that is the only field
+    /// that the gateway can set and the provider lists.
     pub fn name_prefix(&self, Origin { owner, account, .. }: Origin) -> String {
         let tag: [u8; 6] = self.tag(&[b"name", &owner.0, &account.backend.0]);
         format!("{NAME_MARKER}{}_", BASE32.encode(&[&tag[..], &account.key.to_le_bytes()].concat()))
@@ -177,8 +179,8 @@ impl Owner {
         hex::encode(self.0)
     }
 
-    /// A hash that takes the place of a session when a backend and key are chosen. It sends all of an owner's new
-    /// objects to one account, so that they can be used together.
+    /// The hash by which session affinity chooses a backend and key, in place of the hash of a session ID. It sends all
+    /// of an owner's new objects to one account, so that they can be used together.
     pub(crate) const fn session(self) -> u32 {
         let [a, b, c, d, ..] = self.0;
         u32::from_le_bytes([a, b, c, d])
@@ -221,7 +223,8 @@ pub fn without_name_prefix(name: &str) -> Option<&str> {
     split_tag(name, NAME_MARKER).map(|(_, name)| name)
 }
 
-/// Splits `<marker><tag in base32>_<rest>` into the tag's bytes and the rest.
+/// Splits a marked name or reasoning, `<marker><base32>_<rest>`, into the ten decoded bytes and the rest. Unlike the
+/// result of `ObjectCipher::tag`, these bytes are not just a MAC: the module's diagram shows their layout.
 fn split_tag<'a>(text: &'a str, marker: &str) -> Option<([u8; 10], &'a str)> {
     let (tag, rest) = text.strip_prefix(marker)?.split_at_checked(TAG_CHARS)?;
     Some((BASE32.decode(tag.as_bytes()).ok()?.try_into().ok()?, rest.strip_prefix('_')?))
