@@ -27,10 +27,11 @@ pub(super) const RECOVER_PARAMETERS: [Parameter; 1] =
 pub(super) const RELEASE_PARAMETERS: [Parameter; 1] =
     [Parameter { is_required: true, ..Parameter::new("region", Values::Text, "The region's name.") }];
 
-/// Handles `/v1/regions`.
+/// Handles `/v1/regions`. Lists each region that has a node or a regional group.
 pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<RegionStatus>> {
     let node = &admin.gateway.member.node;
     let metrics = node.metrics();
+    // The nodes that gossip currently sees as live.
     let seen = node.gossip().peers().borrow().clone();
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let groups = groups(node);
@@ -197,7 +198,8 @@ fn leased<'a>(
 ) -> Vec<BudgetAmount> {
     let replica = node.replica();
     let sessions: Vec<_> = replica.with_state(|state| state.quota().sessions().collect());
-    // A node's leases belong to its sessions. A group's belong to the session that has the group's id.
+    // A node's leases belong to its sessions. A group's belong to the session that has the group's id. Each tuple in
+    // `sessions` starts with the session and its node.
     let node_sessions =
         sessions.into_iter().filter(|(_, of, ..)| nodes.contains(&of.0)).map(|(session, ..)| session);
     let mut sums = BTreeMap::new();
@@ -215,6 +217,7 @@ fn add(sums: &mut BTreeMap<BudgetId, Amount>, more: impl Iterator<Item = (Budget
     }
 }
 
+/// Adds each budget's name and the amount as text. Omits budgets that no longer exist.
 fn budget_amounts(node: &Node, sums: BTreeMap<BudgetId, Amount>) -> Vec<BudgetAmount> {
     node.replica().with_state(|state| {
         let named = sums.into_iter().filter_map(|(id, amount)| {

@@ -179,6 +179,7 @@ async fn read(body: RequestBody, query: Option<&str>) -> Result<Manifests, ApiEr
 }
 
 impl Manifests {
+    /// Parses the resources. The scope of the result is a default, which `change` replaces with the requested one.
     fn load(&self) -> Result<ApplyRequest, ApiError> {
         let mut loaded = Vec::new();
         let mut problems = Vec::new();
@@ -198,7 +199,7 @@ impl Manifests {
     }
 }
 
-/// Validates and stores a change, retrying if a concurrent write conflicts.
+/// Validates and stores a change, retrying if a concurrent write conflicts. `by` is its author in the audit log.
 pub(super) async fn change(
     admin: &Admin,
     request: &ChangeRequest<'_>,
@@ -270,6 +271,7 @@ pub(super) async fn change(
 
         match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
             Ok(revision) => {
+                // The change is stored, so it is reported as successful even if this wait times out.
                 wait_until_active(admin, revision).await;
                 return Ok(change_result(revision, &edits, notes, options));
             }
@@ -320,12 +322,14 @@ fn rejected(problems: &[Problem]) -> ApiError {
         .with_problems(problems)
 }
 
+/// Lists one page of the active resources, each with its problems.
 pub(super) async fn list(
     AdminRequest { admin, principal, uri, .. }: AdminRequest,
 ) -> JsonResult<ResourceList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
 
-    // `Listing` has read its own parameters. Of the remaining ones, `only` accepts `kind` and refuses any other.
+    // `Listing` has parsed `limit`, `page` and `search`. Remove them from the query: the function `only` then returns
+    // the value of `kind`, and fails on any other parameter.
     let is_listing = |pair: &str| ["limit=", "page=", "search="].iter().any(|name| pair.starts_with(name));
     let others = uri.query().unwrap_or_default().split('&').filter(|pair| !is_listing(pair));
     let kind = only(Some(&others.collect::<Vec<_>>().join("&")), "kind", |_, kind| Ok(kind.to_owned()));
@@ -349,6 +353,7 @@ pub(super) async fn list(
     Ok(Json(ResourceList { revision: active.view.revision, resources: page.collect(), total: all.len() }))
 }
 
+/// The resource kinds that match the name that a client has given.
 fn known_kinds(requested: &str) -> impl Iterator<Item = &'static Kind> {
     tollgate_crds::kinds().iter().filter(move |known| is_kind(requested, known.kind))
 }

@@ -1,4 +1,9 @@
 //! The route table. The router, `/openapi.json` and the index at `/` are all built from it.
+//!
+//! A route has a method, a path, the roles that may call it, a handler and a summary. Two builder methods add behavior:
+//! - `kind` selects where the handler runs and under which concurrency limit, whatever the route's subject. `Probe` and
+//!   `SignIn` run on the admin thread. `LedgerQuery` runs on a blocking thread like the default, but has its own limit.
+//! - `audited` makes the router write an audit record on success. The other routes that change state write their own.
 
 use std::sync::LazyLock;
 
@@ -119,6 +124,7 @@ fn usage() -> Vec<Route> {
             .query(forecast::parameters()),
         Route::new(Method::POST, adjustments::GIVE_PATH, Managers, adjustments::adjust, "Add an amount to a budget for the current window.")
             .body([Content::of::<AdjustmentRequest>(JSON)]),
+        // `adjust` tells a reset from a top-up by the path.
         Route::new(Method::POST, "/v1/budgets/reset", Admins, adjustments::adjust, "Restore a budget to its full amount.")
             .body([Content::of::<AdjustmentRequest>(JSON)]),
         Route::new(Method::GET, "/v1/budgets/log", AllRoles, adjustments::log, "List the manual budget adjustments, oldest first."),

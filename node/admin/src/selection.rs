@@ -2,6 +2,9 @@
 //!
 //! A bucket's key has only the values of its budget's `per`, so the key of a user's bucket does not name the team. The
 //! configuration and the recent ledger supply that.
+//!
+//! A *caller* is a client that sends model requests and is charged to buckets. The *principal* is whoever asks the
+//! admin API about those buckets.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -42,7 +45,7 @@ pub(super) struct Caller {
 #[derive(Default)]
 pub(super) struct CallerCache(Mutex<Option<(Instant, Arc<[Caller]>)>>);
 
-/// The buckets that match a caller's scope and filters. The default selects all.
+/// The buckets that match a principal's scope and filters. The default selects all.
 #[derive(Default)]
 pub(super) struct Selection {
     filters: Vec<Filter>,
@@ -56,7 +59,7 @@ pub(super) struct Selection {
     consumers: BTreeSet<String>,
 }
 
-/// Whose requests a bucket counts. `None` means those of several.
+/// Whose requests a bucket counts. A field is `None` if the bucket is not limited to one team, user or consumer.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Owner {
     pub(super) team: Option<String>,
@@ -78,6 +81,7 @@ impl Selection {
             consumer: one.full_name.clone(),
         });
 
+        // The principal counts as a known caller too, even before their first request.
         let grant = &principal.grant;
         let consumer = grant.user.as_deref().map(person::full_consumer_name);
         let own = Caller {
@@ -113,6 +117,8 @@ impl Selection {
         }
     }
 
+    /// Whether the selection includes the bucket `key` of `budget`.
+    ///
     /// A team has its own buckets and those of its users and consumers. A user has their own and their team's. Buckets
     /// that several teams share belong to nobody, because they would reveal what others spend.
     pub(super) fn has_bucket(&self, budget: &Budget, key: &Key) -> bool {
@@ -189,6 +195,7 @@ impl Selection {
             let later = &order[order.partition_point(|at| value(column, *at) < Some(only))..];
             Some(&later[..later.partition_point(|at| value(column, *at) == Some(only))])
         });
+        // Each of `orders` lists all callers, so any of them can serve as the fallback.
         ranges.min_by_key(|range| range.len()).unwrap_or(&orders[0])
     }
 }
@@ -209,13 +216,13 @@ impl Owner {
     pub(super) fn of(budget: &Budget, key: &Key) -> Self {
         let value = |dimension| only_value(budget, key, &dimension);
         let session = || value(Dimension::Session { idle_ms: budget.idle_ms()? });
-        // The names of keys and sessions start with their consumer.
+        // The name of an API key or of an agent session has the form `CONSUMER/NAME`.
         let of_key = || {
             let name = value(Dimension::ApiKey).or_else(session)?;
             let (consumer, _) = name.rsplit_once('/')?;
             Some(consumer.to_owned())
         };
-        // Without a trusted application, the end user is the consumer.
+        // Unless a consumer is trusted to name its end users, `EndUser` has the consumer's own name.
         let consumer = value(Dimension::Consumer).or_else(of_key).or_else(|| value(Dimension::EndUser));
         Self { team: value(Dimension::Team), user: value(Dimension::User), consumer }
     }

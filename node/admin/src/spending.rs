@@ -25,7 +25,8 @@ use super::{Admin, missing_regions};
 /// The maximum size of a response body.
 const MAX_RESPONSE_BYTES: usize = 250 << 20;
 const CSV: &str = "text/csv; charset=utf-8";
-/// The response header that says up to which hour the requested range has expired. CSV has no notes.
+/// The response header with the hour before which retention has deleted the requested usage. A JSON report also has
+/// this in its notes, but CSV has no place for it.
 const EXPIRED_HEADER: &str = "x-tollgate-expired-before";
 
 /// A serialized report.
@@ -62,7 +63,8 @@ pub(super) async fn ledger(
     let query = &request.query;
     let member = &admin.gateway.member;
 
-    // Either read this node's copy as it is and report its lag, or catch up with the leader first.
+    // Either read this node's copy as it is and report its lag, or catch up with the leader first. `missing_regions`
+    // lists the regions whose recent usage the copy lacks.
     let (freshness, missing_regions) = if request.reads_replica {
         let at = history.cluster.with_state(|state| state.quota().now());
         let freshness = Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) };
@@ -95,9 +97,9 @@ pub(super) async fn ledger(
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
     }
 
-    // If the result is empty, report the filters that match nothing and may be typos. Callers with a limited scope get
-    // no such hint, because it would reveal which teams exist.
-    // `found.missing` counts the segments that this node lacks, which could also explain an empty result.
+    // If the result is empty, report the filters that match nothing and may be typos. There is no such hint if this
+    // node lacks segments (`found.missing`), which could also explain the result. Nor is there one for a caller with a
+    // limited scope, because it would reveal which teams exist.
     let may_be_typo = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
     let suspects = query.filters.iter().filter(|_| may_be_typo);
     let report = LedgerReport {

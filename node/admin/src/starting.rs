@@ -34,7 +34,9 @@ const MAX_CONNECTIONS: usize = 256;
 pub struct StartupServer {
     pub admin: std::net::TcpListener,
     pub clients: std::net::TcpListener,
+    /// The admin token, which a recovery request must present.
     pub token: Option<String>,
+    /// The admin port's TLS settings and path prefix.
     pub admin_port: AdminPort,
 }
 
@@ -83,9 +85,12 @@ impl StartupServer {
         done
     }
 
+    /// Serves the single request of a connection.
     async fn serve(&self, stream: TcpStream, port: Port, waiting_for: WaitingFor<'_>) {
+        // The default settings, which the client port gets, have no TLS and no path prefix.
         let settings = if port == Port::Admin { self.admin_port.clone() } else { AdminPort::default() };
         let Ok(Some((stream, link))) = timeout(READ_TIMEOUT, settings.accept(stream)).await else { return };
+        // `admit` removes the path prefix. If the port has TLS, it also refuses plaintext requests other than probes.
         let service = service_fn(|mut request| async move {
             Ok::<_, Infallible>(match link.admit(&mut request) {
                 Ok(()) => self.respond(request, port, waiting_for).await,
@@ -97,6 +102,8 @@ impl StartupServer {
         let _disconnected = builder.serve_connection(TokioIo::new(stream), service).await;
     }
 
+    /// Answers the liveness probe, and recovery requests while the node waits for a leader. Any other request gets a
+    /// 503 with the reason for the delay.
     async fn respond(
         &self,
         mut request: Request<Incoming>,

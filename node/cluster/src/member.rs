@@ -65,8 +65,8 @@ impl Member {
         self.partition_reason_before(Duration::ZERO)
     }
 
-    /// Like `partition_reason`, but ignores the leader's silence during the last `elapsed`. A request that has waited
-    /// for `elapsed` can thus ask whether the leader was already silent for too long when the wait began.
+    /// Like `partition_reason`, but subtracts `elapsed` from the time for which the leader has been silent. A request
+    /// passes the time that it has waited, to learn whether the leader was already unreachable when it arrived.
     pub fn partition_reason_before(&self, elapsed: Duration) -> Option<String> {
         self.node.quorum_problem().or_else(|| {
             // Gossip does not see a partition that is one-way or blocks only TCP.
@@ -88,8 +88,8 @@ impl Member {
         })
     }
 
-    /// Whether all nodes can read the gateway's IDs for stored objects. Not so during an upgrade from a release that
-    /// cannot.
+    /// Whether this node may give clients the gateway's own IDs for objects that a provider stores. All nodes must be
+    /// able to read those IDs, which they are from the cluster's data format 5.
     pub fn issues_object_ids(&self) -> bool {
         const SINCE_FORMAT: u32 = 5;
         self.node
@@ -156,7 +156,8 @@ impl Member {
         });
     }
 
-    /// Waits until this node is no longer a voter, then removes it from the cluster.
+    /// Announces through gossip that this node is leaving, which makes the leader take it out of the voters. Waits for
+    /// that, then removes the node from the cluster.
     async fn leave(&self) {
         self.node.gossip().announce_serving_state(ServingState::Leaving);
         self.node.transfer_leadership().await;
@@ -181,7 +182,8 @@ impl Member {
     }
 }
 
-/// Tests whether `DISK_PROBE_BYTES` can be written in `directory`. A failing disk may report the error only on sync.
+/// Tests whether `DISK_PROBE_BYTES` of arbitrary data can be written to a temporary file in `directory`. A failing disk
+/// may report the error only on sync.
 fn has_disk_space(directory: &Path) -> bool {
     let file = directory.join("room");
     let is_written = std::fs::write(&file, vec![0xA5; DISK_PROBE_BYTES])

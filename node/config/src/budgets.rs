@@ -166,6 +166,8 @@ impl Reconciler {
             }
         }
 
+        // `wanted` has all configured budgets. `desired` has those that this pass checks, and `obsolete` the names that
+        // it checks and that are no longer configured.
         let mut desired: Vec<_> = match &changed {
             Some(names) => names.iter().filter_map(|name| wanted.get(name)).collect(),
             None => wanted.all().collect(),
@@ -178,15 +180,16 @@ impl Reconciler {
         // Budgets are listed by ID, and get their IDs in order of creation. So create them in the order of the files.
         desired.sort_by(|one, other| one.cmp_position(other));
 
-        // The number of obsolete budgets that must be deleted now, so that all wanted ones fit within the limit.
+        // The number of obsolete budgets that must go so that all wanted ones fit within the max number of budgets.
         let surplus = (wanted.all().len() + obsolete.len()).saturating_sub(max);
         let is_done = self.remove(&obsolete, surplus, member).await.is_some()
             && self.define(&desired, member).await.is_some();
         self.last = is_done.then(|| Pass { budgets: wanted.clone(), resynced_at });
     }
 
-    /// Retires or deletes budgets. `surplus` of them are deleted even if their spend still matters, to stay within the
-    /// max number of budgets. Returns `None` if a write failed.
+    /// Takes each budget one step further: retires it or, if it is already retired, deletes it once its spend no longer
+    /// matters. The first `surplus` do not wait for that, to stay within the max number of budgets. Returns `None` if a
+    /// write failed.
     async fn remove(&mut self, names: &[String], mut surplus: usize, member: &Member) -> Option<()> {
         for chunk in names.chunks(CHUNK_BUDGETS) {
             let commands: Vec<Command> = member.node.replica().with_state(|state| {
@@ -271,7 +274,8 @@ impl Calendars {
         let mut budget = budget.clone();
         if let Window::Fixed(Fixed { every, zone, boundaries }) = &mut budget.window {
             // The number of future boundaries to store. A budget gets more a week before they run out, so each count
-            // covers well over a week: for example, 64 days or 14 weeks.
+            // covers well over a week: for example, 400 hours or 64 days. For seconds and minutes, `upcoming` ignores
+            // the count and returns none, because those windows are computed directly.
             let count = match every {
                 Period::Second | Period::Minute | Period::Hour => 400,
                 Period::Day => 64,
@@ -285,7 +289,8 @@ impl Calendars {
     }
 }
 
-/// The command that updates a budget's regional reserves, if they differ. It must follow the budget's own commands.
+/// The command that updates a budget's regional reserves, if they differ or the budget comes back from retirement. It
+/// must follow the budget's own commands.
 fn reserve_command(compiled: &CompiledBudget, quota_state: &QuotaState) -> Option<Command> {
     let differs = match quota_state.budget(&compiled.budget.name) {
         Some((id, current)) if let Some(reserved) = quota_state.reserved(id) => {

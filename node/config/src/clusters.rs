@@ -53,7 +53,7 @@ pub struct KubernetesCluster {
     /// The nodes that use this API server, each with its StatefulSet pod if it runs in one.
     pub nodes: BTreeMap<u64, Option<String>>,
     pub watcher: Option<u64>,
-    /// Increases with each new watcher.
+    /// Increases with each new watcher, so that a node that becomes the watcher again can tell the two periods apart.
     pub epoch: u64,
     /// The watcher cannot reach the API server, so another node may replace it.
     pub is_unreachable: bool,
@@ -104,7 +104,8 @@ impl Registry {
         all.into_iter().map(|(number, _)| number).collect()
     }
 
-    /// Registers a node in its cluster, and makes it the watcher if there is none or it takes over.
+    /// Registers a node in its cluster, which is added if it is new. Makes the node the watcher if there is none or it
+    /// takes over. A watcher also updates the cluster's name and, in the config cluster, the platform namespaces.
     pub fn register(&mut self, applicant: &Applicant<'_>) {
         let Applicant { node, cluster_id, cluster_name, region, pod, platform_namespaces, takes_over } =
             *applicant;
@@ -160,6 +161,7 @@ impl Registry {
     /// Makes a cluster the config cluster. The former one is removed if it has no nodes.
     pub fn promote(&mut self, number: ClusterNumber) {
         let former = std::mem::replace(&mut self.config, number);
+        // Keep every other cluster. Keep the former config cluster if it is also the new one, or if it has nodes.
         self.clusters
             .retain(|other, cluster| *other != former || former == number || !cluster.nodes.is_empty());
     }
@@ -168,7 +170,8 @@ impl Registry {
         self.clusters.iter().map(|(number, cluster)| (*number, cluster))
     }
 
-    /// Returns `wanted`. If another cluster has that name, appends the cluster's number, counted from 1.
+    /// Returns `wanted` as the name of the cluster `number`. While another cluster has that name, appends a suffix:
+    /// `-1` for cluster 0, `-2` for cluster 1, and so on.
     fn unique_name(&self, number: ClusterNumber, wanted: &str) -> String {
         let is_taken = self.find(wanted).is_some_and(|(other, _)| other != number);
         if is_taken {
@@ -180,7 +183,8 @@ impl Registry {
 }
 
 impl KubernetesCluster {
-    /// The older nodes that ran in the same StatefulSet pod as `node`. They have lost their volume.
+    /// The older nodes that ran in the same StatefulSet pod as `node`. A pod gets a new node ID only if it has lost its
+    /// volume, so these nodes will not return.
     pub fn predecessors(&self, node: u64) -> impl Iterator<Item = u64> {
         let pod = self.nodes.get(&node).filter(|pod| pod.is_some());
         self.nodes.range(..node).filter(move |(_, other)| Some(*other) == pod).map(|(other, _)| *other)

@@ -27,13 +27,15 @@ pub struct KeyOrigin {
     /// The user who created it, unless that is the Consumer's own user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// Whether it is a personal key of `by`, in a Consumer whose `jwt` names them.
+    /// Whether the key is for the personal use of `by`. That is so if their own requests are booked to this Consumer,
+    /// because its `jwt` field names them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_personal: bool,
     /// The key that it has replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
-    /// Whether somebody other than its owner has set its expiry.
+    /// Whether somebody other than its owner has set its expiry. The owner then cannot get around that by deleting the
+    /// key and adding it again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_ended: bool,
 }
@@ -79,7 +81,7 @@ impl ConsumerManifest {
         for (key, expanded) in
             keys.iter_mut().zip(loaded.to_json()["spec"]["apiKeys"].as_array().into_iter().flatten())
         {
-            // A default name depends on the key's position.
+            // Write out the name. A default name depends on the key's position, which an edit may change.
             key["name"] = expanded["name"].clone();
         }
 
@@ -122,7 +124,9 @@ impl ConsumerManifest {
     }
 }
 
-/// Adds the created keys of the stored Consumers to the Consumers in a request. Returns warnings.
+/// Adds the created keys of the stored Consumers to the Consumers in a request, and any resulting problems to
+/// `request.problems`. Separately, returns a warning for each key in the request that was deleted earlier and stays
+/// revoked.
 pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> {
     let revoked: BTreeSet<&str> = revoked_keys::hashes(resources).collect();
     let mut warnings = Vec::new();

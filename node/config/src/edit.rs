@@ -42,6 +42,8 @@ impl ApplyRequest {
             let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
             match loaded.with_secrets_of(stored) {
                 Ok(Some(source)) => {
+                    // `self.problems` keeps the problems of the text as it was sent. Those of the restored text are not
+                    // added.
                     if let (Some(restored), _problems) = source.load() {
                         *loaded = restored;
                     }
@@ -102,11 +104,12 @@ pub fn apply(
     request: ApplyRequest,
     context: CompileContext<'_>,
 ) -> Result<Edits, Vec<Problem>> {
+    // `resources` is the store as it is now, and `after` the store with the request applied.
     let ApplyRequest { loaded, mut problems, at_s, scope } = request;
     let mut edits = Edits::default();
     let mut after = resources.clone();
-    // Without parsing problems, the parsed resources can be reused. Otherwise each is parsed again, which attaches its
-    // own problems to it.
+    // A stored resource carries its own problems, but `problems` has those of the whole request. So unless that list is
+    // empty, each resource is parsed again below to get its own.
     let is_clean = problems.is_empty();
 
     for item in loaded {
@@ -166,7 +169,8 @@ pub fn apply(
 }
 
 impl Edits {
-    /// Adds copies of the environment's providers that routes now reference, and deletes unreferenced copies.
+    /// Adds or updates the copies of the environment's providers that routes now reference, and deletes unreferenced
+    /// copies. `resources` is the store before the request. Each change is also applied to `after`.
     fn sync_provider_copies(
         &mut self,
         resources: &ResourceMap,

@@ -82,8 +82,8 @@ pub struct StoredResource {
     pub good: Option<Arc<Loaded>>,
     /// Problems of this resource alone, independent of other resources.
     pub problems: Vec<Problem>,
-    /// For a route, the names of the providers from the environment that it may refer to. They are cached, because they
-    /// are needed again after every change of any resource.
+    /// For a route, the provider names that it mentions, which may refer to providers from the environment. The
+    /// `defaults` module caches them here, because it needs them again after every change of any resource.
     pub(crate) providers: OnceLock<Box<[String]>>,
 }
 
@@ -115,7 +115,8 @@ impl Entry {
         self.encode_with(0)
     }
 
-    /// Parses the last valid version, if there is one.
+    /// Parses the last valid version, if there is one. Its problems are dropped, because only those of the latest
+    /// version are reported.
     fn load_good(&self) -> Option<Loaded> {
         let (loaded, _problems) = self.good.as_ref()?.load();
         loaded
@@ -237,7 +238,8 @@ impl EntryCodec {
     }
 
     /// Encrypts an entry that an earlier release stored in the clear. Returns `None` if the entry is already encrypted,
-    /// or has no secret. A version has a secret if redacting it changes anything.
+    /// or if neither its latest nor its last valid version has a secret. A version has one if redacting it changes
+    /// anything.
     pub(crate) fn encrypt_old(&self, key: &ResourceKey, manifest: &Manifest) -> Option<Manifest> {
         let Manifest::Plain(bytes) = manifest else { return None };
         let (entry, identity) = Entry::decode(bytes).ok()?;

@@ -1,7 +1,8 @@
 //! Computes the changes that make the store match the configuration files. This module does no I/O.
 //!
-//! A resource that came from a file is deleted when no file defines it any more, unless its file is unreadable.
-//! Failing to read is never a deletion, even if the path that failed is not the one that the resource came from.
+//! A resource that came from a file is deleted when no file defines it any more. A read error never causes a deletion:
+//! the resource is kept if its own file is unreadable, or if another unreadable path may be a mistyped name of that
+//! file.
 //!
 //! Terms:
 //! - A stored resource keeps its *last valid version*, which stays active while its latest version is invalid.
@@ -113,7 +114,8 @@ fn compare<'a>(
     // By file, the Consumers that are no longer defined but stay stored, because the file has a mistake.
     let mut kept = BTreeMap::<_, Vec<_>>::new();
     let mut after = resources.clone();
-    // Without problems, parsed resources are reused. Otherwise each is parsed again, to get its own problems.
+    // A stored resource carries its own problems, but `desired.problems` has those of all files. So unless that list is
+    // empty, each changed resource is parsed again below to get its own.
     let is_clean = desired.problems.is_empty();
 
     // First, delete the resources that no file defines any more.
@@ -125,7 +127,7 @@ fn compare<'a>(
             continue;
         }
         if desired.retains(key, stored, files.texts) {
-            // An invalid resource is left out, because `revise` already counts it as using its last valid version.
+            // `retained` is later added to `Revision::fallbacks`, which already counts the invalid resources.
             if !current.invalid.contains(&name_of(key)) {
                 plan.retained += 1;
             }
@@ -197,14 +199,16 @@ fn known_documents(resources: &ResourceMap) -> KnownDocuments<'_> {
     known
 }
 
-/// Returns the changed entries whose source matches `ours`. Valid resources drop their saved last valid version.
+/// Returns the writes that turn `before` into `after`, without deletions, for the resources whose source matches
+/// `ours`. `next` is the compilation of `after`. A resource that is valid in it loses its saved last valid version.
 pub fn changes<'a>(
     before: &'a ResourceMap,
     after: &'a ResourceMap,
     next: &'a Revision,
     ours: fn(&Source) -> bool,
 ) -> impl Iterator<Item = Change> + 'a {
-    // An unchanged resource may also need a write. `irregular` includes all that have a saved last valid version.
+    // An unchanged resource also needs a write if it has become valid and still has a saved last valid version. All
+    // resources with such a version are in `next.irregular`.
     let keys: BTreeSet<&ResourceKey> =
         differences(before, after).map(|change| change.key).chain(next.irregular.keys()).collect();
     keys.into_iter().filter_map(move |key| {

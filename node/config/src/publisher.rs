@@ -81,8 +81,8 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
-    /// Publishes a new revision if anything changed. Returns `false` if the configuration may be incomplete and the
-    /// caller should retry.
+    /// Publishes a new revision if anything changed. Returns `false` if the caller should retry: the replica has not
+    /// caught up, the files are not stored yet, or a budget is deferred.
     pub(super) fn load(&mut self, file_status: &FileStatus) -> bool {
         let view = self.store.view();
         let is_complete = self.store.has_caught_up() && file_status.is_stored;
@@ -102,7 +102,8 @@ impl Publisher {
 
         // Make the state durable before it takes effect, so that a crash cannot bring back a deleted key.
         self.store.persist();
-        // Add the default resources or, if nothing stored defines routing, the generated ones. `None` adds nothing.
+        // Add the default resources or, if nothing stored defines routing, the generated ones. `with_defaults` returns
+        // `None` if no default is needed.
         let resources = if self.generated.is_empty() || defines_routing(&view) {
             with_defaults(&view.resources, &self.store.defaults)
         } else {
@@ -131,7 +132,7 @@ impl Publisher {
         is_complete && !has_deferred_budget
     }
 
-    /// Disables the keys that the store or this node has revoked.
+    /// Disables the keys that are revoked in the store, or only on this node (`local`).
     fn revoke(&self, consumers: &mut ConsumerTable, view: &StoreView, local: &[Revocation]) {
         let is_unchanged = self.published.as_ref().is_some_and(|last| {
             let mut changed = differences(&last.view.resources, &view.resources);
@@ -153,7 +154,8 @@ impl Publisher {
     /// Makes a compiled revision the active configuration, and reports it in logs and metrics.
     fn publish(&mut self, revision: Revision, view: &Arc<StoreView>, file_status: &FileStatus) {
         let Revision { mut snapshot, problems: found, fallbacks, .. } = revision;
-        // An entry that cannot be decoded may be the only Consumer, so it keeps authentication enabled.
+        // An entry that cannot be decoded may be the only Consumer or SignIn (`AUTH_KINDS`), so it keeps authentication
+        // enabled.
         let is_consumer =
             |problem: &Problem| AUTH_KINDS.iter().any(|kind| problem.resource.starts_with(kind));
         if view.unreadable.iter().any(is_consumer) {
@@ -190,14 +192,16 @@ impl Publisher {
             );
         }
 
-        // Load the tokenizers before publishing, so that no request waits for them.
+        // `changed` has the names of the added, changed and removed budgets. If one of them needs the tokenizers, load
+        // them before publishing, so that no request waits for them.
         let budgets = &snapshot.quota.budgets;
         let mut changed: Vec<String> =
             budgets.changed_since(&previous.snapshot.quota.budgets).map(str::to_owned).collect();
         if changed.iter().filter_map(|name| budgets.get(name)).any(|budget| counts_tokens(budget)) {
             bound::load_tokenizers();
         }
-        // The first revision has no predecessor, so only the quota state shows which budgets were removed.
+        // Readers wait until the quota state has followed the budgets in `changed`. The first revision has no
+        // predecessor, so only the quota state shows which budgets were removed.
         if previous.revision == 0 {
             changed.extend(
                 self.store.budgets_in_quota_state().into_iter().filter(|name| budgets.get(name).is_none()),

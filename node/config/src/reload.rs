@@ -86,7 +86,7 @@ pub enum StartError {
     Exited,
 }
 
-/// The receivers for changes of the replicated state.
+/// The receivers for changes of the replicated state and of this node's own key revocations.
 struct Changed<'a> {
     resources: &'a mut watch::Receiver<Changes>,
     revocations: &'a mut watch::Receiver<Vec<Revocation>>,
@@ -180,8 +180,8 @@ fn wait_for_change(
     is_complete: bool,
 ) -> bool {
     store.runtime().block_on(async {
-        // The retry is one branch of the `select`, so a change need not wait for it. During a partition, it takes its
-        // full timeout.
+        // During a partition, `catch_up` takes its full timeout. It runs inside the `select`, so that a change can
+        // interrupt it.
         let retry = async {
             sleep(RETRY_INTERVAL).await;
             let _retried_on_failure = store.catch_up(RPC_TIMEOUT).await;
@@ -208,7 +208,7 @@ pub(super) struct FileSource {
     /// The store's state right after `loaded` was written completely, if it was. The next plan can then look only at
     /// the edited documents.
     synced: Option<Synced>,
-    /// Whether some of the loaded resources are not in the store yet.
+    /// Whether some of the loaded resources are not in the store yet. The `Watcher` then calls `retry`.
     pub(super) needs_retry: bool,
 }
 
@@ -263,11 +263,12 @@ impl FileSource {
         self.apply(texts);
     }
 
-    /// Updates the store to match `texts`.
+    /// Updates the store to match `texts`, and reports the outcome. After a conflict with another writer, plans again.
     pub(super) fn apply(&mut self, texts: Vec<FileText>) {
         self.history.record(&texts);
         let earlier = std::mem::replace(&mut self.loaded, texts);
         let bytes: usize = self.loaded.iter().map(|file| file.text.as_ref().map_or(0, String::len)).sum();
+        // Without `synced`, the files are planned in full.
         if bytes < MIN_LARGE_BYTES {
             self.synced = None;
         }
@@ -306,8 +307,8 @@ impl FileSource {
         Ok(())
     }
 
-    /// Plans the changes that store the loaded files. `earlier` is the last synced state and its files, which allows a
-    /// faster plan.
+    /// Plans the changes that store the loaded files. `earlier` is the last synced state and its files. With it, only
+    /// the edited documents are planned, unless `Synced::plan` returns `None` to ask for a full plan.
     fn plan(&self, earlier: Option<(&Synced, &[FileText])>) -> Plan {
         let view = self.store.view();
         // Find the paths that are readable directories. Any other path appears in `loaded` under its own name.
@@ -329,8 +330,6 @@ impl FileSource {
     /// Removes from `plan` the deletions that this node must not make, because other nodes may have other files. A
     /// change without an `entry` is a deletion.
     fn limit_deletions(&self, plan: &mut Plan, view: &StoreView, directories: &[PathBuf]) {
-        // Every node that runs stdio MCP servers needs their `mcpServers` file, even if it has no other configuration.
-        // A node that has only such files may delete only the resources that came from them.
         let is_server_list =
             |path: &PathBuf| self.loaded.iter().any(|file| file.server_list.is_some() && *path == file.name);
         // A node deletes nothing if it has never had files, or if its directory is empty and no stored resource came
@@ -341,6 +340,8 @@ impl FileSource {
                 .values()
                 .any(|stored| is_in_directory(&stored.entry.written.file, directories));
         let may_delete = self.history.has_had_files() && !is_wrong_directory;
+        // Every node that runs stdio MCP servers needs their `mcpServers` file, even if it has no other configuration.
+        // A node that has only such files may delete only the resources that came from them.
         if self.paths.iter().all(is_server_list) {
             let is_own =
                 |file: &str| self.paths.iter().any(|path| path.file_name() == Path::new(file).file_name());

@@ -59,7 +59,7 @@ pub struct Revision {
     pub references: ReferenceSet,
     /// A budget is omitted until the quota state has dropped a deleted budget that conflicts with it.
     pub(crate) has_deferred_budget: bool,
-    /// See [`Baseline::irregular`].
+    /// The resources that have problems of their own or a saved last valid version.
     pub(crate) irregular: ResourceMap,
 }
 
@@ -89,11 +89,14 @@ struct SelectedVersion<'h> {
     version: Arc<Loaded>,
 }
 
-/// Compiles the next revision.
+/// Compiles the next revision. Starts from the latest versions, and lets resources fall back in three steps: those that
+/// are invalid on their own, tenants' edits that take something from another namespace, and then all other rejected
+/// ones. Finally leaves out the budgets that conflict with the quota state.
 pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision {
     let Baseline { irregular, mut attempt, .. } = context.baseline.update(resources, context);
-    // Start with the resources that are invalid on their own. `selected` collects those that have a version to fall
-    // back to.
+    // First, the resources that are invalid on their own. `attempt` already has their last valid versions (see
+    // `first_choice`), so they are only counted. `selected` collects every resource that has a last valid version,
+    // invalid or not, because only those can fall back below.
     let mut problems = Vec::new();
     let mut invalid = BTreeSet::new();
     let mut fallbacks = 0;
@@ -113,8 +116,8 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
         }
     }
 
-    // Resources that conflict with others fall back too. First come the takeovers, which are tenants' edits that take
-    // something from another namespace. `found` always has the problems of the current `attempt`.
+    // Second, the takeovers: tenants' edits that take something from another namespace. `found` always has the problems
+    // of the current `attempt`, while `problems` collects those to report.
     let mut found = attempt.problems();
     let mut references = attempt.compilation.snapshot().references;
     let takeovers = takeovers(&attempt, &selected, &found, context);
@@ -131,8 +134,8 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
     swap(&rejected(&takeovers), &mut found);
     invalid.extend(rejected(&takeovers));
     problems.extend(takeovers.into_iter().chain(found.iter().cloned()));
-    // Then the rest falls back, one dependency layer at a time. For example, restoring a Backend may make the routes to
-    // it valid again.
+    // Third, the remaining rejected resources, one dependency layer at a time. For example, restoring a Backend may
+    // make the routes to it valid again.
     for layer in 0..LAYERS {
         let of_layer = found.iter().filter(|problem| layer_of_resource(&problem.resource) == layer);
         let of_layer = rejected(of_layer);
@@ -188,7 +191,7 @@ impl Baseline {
     }
 }
 
-/// See [`Baseline::irregular`].
+/// Whether a resource has problems of its own or a saved last valid version.
 fn is_irregular(stored: &StoredResource) -> bool {
     stored.entry.good.is_some() || !stored.problems.is_empty() || !stored.is_valid()
 }
@@ -234,6 +237,8 @@ fn takeovers(
     found: &[Problem],
     context: CompileContext<'_>,
 ) -> Vec<Problem> {
+    // A resource that has a last valid version was edited. Pair each tenant's edit with the problems of the resources
+    // that have lost a conflict to it.
     let edits = selected.iter().filter(|item| context.settings.is_tenant(&item.version));
     let conflicts = edits.flat_map(|edit| {
         found.iter().filter(|problem| lost_to(problem, &edit.version)).map(move |problem| (edit, problem))
@@ -255,10 +260,10 @@ fn takeovers(
     new.map(|(edit, problem)| edit.version.problem("spec", "", expected(problem))).collect()
 }
 
-/// Whether a resource of another namespace was rejected because of a conflict with `owner`, which the problem then
-/// names.
+/// Whether `problem` says that a resource of another namespace was rejected because it conflicts with `owner`.
 fn lost_to(problem: &Problem, owner: &Loaded) -> bool {
-    // A resource is written `Kind namespace/name`. The winner appears as `namespace/name` in the problem's text.
+    // `problem.resource` is the loser, as `Kind namespace/name`. The winner has no field of its own, so it is searched
+    // for in the text of `problem.expected`, as a word that starts with `namespace/name`.
     let (kind, name) = problem.resource.split_once(' ').unwrap_or_default();
     let is_owner = |word: &str| word.split('/').take(2).eq([&*owner.name.namespace, &*owner.name.name]);
     // In another layer, the problem would be about a reference to `owner`, and not a conflict with it.

@@ -53,6 +53,7 @@ pub struct Store {
     pub defaults: ResourceMap,
     /// This node's own settings. The registry's platform namespaces take precedence.
     settings: CompileSettings,
+    /// The last result of `view`.
     cache: Mutex<Arc<StoreView>>,
     /// The newest revision that was compiled. All compilations on this node start from it.
     baseline: Mutex<NewestBaseline>,
@@ -140,6 +141,7 @@ impl Store {
         let mut view =
             StoreView { revision: entries.revision(), entries: entries.clone(), ..StoreView::clone(&cache) };
         let registry_key = Registry::key();
+        // Separate the registry's entry, which is not a resource, from the other changed entries.
         let (registry, changes): (Vec<_>, Vec<_>) =
             entries.changes_since(&cache.entries).partition(|(key, _)| **key == registry_key);
         // A changed entry is decoded again, so its earlier problem no longer applies.
@@ -259,7 +261,8 @@ impl Store {
         self.finish_write(written, timeout).await
     }
 
-    /// Like `write`, but fails unless this node is the leader of `term`.
+    /// Like `write`, for changes from Kubernetes, which the audit log names as their author. Fails unless this node is
+    /// the leader of `term`.
     pub async fn write_as_leader(
         &self,
         changes: &[Change],
@@ -349,15 +352,17 @@ impl Store {
         self.member.node.replica().with_state(supports)
     }
 
-    /// Builds the proposal for changes that belong to no particular Kubernetes cluster, which is written as cluster 0.
+    /// Builds the proposal for changes that belong to no particular Kubernetes cluster. They are encoded as for cluster
+    /// 0, whose keys have no cluster suffix.
     fn proposal(&self, changes: &[Change], author: &str) -> Proposal {
         let view = self.view();
         let edits = self.edits(&view.resources, &view.settings, changes, 0);
         self.audited(edits, || super::audit::entries(&view.resources, changes, author))
     }
 
-    /// Encodes the changes for the store. If they delete the last Consumer, also adds a placeholder Consumer without
-    /// keys, because authentication is enabled only while a Consumer exists.
+    /// Encodes the changes for the store, with the keys of the Kubernetes cluster `cluster`. `before` has the resources
+    /// before the changes. If they delete the last Consumer, also adds a placeholder Consumer without keys, because
+    /// authentication is enabled only while a Consumer exists.
     fn edits(
         &self,
         before: &ResourceMap,
@@ -374,7 +379,8 @@ impl Store {
                  disable authentication"
             );
         }
-        // A Consumer's identity is a number that tells it apart from earlier ones of its name. This key derives it.
+        // Each Consumer gets an identity: a number that tells it apart from earlier Consumers of its name. It is
+        // derived with the cluster's secret key for object IDs, once the data format allows it.
         let identity_key = self.has_format(identities::SINCE_FORMAT).then(|| self.member.node.object_key());
         let edit = |change @ Change { key, expects, entry }: &Change| {
             let key = stored_key(key, cluster);

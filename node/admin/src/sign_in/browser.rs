@@ -22,7 +22,7 @@ pub(crate) const LOGIN_PARAMETERS: [Parameter; 2] = [
 ];
 /// Holds the PKCE verifier, which ties a sign-in to the browser that began it.
 const VERIFIER_COOKIE: &str = "tollgate_sign_in";
-/// Both parameters travel in `state`, whose length providers limit.
+/// A longer `team` or `next` is ignored. Both are sent in the OAuth `state` parameter, whose length providers limit.
 const MAX_PARAMETER_BYTES: usize = 300;
 
 /// A redirect or a text for a person to read.
@@ -32,6 +32,7 @@ pub(crate) struct Page {
     headers: Vec<(header::HeaderName, String)>,
 }
 
+/// Returns the URL at which browsers sign in, if sign-in is configured.
 pub(crate) async fn config(AdminRequest { admin, .. }: AdminRequest) -> Json<SignInConfig> {
     Json(SignInConfig { login_url: settings(&admin).ok().map(|sign_in| sign_in.url.clone() + LOGIN_PATH) })
 }
@@ -46,6 +47,7 @@ pub(crate) async fn login(AdminRequest { admin, uri, .. }: AdminRequest) -> Page
             .extend_pairs(pairs(bounded("next").as_deref()))
             .finish();
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
+        // `begin` also returns the `state` parameter. It is already in the URL, and the provider sends it back.
         let (url, _) =
             begin(&admin, challenge.as_str().to_owned(), bounded("team"), Client::Browser(next)).await?;
         Ok(Page::redirect(url).with_cookie(
@@ -74,7 +76,8 @@ async fn respond_to_provider(
         ApiError::forbidden(format!("the provider has refused: {}", reason.join(" ").trim()))
     });
 
-    // The CLI redeems the code itself, so the code is only passed on to it.
+    // The CLI redeems the code itself, so the code is only passed on: by a redirect to the loopback port on which the
+    // CLI waits or, without a port, as text for the person to copy.
     let next = match &state.client {
         Client::Cli(Some(port)) => {
             return Ok(Page::redirect(format!("http://127.0.0.1:{port}/?{}", query.unwrap_or_default())));
@@ -92,6 +95,7 @@ async fn respond_to_provider(
     // Only a cookie is looked up, so the query is left empty.
     let verifier = CredentialFinder { headers: &headers, query: "" }
         .find(&KeySource::Cookie(VERIFIER_COOKIE.to_owned()));
+    // `finish` redeems the code. Its second result is a refresh token, which only the CLI keeps.
     let (person, _) =
         finish(&admin, &sign_in, state, code?, verifier.unwrap_or_default().into_owned()).await?;
 

@@ -138,6 +138,7 @@ impl<'a> Provider<'a> {
         Ok(Self { sign_in, client, supported_scopes, is_entra })
     }
 
+    /// The provider's page to which a person is sent to sign in.
     pub(super) fn authorization_url(&self, request: &AuthorizationRequest<'_>) -> String {
         let supports = |scope: &str| self.supported_scopes.iter().any(|supported| supported == scope);
         let defaults = ["email", "profile"].into_iter().chain(supports("groups").then_some("groups"));
@@ -164,6 +165,7 @@ impl<'a> Provider<'a> {
             // Google has `access_type` instead of the scope (its guide "OpenID Connect", "Refresh tokens").
             url = url.add_prompt(CoreAuthPrompt::Consent).add_extra_param("access_type", "offline");
         }
+        // The other two results are the `state` and the nonce that were passed in above.
         let (url, ..) = url.url();
         url.into()
     }
@@ -225,7 +227,8 @@ impl<'a> Provider<'a> {
         Ok(Some(Token::parse(&token.to_string()).map_err(|error| invalid(error.reason()))?.into_claims()))
     }
 
-    /// Adds the claims that the provider gives only at its userinfo endpoint.
+    /// Builds the identity from `claims` and the response's refresh token. If a claim that the SignIn needs is missing,
+    /// first fills in the missing claims from the provider's userinfo endpoint.
     async fn complete(
         &self,
         mut claims: Value,
@@ -275,6 +278,7 @@ fn refresh_error(error: CoreRequestTokenError<io::Error>) -> ApiError {
     token_error(error)
 }
 
+/// The error that tells the person to sign in again.
 fn ended(response: &impl std::fmt::Display) -> ApiError {
     ApiError::unauthorized(format!("the provider has ended this sign-in ({response}); sign in again"))
 }

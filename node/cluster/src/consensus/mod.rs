@@ -125,7 +125,7 @@ impl Consensus {
         let replica = machine.replica();
         let mut store = LogStore::open(log.clone()).await.map_err(log_error)?;
         // Check that this node is not already running elsewhere, and that its clock is right. Both checks concern the
-        // node as a whole, so only the global group makes them. That group has no number.
+        // node as a whole, so only the global group makes them. `peers.group()` is `None` for that group.
         if peers.group().is_none() {
             let members = StorageHelper::new(&mut store, &mut machine).get_membership().await;
             let members = members.map_err(|error| failed(&error))?;
@@ -155,9 +155,11 @@ impl Consensus {
             Batcher::start(raft.clone(), replica.clone(), forward.clone(), name.node, events.notifications());
         batcher.serve(handlers);
 
+        // The handlers have cloned what they need from `context`. The background tasks take over the rest.
         let HandlerContext { snapshots, abstention, peers: rtt_peers, .. } = context;
         let round_trip = move || rtt_peers.round_trips().farthest();
         let mut tasks = JoinSet::new();
+        // These tasks schedule heartbeats and elections, measure round-trip times, and compact the log.
         tasks.spawn(timing::run(raft.clone(), name.node, abstention.clone(), round_trip));
         tasks.spawn(measure_rtt(raft.clone(), peers.clone()));
         tasks.spawn(compaction::run(raft.clone(), log.clone(), snapshots));
@@ -260,7 +262,7 @@ async fn measure_rtt(raft: Raft<Types, StateMachine>, peers: Peers) {
 }
 
 /// Opens the log, or creates it on the first start. The log is created before the snapshot directory, so a missing log
-/// is an error if that directory exists.
+/// is an error if that directory exists. `open_for_repair` also accepts a log that has lost only its newest entries.
 fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
     let owner = Owner { cluster: u128::from_be_bytes(name.cluster.bytes()), node: name.node };
     if data.join(SNAPSHOTS).exists() || data.join(LOG).exists() {

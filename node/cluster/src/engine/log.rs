@@ -111,7 +111,8 @@ impl Log {
                 return Ok(newer);
             }
 
-            // The older entries are not cached, so the writer reads them from the engine.
+            // The older entries are not cached, so the writer reads them from the engine. This job takes no queue
+            // capacity. Until the lock is released, `older` is only the receiver for its reply.
             let (reply, older) = oneshot::channel();
             state.jobs.push(Job {
                 operation: Operation::Read { first, end: tail_start, reply },
@@ -158,6 +159,7 @@ impl Log {
         bytes: usize,
         job: impl FnOnce(&mut State) -> (Operation, Option<SyncCallback>),
     ) -> io::Result<()> {
+        // The queue's capacity is a semaphore. A job takes one unit of it, plus one for each KiB of entries.
         let units = queue::units(bytes);
         if self.queue.capacity.available_permits() < units as usize {
             // Wake the writer: the queue may be full of jobs that did not wake it.
@@ -171,8 +173,8 @@ impl Log {
 
         let mut state = self.queue.lock_if_open()?;
         let (operation, done) = job(&mut state);
-        // A job that nobody waits for does not wake the writer. It is written with the next batch, or when the log is
-        // idle.
+        // A job that nobody waits for does not wake the writer. It is written with the next batch, or when the writer's
+        // idle timeout expires.
         let awaited = done.is_some();
         state.jobs.push(Job { operation, done, units });
         drop(state);

@@ -41,7 +41,8 @@ const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// batch divided by this number, such as 10 ms after a batch of 100 ms.
 ///
 /// Without it, a job that arrives just after a sync has started would wait for that sync and then for its own. That
-/// would be common: if a wallet's disk is as slow as this one, the two fall into step.
+/// would be common: a wallet flushes its journal before each of its batches, so on an equally slow disk its batches can
+/// keep arriving at that moment.
 const LINGER_DIVISOR: u32 = 10;
 /// The limits of the linger time. A shorter wait is skipped, because it is below the resolution of timers.
 const LINGER_RANGE: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_millis(50);

@@ -5,7 +5,7 @@
 //!  └───────────────── plaintext, but authenticated ─────────────────┘
 //! ```
 //!
-//! The numbers are field sizes in bytes.
+//! The numbers are field sizes in bytes. The scheme has three properties:
 //!
 //! 1. A nonce is never reused with the same key. A node picks a random 128-bit session at each start. Each session has
 //!    its own key and counts its datagrams.
@@ -159,6 +159,7 @@ fn encrypt_in_place(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) key_id: u64,
+    /// The sender's node ID.
     pub(super) sender: u64,
     pub(super) session: Session,
     pub(super) counter: u64,

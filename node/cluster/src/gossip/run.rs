@@ -56,9 +56,11 @@ pub(super) struct Runner {
     pub(super) status: watch::Receiver<NodeStatus>,
     /// The index of the last Raft entry that this node has applied.
     pub(super) applied: Arc<AtomicU64>,
+    /// Publishes the live nodes and their state to the rest of the node.
     pub(super) peers: watch::Sender<View>,
     pub(super) health_reports: watch::Sender<HealthReports>,
     pub(super) report_tracker: ReportTracker,
+    /// Any change of this channel, including its closing, stops the task.
     pub(super) stopped: watch::Receiver<()>,
     pub(super) throttle: Arc<Throttle>,
     /// Addresses to gossip with once, immediately.
@@ -167,6 +169,7 @@ impl Runner {
         self.throttle.set_cluster_size(latest.len());
         #[expect(clippy::cast_precision_loss, reason = "node counts are small")]
         metrics::gauge!(PEERS).set(latest.len() as f64);
+        // Store the new view, and wake the watchers only if it differs from the old one.
         self.peers.send_if_modified(|known| mem::replace(known, latest) != *known);
         self.publish_health();
     }
@@ -225,10 +228,11 @@ impl Runner {
         }
     }
 
+    /// Gossips with one node now. The socket drops throttled exchanges, so it is first told to let one more through.
     fn start_exchange(&self, chitchat: &ChitchatHandle, address: SocketAddr) {
         if address != self.address {
             self.throttle.exempt_next();
-            _ = chitchat.gossip(address); // `serve` handles a failure.
+            _ = chitchat.gossip(address); // This fails only if chitchat has stopped, which `serve` detects.
         }
     }
 }

@@ -46,7 +46,7 @@ pub struct NodeIdentity {
 struct StoredIdentity {
     cluster: ClusterId,
     node: u64,
-    /// Increases at each start, and when the leader has dropped the wallet's session.
+    /// Increases with each new node session: at each start, and when the leader has dropped the current session.
     incarnation: u64,
     /// The machine's boot ID at the latest start.
     boot: String,
@@ -146,8 +146,8 @@ impl NodeIdentity {
         Ok(self.stored.incarnation)
     }
 
-    /// The machine's boot ID, which changes at each reboot. If the system provides none, returns a random value, so
-    /// that the caller assumes a reboot.
+    /// The machine's boot ID, which changes at each reboot. If the system provides none, `stored.boot` is empty and
+    /// does not parse. The result is then random, so that the caller assumes a reboot.
     pub fn boot_id(&self) -> [u8; 16] {
         // The ID is a UUID, so drop its hyphens.
         let hex: String = self.stored.boot.chars().filter(char::is_ascii_hexdigit).collect();
@@ -174,7 +174,8 @@ impl NodeIdentity {
         self.stored.encrypted_authority_key.as_deref()
     }
 
-    /// The credentials that the bootstrap node puts into the cluster's first Raft entry.
+    /// The credentials that the bootstrap node puts into the cluster's first Raft entry: the hash of the join token,
+    /// and the CA in its stored form (`cluster::Authority`), whose key is encrypted.
     pub(crate) fn initial_secrets(&self) -> Result<Secrets, DirectoryError> {
         let authority = self.encrypted_authority_key().map(|key| cluster::Authority {
             certificate: self.stored.authority.clone(),

@@ -33,6 +33,8 @@ struct Swap {
 /// Returns the next change, if one is needed and safe.
 pub fn plan(input: PlanInput<'_>) -> Option<Change> {
     let membership = input.membership;
+    // Change nothing while the previous change is uncommitted (`Proposed`), or while a voter set lacks a quorum.
+    // `membership.voters` has one set, or two during joint consensus.
     let has_quorum = membership.voters.iter().all(|voters| input.has_quorum(voters));
     if membership.phase == Phase::Proposed || !has_quorum {
         return None;
@@ -54,7 +56,7 @@ impl PlanInput<'_> {
         responsive > voters.len() / 2
     }
 
-    /// Completes a change to the voters `next`. A leader that is not among them hands over first.
+    /// Completes a change to the voters `next`. A leader that is not among them first transfers its leadership.
     fn complete_joint(&self, next: &BTreeSet<NodeId>) -> Option<Step> {
         if next.contains(&self.leader) {
             return Some(Step::SetVoters(next.clone()));
@@ -156,7 +158,7 @@ impl PlanInput<'_> {
     }
 
     /// Picks the voter to remove: the least healthy first, then one that is not preferred, then the one with the most
-    /// neighbours, then the newest. Never picks the leader.
+    /// neighbours, then the newest. Never picks the leader. `Health` is ordered from best to worst.
     fn worst(&self, target: &BTreeSet<NodeId>) -> Option<NodeId> {
         let others = target.iter().copied().filter(|node| *node != self.leader);
         others.max_by_key(|node| {

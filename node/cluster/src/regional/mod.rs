@@ -57,7 +57,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const ROWS_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for each call with which a stopping voter closes its group.
 const CLOSE_CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long that voter then waits for the group to end.
+/// How long a stopping voter waits for its group to end after closing it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The parts of the node that regional groups use.
@@ -103,8 +103,8 @@ impl Groups {
 
     /// Starts and removes local groups according to the global state, for as long as the node runs.
     pub(crate) async fn run(this: Weak<Self>) {
-        // The groups to run. Groups from an earlier run are included, so that they are recovered if they have ended
-        // since.
+        // The groups to run, which is more than those for which `LocalGroup::is_wanted` holds: forming and closing
+        // groups run too. Groups from an earlier run are included, so that they are recovered if they have ended since.
         let mut wanted = this.upgrade().map(|this| this.setup.stored_groups()).unwrap_or_default();
         // When each group's start was last attempted.
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
@@ -261,8 +261,8 @@ impl Setup {
 }
 
 impl LocalGroup {
-    /// Whether this group should pay for this node's requests. The wallet opens only after the group has formed, so
-    /// from then on, a group that is not wanted never becomes wanted again.
+    /// Whether this group should pay for this node's requests: it is open, and belongs to this node's region. Once the
+    /// group has formed and its wallet exists, this can change only from `true` to `false`.
     pub(crate) fn is_wanted(&self) -> bool {
         let region = &self.setup.member.region;
         self.with_global_record(|group| group.phase == Phase::Open && group.region == *region) == Some(true)
@@ -330,7 +330,8 @@ impl LocalGroup {
         members.voter_ids().map(NodeId).collect()
     }
 
-    /// Whether the global leader chose this node to start the group, and the group has not reported yet.
+    /// Whether the global leader chose this node to start the group, and the group has not reported yet. `voters::run`
+    /// initializes the group's Raft on that node.
     fn is_bootstrap_node(&self) -> bool {
         let local_id = NodeId(self.setup.peers.local_id());
         self.with_global_record(|group| group.reports == 0 && group.voters == [local_id]) == Some(true)

@@ -57,7 +57,8 @@ async fn relay_notices(local_group: &LocalGroup) {
         let (received, is_due) = local_group
             .with_group_state(|group_state| (group_state.notices_applied, group_state.is_due(now)))
             .unwrap_or((0, true));
-        // There are no notices if the global state does not know the group, or if one of the replicas is out of date.
+        // `pending` has the notices after the first `received`. It is empty if the global state does not know the
+        // group, or if one of the two replicas is out of date.
         let pending = local_group.with_global_record(|group| group.notices(received));
         let pending = pending.flatten().unwrap_or(Notices::none(received));
         if is_due || !pending.notices.is_empty() {
@@ -80,21 +81,23 @@ async fn relay_reports(local_group: &LocalGroup) {
 
         let voters = local_group.voters();
         let sequence = report.sequence;
-        // The global quota state grants the group its advances when it receives the first report. Delay that report
-        // until the group has all its voters, so that advances are never stored on only one node.
+        // Hold back the first report until the group has all its voters. The global quota state answers that report
+        // with the group's advances, which must never be stored on only one node. Later reports are always due.
         let is_due = sequence > 1 || voters.len() >= VOTERS;
         let mut commands = vec![RegionCommand::Report { group: *id, voters, report }.into()];
 
+        // If this is the group's final report, `final_sessions` has the sequence number of each node session's last
+        // batch.
         let (is_closing, final_sessions) = consensus.replica.with_state(|state| {
             let quota_state = state.quota();
             let Some(group_state) = quota_state.group_state() else { return (false, None) };
-            // Only data formats that have rules also have `ListSessions`.
+            // `ListSessions` needs data format 4. `rules()` is `Some` from that format on.
             let is_last = quota_state.rules().is_some() && group_state.has_closed();
             (group_state.is_closing, is_last.then(|| quota_state.last_sequences()))
         });
         if let Some(sessions) = final_sessions {
-            // The last report also lists the last batch of each session. Unreachable nodes still have rows in their
-            // journals, and `recovery` needs the list to find them.
+            // Nodes that were unreachable still have usage rows in their journals. With this list, `recovery` can tell
+            // which of those rows the group has never applied.
             let by = NodeId(setup.peers.local_id());
             commands.push(RegionCommand::ListSessions { group: *id, by, sessions }.into());
         }
@@ -108,7 +111,8 @@ async fn relay_reports(local_group: &LocalGroup) {
     }
 }
 
-/// Gives up the sessions of nodes that are gone, and has the group replaced if its time is far ahead.
+/// Ends the sessions of nodes that were removed from the cluster or, in a closing group, no longer respond. Also closes
+/// the group if a wrong clock has moved its time far ahead, so that a new group replaces it.
 async fn maintain(local_group: &LocalGroup) {
     let LocalGroup { id, setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
     loop {
@@ -121,9 +125,10 @@ async fn maintain(local_group: &LocalGroup) {
             write(forward, vec![Command::ForgetNode { node }]).await;
         }
 
-        // Notices carry the global leader's time, so a group is only wrong if it is ahead of that too.
+        // Notices move the group's time up to that of the global state. So the group's time is wrong only if it is
+        // ahead of both that time and this node's.
         let now = stamp().max(setup.global.with_state(|state| state.quota().now()));
-        // A group that no longer pays for this node's requests is not wanted, and needs no replacement.
+        // A group that is no longer open needs no replacement.
         if local_group.is_wanted() && replica.with_state(|state| state.quota().is_ahead_of(now)) {
             tracing::error!(
                 group = id.0,

@@ -44,9 +44,11 @@ pub(super) struct Controller {
 }
 
 impl Controller {
-    /// Runs for as long as the node does, and acts only while it is the leader.
+    /// Runs for as long as the node does, and acts only while it is the leader. Each pass makes at most one change: it
+    /// follows the registry or, if that needs nothing, takes the planner's next step.
     pub(super) async fn run(self) {
         let started = Instant::now();
+        // Tracks how long each node has been in its current state, from which its health follows.
         let mut history = None;
         let mut ticker = interval(RECONCILE_INTERVAL);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -89,8 +91,10 @@ impl Controller {
                 preferred: &preferred,
             };
             let Some(change) = plan(input) else { continue };
+            // The planner also removes a node that has announced through gossip that it is leaving. Postpone that until
+            // the node is forgotten, because it still needs the log to close its regional group.
             if matches!(change.step, Step::Remove(node) if !forgotten.contains(&node)) {
-                continue; // A leaving node needs the log until it is forgotten, to close its regional group.
+                continue;
             }
             match apply_change(&self.raft, &change).await {
                 Ok(()) => tracing::info!("membership: {}", change.step),

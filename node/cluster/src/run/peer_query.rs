@@ -23,7 +23,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 const MAX_CONCURRENT: usize = 32;
 /// The number of connections to one node that carry relayed requests.
 const RELAY_CONNECTIONS: u8 = 4;
-/// Asks for the newest data format that a node accepts; the response is a decimal number. Released versions send and
+/// Asks for the newest data format that a node accepts; the response is a decimal number. Earlier releases send and
 /// expect exactly these bytes.
 pub(super) const FORMAT_QUERY: &[u8] = br#"ledger:"Format""#;
 
@@ -59,14 +59,16 @@ impl PeerQuery {
         Self { peers, replica, handler: Arc::default(), relay_handler: Arc::default() }
     }
 
-    /// Registers the RPC that serves queries. `format` is the newest data format that this node accepts.
+    /// Registers the RPCs for queries and for relayed requests. Queries for this node's clock and for its data format
+    /// are answered here, and all others by the handler. `format` is the newest data format that this node accepts.
     pub fn serve(&self, handlers: &mut Handlers, format: u32) {
         let handler = Arc::clone(&self.handler);
         handlers.unary_with(Method::QueryPeer, handler, move |handler, _caller, query| async move {
             if query == clock_check::QUERY {
                 return Ok(clock_check::response());
             }
-            // A node that is still starting does not confirm a format: it could yet fail and be rolled back.
+            // Until the handler is set, this node is starting, and could yet fail and be rolled back to an older
+            // release. So it does not confirm a format, and the query is refused below as busy.
             if query == FORMAT_QUERY && handler.get().is_some() {
                 return Ok(Bytes::from(format.to_string()));
             }

@@ -35,7 +35,7 @@ const PREPARE_FAILOVER_AFTER: Duration = Duration::from_millis(500);
 const FAILOVER_AFTER: Duration = Duration::from_secs(2);
 /// A wallet that is no longer needed is drained after it has been unused for this long.
 const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
-/// A regional group writes to the global log every second, so a pause of this length means that the leader is
+/// A regional group writes to the global log every second, so a pause of this length means that the global leader is
 /// unreachable.
 const GLOBAL_LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -57,6 +57,7 @@ pub struct Wallets {
     latency_ms: AtomicU64,
     /// The number of requests that were refused because no leader could be reached.
     unreachable: AtomicU64,
+    /// Recent samples of admitted and refused requests, for `refusing`.
     refusals: Mutex<RecentRefusals>,
     global_progress: Mutex<LogProgress>,
 }
@@ -226,7 +227,7 @@ impl Wallets {
         }
     }
 
-    /// Adds a sample of the admitted and refused requests to `refusals`.
+    /// Adds a sample of the admitted and refused requests to `refusals`, and records there if the leader is silent.
     fn record_refusals(&self) {
         let silence = self.leader_silence();
         let mut refusals = lock(&self.refusals);
@@ -241,8 +242,9 @@ impl Wallets {
         }
     }
 
-    /// Lets the wallets keep shares of rate limits, which refill without a request to the leader. This needs a data
-    /// format with shares, and is useful only if the cluster has more than one region or a regional group.
+    /// Tells the wallets the number of nodes, and whether to keep shares of rate limits, which refill without a request
+    /// to the leader. Shares need data format 4, and are useful only if the cluster has more than one region or a
+    /// regional group.
     fn update_sharing(&self) {
         let setup = &self.groups.setup;
 
@@ -250,7 +252,7 @@ impl Wallets {
             let has_other_region =
                 || state.nodes().all().any(|(_, node)| node.member.region != setup.member.region);
             let is_distributed = !state.quota().groups().is_empty() || has_other_region();
-            // The data format that introduced shares also introduced the rules for regional groups.
+            // `rules()` is `Some` from data format 4 on, which also introduced shares.
             let supports_shares = state.quota().rules().is_some();
             (supports_shares && is_distributed, state.nodes().all().count())
         });
@@ -261,7 +263,8 @@ impl Wallets {
         }
     }
 
-    /// Selects the current wallet. If neither leader responds, keeps the current one, which holds the leases.
+    /// Selects the current wallet. If neither leader responds, keeps the current one, which holds the leases. Also
+    /// turns the global wallet's heartbeats on or off.
     fn select_current(&self) {
         let local_groups = self.groups.local_groups();
         let mut wanted = local_groups.iter().filter(|local_group| local_group.is_wanted());
@@ -291,7 +294,8 @@ impl Wallets {
 /// Keeps the selection and the statistics current, and drains the wallets of groups that are no longer wanted. Runs
 /// until the wallets are dropped.
 async fn run(wallets: Weak<Wallets>) {
-    // The start of the period in which no request has used an unwanted wallet.
+    // When a request last used the wallet of a group that no longer pays for this node's requests. It is reset while
+    // there is no such wallet, and after each attempt to drain one.
     let mut used_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
         wallets.select_current();

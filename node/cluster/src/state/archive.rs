@@ -48,7 +48,7 @@ pub struct Segment {
 /// A step in closing a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// Freezes the quota state's rows and starts a new table.
+    /// Moves the quota state's table of current rows to `Archive::closing`, and starts a new table.
     Seal,
     /// The leader has written the rows to this file.
     Offer(Segment),
@@ -139,8 +139,8 @@ impl Archive {
         predecessors
     }
 
-    /// Replaces the current offer with the valid ones of `offered`. A late duplicate, whose segments are gone, leaves
-    /// the current offer alone.
+    /// Sets `replacing` to the valid ones of `offered`. If none is valid, as in a late duplicate whose old segments are
+    /// already gone, `replacing` stays as it is.
     pub(super) fn offer_replacements(&mut self, offered: &[Replacement]) {
         let is_valid = |Replacement { old, new }: &&Replacement| {
             // The two files may differ only in digest and size. The new digest must never have been used.

@@ -31,6 +31,7 @@ const MAX_TEXT_BYTES: usize = 600;
 const SEGMENTS: u8 = 106;
 const CLOSING: u8 = 107;
 const AUDIT: u8 = 108;
+/// This section and the next two hold the fields of [`Warnings`].
 const SPENDING: u8 = 109;
 const CROSSED: u8 = 110;
 const PENDING_WARNINGS: u8 = 111;
@@ -38,8 +39,8 @@ const RETENTION: u8 = 112;
 const EXPIRED: u8 = 113;
 const REPLACING: u8 = 114;
 const REPLACED: u8 = 115;
-/// Added to the quota state's section numbers for the rows of the closing segment, which therefore use sections 120 to
-/// 123.
+/// The rows of the closing segment are written like the quota state's own rows, which use sections 20 to 23. This
+/// offset is added to tell them apart, so they use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
 
 /// An update to the history. Add new variants at the end.
@@ -64,8 +65,8 @@ pub enum Record {
     OfferReplacements(Vec<Replacement>),
     /// A quorum has these offered files on disk, so they take the place of their segments. Since format 7.
     Replace(Vec<Digest>),
-    /// Buckets that have a remainder but refuse ordinary requests, with the percentage that they have spent, rounded
-    /// up. Since format 7.
+    /// Buckets that count as exhausted because too little is left for an ordinary request. Each comes with the
+    /// percentage that it has spent, rounded up. Since format 7.
     Exhausted(Vec<Level>),
 }
 

@@ -117,6 +117,8 @@ impl State {
         Ok(effect.unwrap_or_else(|refused| Effect::new(Applied::Refused(refused), None)))
     }
 
+    /// Applies a proposal or refuses it. The arms that do not return early change the cluster settings, the nodes or
+    /// the resources, after which the quota state's settings are refreshed.
     fn try_apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, Refused> {
         if self.cluster.is_none() && !matches!(proposal, Proposal::Bootstrap(_)) {
             return Err(Refused::NotBootstrapped);
@@ -158,7 +160,6 @@ impl State {
 
     /// Fails if a command needs a newer data format than the cluster's.
     fn check_commands_supported(&self, commands: &[Command]) -> Result<(), Refused> {
-        // `Command::Define` sets a budget together with its overrides.
         let needs = |format| Err(Refused::invalid("format", format, "an older one"));
         if !self.supports_regions() && commands.iter().any(|command| matches!(command, Command::Region(_))) {
             return needs("a data format with regional groups");
@@ -166,6 +167,7 @@ impl State {
         if !self.supports_jobs() && commands.iter().any(|command| matches!(command, Command::Job(_))) {
             return needs("a data format with jobs");
         }
+        // `Command::Define` sets a budget together with its overrides.
         if !self.supports_overrides() && commands.iter().any(|command| matches!(command, Command::Define(_)))
         {
             return needs("a data format with overrides");
@@ -252,7 +254,8 @@ impl State {
             None => {}
         }
         let created = Cluster::bootstrap(index, bootstrap)?;
-        // The first node has sent no join request, so the cluster ID serves as its request ID.
+        // A registration has the ID of its join request, by which retries are recognized. The first node has sent no
+        // such request, so it uses the cluster ID.
         let first = Registration { request: bootstrap.cluster, member: bootstrap.first.clone() };
         self.nodes.register(nodes::FIRST_NODE, &first)?;
         self.cluster = Some(created);

@@ -44,7 +44,8 @@ pub struct Peers {
     /// This node's name and TLS credentials.
     keys: Keys,
     channels: Arc<Mutex<Channels>>,
-    /// Tunnels to nodes that cannot be reached directly.
+    /// Tunnels to nodes that cannot be reached directly. `PeerRelays::members` is the second client that opens them, so
+    /// `forget` and `set_addresses` update it too. In that client, this field is `None`.
     peer_relays: Option<Arc<PeerRelays>>,
     round_trips: Arc<RoundTripTimes>,
     /// See `set_missing`.
@@ -99,7 +100,8 @@ impl Peers {
         }
     }
 
-    /// Returns a client that shares these connections and addresses its calls to a regional group.
+    /// Returns a client that shares these connections and addresses its calls to a regional group. It has its own
+    /// round-trip times, because the group has other voters.
     #[must_use]
     pub fn for_group(&self, group: u32) -> Self {
         Self { group: Some(group), round_trips: Arc::default(), ..self.clone() }

@@ -42,7 +42,8 @@ const MAX_BATCHES_PER_ENTRY: usize = 256;
 const MAX_QUEUED_REPLIES: usize = 256;
 /// If an entry does not commit within this time, the quorum is probably lost.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that the next entry waits for the previous one. With a distant quorum, several entries are in flight.
+/// Maximum time that the next entry waits for the previous one to commit. With a distant quorum, several entries are
+/// therefore in flight. `may_serve` also uses this as its poll interval.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
 /// Maximum number of entries that are proposed and not yet committed.
 const MAX_IN_FLIGHT: usize = 32;
@@ -50,7 +51,8 @@ const MAX_IN_FLIGHT: usize = 32;
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the `Tick` command while no wallet is active.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
-/// Maximum number of messages queued from one wallet. It has one batch in flight, so any others are resends.
+/// Maximum number of messages queued from one wallet. A wallet has one batch in flight, so any further message is a
+/// resend of that batch.
 const MAX_QUEUED_REQUESTS: usize = 4;
 /// Maximum wait for this node to apply a new session or budget.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -198,8 +200,8 @@ impl Batcher {
         }
     }
 
-    /// Whether this quota state may grant leases now. The global one always may. A regional group needs its *grant
-    /// permit*, a deadline that it renews by reporting to the global quota state.
+    /// Whether this quota state may process the batch now. The global one always may. A regional group may until its
+    /// *grant permit* expires, a deadline that it renews by reporting to the global quota state.
     ///
     /// A regional group may learn of a new budget slightly later than its nodes. If the batch names such a budget, this
     /// first waits up to `CATCH_UP_TIMEOUT` for it.
@@ -240,6 +242,7 @@ impl Batcher {
     async fn owns(&self, caller: u64, session: SessionId) -> bool {
         let owner = || {
             self.0.replica.with_state(|state| {
+                // Each tuple starts with a session and its node.
                 let found = state.quota().sessions().find(|(id, ..)| *id == session);
                 found.map(|(_, node, ..)| node.0)
             })
@@ -322,7 +325,8 @@ impl Batcher {
         }
     }
 
-    /// Proposes commands, and returns the responses to their batches. `None` if they are not known to be applied.
+    /// Proposes one command: `Batches` or `Tick`. Returns the responses to the batches, in order, or `None` if the
+    /// command is not known to be applied.
     async fn write(&self, commands: Vec<Command>) -> Option<Vec<BatchResponse>> {
         let proposal = Proposal::Quota { at: stamp(), commands };
         let written = tokio::time::timeout(COMMIT_TIMEOUT, self.0.raft.client_write(proposal)).await;

@@ -69,7 +69,7 @@ pub(super) struct Driver {
     send_count: u64,
     /// The sequence number of the last batch that was written to the journal.
     journaled_sequence: u64,
-    /// When the wallet last produced `in_flight`, for the first attempt or a retry.
+    /// When `Wallet::poll` last returned `in_flight`, for the first attempt or a retry.
     sent_at: Instant,
     link: Link,
     /// The task that opens a new session after the current one was lost.
@@ -163,7 +163,7 @@ impl Driver {
         self.finish().await;
     }
 
-    /// Advances the wallet's time, and sends a batch if one is due.
+    /// Advances the wallet's time, reacts to a lost session or lost journal records, and sends a batch if one is due.
     fn tick(&mut self) {
         let shared = Arc::clone(&self.shared);
         // Wake the waiting requests that now have a result, such as a timeout.
@@ -207,12 +207,12 @@ impl Driver {
         tokio::spawn(async move { write_until_applied(&forward, Command::CloseSession { session }).await });
     }
 
-    /// Sends the in-flight batch once it is durable in the journal.
+    /// Takes the in-flight batch through its remaining steps: append it to the journal, flush the journal, send it. The
+    /// flush runs in the background, and `handle_flush` calls this function again when it has finished.
     fn send(&mut self) {
         let Some(batch) = &self.in_flight else { return };
         let sequence = batch.sequence;
         let journal = Arc::clone(&self.shared.journal);
-        // A batch passes three steps: append, flush, send. `handle_flush` calls this function again for the last one.
         if sequence > self.journaled_sequence {
             let record = Record::Sent { sequence, rows: Cow::Borrowed(batch.rows.as_slice()) };
             if journal.append(&mut journal.lock(), record).is_err() {
@@ -277,7 +277,9 @@ impl Driver {
         }
     }
 
-    /// Appends a response to the journal before any request can spend the leases that it grants.
+    /// Passes the leader's response to the wallet, and wakes the requests that waited for it. If the leader has applied
+    /// the in-flight batch, first appends the result to the journal, so that no request can spend a lease that the
+    /// journal lacks. That also ends the batch and updates the latency metrics.
     fn handle_response(&mut self, response: &BatchResponse) {
         let woken = {
             let mut log = self.shared.journal.lock();
@@ -347,9 +349,9 @@ impl Driver {
             Ok(opened) => opened,
             Err(error) => return tracing::error!("cannot open a new session: {error}"),
         };
-        // Decide what happens to the rows of the last batch. If it was sent at most once, it was never sent or the
-        // leader refused it, so the new session reports them again. After a resend, an earlier copy may have been
-        // applied, and its rows must not be counted twice.
+        // Tell the journal whether the old session's last batch can have been applied. If it was sent once, the leader
+        // has refused it, and if it was never sent, the effect is the same: the new session reports its rows again.
+        // After a resend, an earlier copy may have been applied, and its rows must not be counted twice.
         let last = if self.send_count <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
         let shared = Arc::clone(&self.shared);
         let _panic_is_logged = spawn_blocking(move || shared.journal.resume(opened, last)).await;
@@ -362,7 +364,7 @@ impl Driver {
         self.shared.counters.pending_since.store(0, Ordering::Relaxed);
         self.shared.wallet.resume(opened.session, clock::now());
         for unfinished in earlier {
-            // The old session's rows are reported under the new session. Its leases are forfeited.
+            // Closing a session counts its leases as spent. Its unreported rows have moved to the new session.
             self.spawn_close(unfinished.session);
         }
     }
@@ -396,7 +398,8 @@ impl Driver {
 }
 
 impl ClusterHandles {
-    /// Opens a session for the incarnation stored in the data directory.
+    /// Opens a session for the incarnation stored in the data directory. Also returns this node's earlier sessions that
+    /// are still open.
     async fn open_session(&self) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
         let (node, mut incarnation, boot) = {
             let identity = lock(&self.identity);
@@ -408,8 +411,8 @@ impl ClusterHandles {
                     return Ok((Opened { session, incarnation, node, boot }, earlier));
                 }
                 Outcome::Rejected(Rejected::OldIncarnation { newest }) => {
-                    // The leader has already seen this incarnation or a later one.
-                    // The data directory was restored from an older copy.
+                    // The leader has already seen this incarnation or a later one, which means that the data directory
+                    // was restored from an older copy.
                     tracing::warn!(
                         incarnation,
                         newest,

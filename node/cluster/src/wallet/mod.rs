@@ -188,16 +188,16 @@ impl NodeWallet {
         }
     }
 
-    /// Asks in advance for the leases that a streaming response will need as it grows. Returns whether the response
-    /// should start now.
+    /// Asks in advance for the leases that a streaming response will need as it grows. Returns `false` if the response
+    /// should wait for them before it starts, which only a strict budget requires.
     pub fn request_leases(&self, growth: &ExpectedGrowth) -> bool {
         let may_start = growth.request_leases(clock::now());
         self.shared.wake_if_urgent();
         may_start
     }
 
-    /// Reserves an amount without a ledger row or a journal record. The caller must accept that, after a crash, the
-    /// amount may count as either spent or unspent.
+    /// Reserves an amount from the wallet's leases, like `reserve`, but without a ledger row or a journal record. The
+    /// queues for provider capacity use this. After a crash, the amount may count as either spent or unspent.
     pub async fn lease(&self, part: Part<'_>, max_wait_ms: u64) -> ReserveResult {
         self.shared.reserve(&[part], max_wait_ms).await
     }
@@ -258,7 +258,7 @@ impl NodeWallet {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// The leases that this wallet holds.
+    /// The inner `Wallet`, which holds the leases and local buckets and does no I/O.
     pub(crate) fn leases(&self) -> &Wallet {
         &self.shared.wallet
     }
@@ -378,6 +378,7 @@ struct Waiting<'a> {
 
 impl Waiting<'_> {
     async fn wait(mut self, receiver: oneshot::Receiver<ReserveResult>) -> ReserveResult {
+        // A dropped sender means that the wallet is shutting down.
         let result = receiver.await.unwrap_or(Err(DRAINING));
         self.ticket = None;
         result

@@ -1,8 +1,9 @@
 //! The reservation of one request, and its journal records.
 //!
 //! A reservation has one *part* for each budget: an amount from that budget's local bucket. The wallet tracks these
-//! amounts in a *hold*. A streaming response can outgrow its reservation, and then asks for an *extension*. A
-//! settlement adds the usage to a ledger *row*, which a *row key* identifies.
+//! amounts in a *hold*. It splits each part by the lease that pays for it, so one part can have several `ReservedPart`
+//! values. A streaming response can outgrow its reservation, and then asks for an *extension*. A settlement adds the
+//! usage to a ledger *row*, which a *row key* identifies.
 //!
 //! Some budgets let a node spend a little without a lease. The wallet calls that its *allowance*, and the journal calls
 //! it *overrun*.
@@ -147,7 +148,8 @@ impl Reservation {
         Poll::Ready(self.absorb(result, usage, cost_nano_usd))
     }
 
-    /// Whether the pending extension has been granted or refused, and `poll_extend` is about to get the result.
+    /// Whether the wallet has granted or refused the pending extension, although `poll_extend` has not returned that
+    /// result yet.
     pub fn is_extension_decided(&self) -> bool {
         self.unwritten_extension.is_some()
             || self.pending.as_ref().is_some_and(|pending| !self.shared.wallet.is_queued(pending.ticket))
@@ -181,8 +183,9 @@ impl Reservation {
         Ok(())
     }
 
-    /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`.
-    /// Until the result is written, a restart would count the whole reservation as spent.
+    /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`. Returns the write
+    /// of the settlement's record, or `None` if the journal did not take the record. Until it is written, a restart
+    /// would count the whole reservation as spent.
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) -> Option<PendingWrite> {
         self.cancel_extension();
         // Taking the hold keeps `Drop` from releasing it.
@@ -222,7 +225,8 @@ impl Reservation {
             return false;
         };
         let _settled_write = reservation.settle(&[], intent.key, row);
-        // Dropping a pending write performs it. Dropping it only now lets both records share one write.
+        // Dropping a pending write writes all records appended so far. This one is dropped after `settle`, so that one
+        // write covers both records.
         drop(reserved_write);
         true
     }
@@ -277,7 +281,8 @@ fn funding_source(lease: Option<LeaseId>, part: usize, local_buckets: &[Arc<Loca
     }
 }
 
-/// Returns the amounts that were added to a reservation. Existing parts only grow, and new parts are appended.
+/// Returns the amounts that were added to a reservation. The two lists can be compared by position, because an existing
+/// `ReservedPart` only grows and new ones are appended.
 fn difference(
     before: &[ReservedPart],
     after: impl Iterator<Item = ReservedPart>,

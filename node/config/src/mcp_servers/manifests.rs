@@ -35,7 +35,8 @@ impl Converter {
         let mut text = String::new();
         for server in servers {
             let (objects, reference) = convert(&server);
-            // One invalid reference would make the whole route invalid, so each is checked alone.
+            // One invalid reference would make the shared route invalid. So first parse this server's manifests with a
+            // trial route that has only its reference.
             let manifests = documents(&objects);
             let trial = manifests.clone() + &route(std::slice::from_ref(&reference));
             // The trial needs no file name and no variables.
@@ -141,7 +142,9 @@ fn select_tools(reference: &mut Value, field: &str, tools: &[String]) {
     }
 }
 
-/// Removes a header that `securityPolicy.apiKey` can express, because released nodes know only that field.
+/// Removes the first header that `securityPolicy.apiKey` can express, and returns its name and the key. That is any
+/// header except an `Authorization` without `Bearer`. Released nodes know only that field, and not the annotation that
+/// carries the other headers.
 fn take_api_key(headers: &mut BTreeMap<String, String>) -> Option<(String, String)> {
     let (name, key) = headers.iter().find_map(|(name, value)| {
         let key =

@@ -2,7 +2,8 @@
 //! in a file never deletes stored resources.
 //!
 //! A path is *given* if it is among this node's `-f` arguments now. A file *has loaded* if a stored resource came from
-//! it. A *provider copy* is a stored copy of the resources that a node generates from an API key in its environment.
+//! it. A *provider copy* is a stored copy of the resources that a node generates from an API key in its environment. A
+//! `FileText` is a file, or a given path that could not be read, which may be a directory.
 //!
 //! `self.resources` is what the files define, while a parameter named `resources` is what the store has now.
 
@@ -39,7 +40,7 @@ const MAX_NAMED: usize = 5;
 #[derive(Default)]
 pub(super) struct DesiredState {
     pub(super) resources: BTreeMap<ResourceKey, Arc<Loaded>>,
-    /// How many unchanged documents were parsed again because they have moved.
+    /// How many unchanged documents have moved to another line. Only the first `MAX_MOVED` are parsed again.
     pub(super) moved: usize,
     pub(super) problems: Vec<Problem>,
     /// The number of resources whose name is already used by another source.
@@ -77,7 +78,8 @@ impl DesiredState {
         if loaded.iter().any(is_unnamed) && resources.values().any(is_from_file) {
             loaded.retain(|resource| !is_unnamed(resource));
         }
-        // A file that had Consumers and is now empty may be half written, so it counts as unreadable.
+        // A file that had a Consumer or a SignIn (`AUTH_KINDS`) and is now empty may be half written, so it counts as
+        // unreadable.
         let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
         if is_empty
             && resources.iter().any(|(key, stored)| AUTH_KINDS.contains(&&*key.kind) && is_from_file(stored))
@@ -105,8 +107,9 @@ impl DesiredState {
         }
     }
 
-    /// Normally the resources of a file that is no longer given are deleted. This keeps them if the paths look like a
-    /// mistake: a new path cannot be read, a file is only partly parsed, or the files have nothing for Tollgate.
+    /// Normally the resources of a file that is no longer given are deleted. This function keeps them, by adding such
+    /// files to `unreadable_files`, if the given paths look like a mistake: a new path cannot be read, a file is only
+    /// partly parsed, or the files have nothing for Tollgate. It may also add the Consumer `UNREADABLE_PLACEHOLDER`.
     pub(super) fn allow_for_unread_files(&mut self, resources: &ResourceMap, files: &PlanInput<'_>) {
         let from_files = || {
             resources.iter().filter(|(key, stored)| {
@@ -174,7 +177,7 @@ impl DesiredState {
         (loaded.concat(), problems.concat())
     }
 
-    /// Adds a resource, unless another source or an earlier document has its name.
+    /// Adds a resource. If another source or an earlier document has its name, records a problem instead.
     fn add(&mut self, resource: Arc<Loaded>, resources: &ResourceMap) {
         let key = key_of(&resource);
         let other = resources
@@ -189,7 +192,8 @@ impl DesiredState {
             btree_map::Entry::Occupied(_) => {
                 let expected = "a name that is unique for this kind (the first resource is used)";
                 self.problems.push(resource.problem("metadata.name", resource.name.to_string(), expected));
-                // The duplicate may be a stored resource whose name was edited by mistake.
+                // The duplicate may be a stored resource that was renamed by mistake. Marking its file as unreadable
+                // keeps it stored under its old name.
                 self.unreadable_files.insert(resource.source().file.clone());
                 if let Some(blocker) = blocker_for(&resource) {
                     self.resources.insert(key_of(&blocker), Arc::new(blocker));
@@ -207,16 +211,19 @@ impl DesiredState {
     ) -> BTreeSet<String> {
         // Look for references in the stored resources of other sources, and in the resources of the files.
         let others = infrastructure(resources).filter(|(key, stored)| {
-            // Routes from Kubernetes cannot use default providers.
+            // Routes from Kubernetes cannot use default providers, so only routes from the admin API count here.
             let is_relevant = key.kind != "AIGatewayRoute" || stored.entry.source == Source::Api;
             stored.entry.source != Source::Files && !is_provider_copy(stored) && is_relevant
         });
         let others = others.filter_map(|(key, stored)| Some((key, stored.written.as_ref()?.json())));
-        // Only AIGatewayRoutes and AIServiceBackends refer to providers or define them.
+        // Only the kinds `AIGatewayRoute` and `AIServiceBackend` refer to providers or define them. The prefix selects
+        // these.
         let own = self.resources.iter().filter(|(key, _)| key.kind.starts_with("AI"));
         let referenced =
             referenced_providers(others.chain(own.map(|(key, resource)| (key, resource.json()))));
         for (key, stored) in defaults.iter().filter(|(key, _)| referenced.contains(&key.name)) {
+            // Add a copy unless another source or the files define a resource of that name. Problems of the defaults
+            // are logged when they are generated, so they are ignored here.
             let is_free = resources
                 .get(key)
                 .is_none_or(|stored| stored.entry.source == Source::Files || is_provider_copy(stored));
@@ -230,9 +237,9 @@ impl DesiredState {
         referenced
     }
 
-    /// Warns that removed Consumers still work. `kept` has, by file, the Consumers that are missing from the file but
-    /// stay stored because it has a mistake. One problem can hide one Consumer, so if more are missing than the file
-    /// has problems, some were removed on purpose.
+    /// Warns that Consumers that were removed from a file still work. `kept` has, by file, the Consumers that are
+    /// missing from the file but stay stored because it has a mistake. Each mistake can make one Consumer unparsable.
+    /// So if more Consumers are missing than the file has problems, the operator has removed some on purpose.
     pub(super) fn report_kept(&mut self, kept: BTreeMap<&str, Vec<String>>, texts: &[FileText]) {
         for (file, names) in kept {
             let is_in_file = |problem: &&Problem| problem.location.as_ref().is_some_and(|at| at.file == file);
@@ -260,7 +267,8 @@ impl DesiredState {
     /// Whether a stored resource that no file defines must be kept, because its definition may be unreadable.
     pub(super) fn retains(&self, key: &ResourceKey, stored: &StoredResource, texts: &[FileText]) -> bool {
         let file = &stored.entry.written.file;
-        // The resource came from a directory that is now unreadable.
+        // Whether `text` is an unreadable directory that the resource came from. If the resource's own file is listed
+        // in `texts`, the first two conditions below decide instead.
         let in_unreadable_dir = |text: &FileText| {
             let is_listed = || texts.iter().any(|text| text.name == *file);
             text.text.is_err() && is_from(stored, text) && !is_listed()
@@ -283,7 +291,7 @@ fn blocker_for(duplicate: &Loaded) -> Option<Loaded> {
         "metadata": {"namespace": duplicate.name.namespace, "name": format!("{}_duplicate", duplicate.name.name)},
         "spec": {"rules": [{"models": models}]},
     });
-    // The route is invalid on purpose, so its problems are ignored.
+    // The route is invalid on purpose, so its problems are ignored. The closure says that no variable is set.
     let (mut loaded, _) = tollgate_crds::parse(&duplicate.source().file, &route.to_string(), &|_| None);
     loaded.pop()
 }

@@ -46,7 +46,8 @@ const INPUTS: [&str; 6] = ["input", "inp", "inpt", "prompt", "embedding", "embed
 
 /// Units of usage that are not tokens.
 const OTHER_UNITS: [&str; 6] = ["second", "seconds", "minute", "minutes", "characters", "images"];
-/// No single token costs this many dollars, and a million tokens at AWS Marketplace cost more.
+/// A price that tells whether a unit at AWS Marketplace is one token or a million: one token always costs less, and a
+/// million cost more.
 const MIN_USD_PER_MILLION: f64 = 0.01;
 /// A discount or a markup changes a cost by less than this factor.
 const MAX_PRICE_FACTOR: f64 = 5.0;
@@ -76,12 +77,14 @@ impl<'a> Charge<'a> {
     pub(super) fn of(record: &Record<'a>) -> Self {
         let provider = record.get(Column::Provider);
 
-        // A correction is for another period, and says nothing about prices.
+        // A correction is for another period, and says nothing about prices. It gets its own category, so `item` counts
+        // it as a fee and not as usage.
         let class = record.get(Column::ChargeClass);
         let is_correction = class.eq_ignore_ascii_case("correction");
         let category = if is_correction { class } else { record.get(Column::ChargeCategory) };
 
-        // At Azure, keys belong to a resource. Elsewhere a resource is a model.
+        // At Azure, API keys belong to a resource, so its name tells who was charged. At other clouds that column names
+        // a model, and is ignored.
         let resource = if provider.starts_with("Microsoft") { record.get(Column::ResourceName) } else { "" };
         let keys = [record.get(Column::Principal), resource, record.get(Column::SubAccountId)];
 
@@ -182,6 +185,7 @@ impl<'a> Charge<'a> {
     }
 }
 
+/// Whether a row is from a service that serves models, or names a model.
 pub(super) fn is_ai_service(record: &Record<'_>) -> bool {
     let service = record.get(Column::ServiceName).to_ascii_lowercase();
     SERVICES.iter().any(|name| service.contains(name)) || !model_id(record).is_empty()
@@ -206,7 +210,8 @@ fn model_id<'a>(record: &Record<'a>) -> &'a str {
 pub(super) fn in_pricing_units(record: &Record<'_>, quantity: f64, mut decimals: Decimals) -> f64 {
     let mut positive = |column| decimals.parse(record.get(column)).filter(|number| *number > 0.0);
     let cost = positive(Column::BilledCost).unwrap_or(0.0);
-    // Older exports of AWS Marketplace state no size at all, so only the price shows it.
+    // Older exports of AWS Marketplace, whose services are named `… Bedrock Edition`, state no block size. Only the
+    // price shows that they count millions of tokens.
     let is_in_millions = record.get(Column::ServiceName).contains("Bedrock Edition")
         && record.get(Column::PricingUnit).eq_ignore_ascii_case("units")
         && cost >= quantity * MIN_USD_PER_MILLION;
@@ -222,7 +227,8 @@ pub(super) fn in_pricing_units(record: &Record<'_>, quantity: f64, mut decimals:
 
     // Some of Azure's exports divide the quantity by the block size twice. The cost and the price of a block reveal that.
     let price = positive(Column::ContractedUnitPrice).or_else(|| positive(Column::ListUnitPrice));
-    // The ratio of the cost to price times quantity is about 1 in a correct row, and about `block` in such a row.
+    // `excess` is the cost divided by price times quantity. It is about 1 in a correct row, and about `block` in a row
+    // that was divided twice.
     let excess = price.map_or(1.0, |price| cost / price / quantity);
     let is_divided_twice =
         excess > MAX_PRICE_FACTOR && (block / MAX_PRICE_FACTOR..block * MAX_PRICE_FACTOR).contains(&excess);

@@ -1,6 +1,8 @@
 //! Reads billing exports in the FinOps Foundation's FOCUS format, versions 1.0 to 1.3: <https://focus.finops.org/>.
 //!
-//! Rows are added up as they are read, so memory depends on the number of distinct charges and not on that of rows.
+//! Rows are added up as they are read, so memory depends on the number of distinct charges and not on that of rows. The
+//! readers in `csv_file` and `parquet_file` pass a file's header to `Sums::positions`, and each row to `Sums::add`.
+//!
 //! A [`Charge`] describes what was billed: the provider, the description, the key and so on. A `Day` counts the days
 //! since 1970-01-01. `Decimals` learns from a file's numbers whether its decimal separator is a point or a comma.
 
@@ -199,7 +201,7 @@ impl<'a> Record<'a> {
 }
 
 impl Sums {
-    /// Finds the columns in a file's header.
+    /// Finds the columns in a file's header. Fails if a required one is missing, and adds a note if a useful one is.
     fn positions(&mut self, header: &[&str]) -> Result<Positions, String> {
         // Case, spaces and underscores are ignored, so `billed_cost` and `Billed Cost` both match `BilledCost`.
         let is_same = |found: &&str, name: &str| {
@@ -232,7 +234,8 @@ impl Sums {
         let day = self.charge_starts.day(record.get(Column::ChargePeriodStart), period_start);
         let day = day.map_err(|expected| record.invalid(Column::ChargePeriodStart, expected))?;
         let period_end = record.get(Column::BillingPeriodEnd);
-        // This column is optional. Day 0 never extends the coverage.
+        // A billing period also ends on the first of a month, so this date resolves its own ambiguity. The column is
+        // optional, and the fallback, day 0, never extends the coverage.
         let period_end = self.period_ends.day(period_end, period_end).unwrap_or(0);
 
         let provider = truncate(record.get(Column::Provider));
@@ -271,6 +274,7 @@ impl Sums {
         self.add_charge(record, day, decimals)
     }
 
+    /// Adds the cost and the quantity of a row to the total of its day and charge.
     fn add_charge(&mut self, record: &Record<'_>, day: Day, decimals: &mut Decimals) -> Result<(), String> {
         let cost = decimals.parse(record.get(Column::BilledCost)).and_then(nano_usd);
         let cost = cost.ok_or_else(|| record.invalid(Column::BilledCost, "an amount"))?;
@@ -307,6 +311,7 @@ impl Sums {
         Ok(())
     }
 
+    /// Builds one export for each provider that has charges for AI services.
     fn into_exports(self, today: Day) -> Vec<Export> {
         let mut invoices: BTreeMap<String, Invoice> = BTreeMap::new();
         for ((day, key), total) in self.charges {

@@ -21,7 +21,8 @@ use super::models::{Finder, family};
 use super::recorded::{Metered, Recorded};
 use super::report::{Amounts, Causes, ReportLine};
 
-/// A batch is recorded when it starts, and billed when it runs.
+/// How many days later than the ledger a provider may bill the same usage. For example, a batch is recorded when it
+/// starts, and billed when it runs.
 const MAX_DELAY_DAYS: Day = 2;
 const NO_KEY: &str = "(no key)";
 
@@ -32,6 +33,7 @@ pub(super) struct Pair {
     pub(super) ours: Metered,
     /// What the provider has billed to keys that may be the gateway's.
     pub(super) theirs: Billed,
+    /// The result of the comparison.
     pub(super) line: ReportLine,
 }
 
@@ -112,7 +114,8 @@ pub(super) fn compare(
     pairs
 }
 
-/// Returns a test for the keys that the gateway has certainly not used. That requires knowing every key that it used.
+/// Returns a test for *foreign* keys: the invoice's keys that the gateway has certainly not used. If the identities of
+/// the two sides cannot be compared, no key counts as foreign.
 fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&str) -> bool + use<'a> {
     let identity = |key: &str| invoice.keys.get(key).and_then(|key| key.identity.clone());
     let billed: BTreeSet<_> = invoice
@@ -124,7 +127,8 @@ fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&st
     let is_found = |own: &Option<String>| own.as_ref().is_some_and(|own| billed.contains(own));
     let are_all_found = recorded.identities.iter().all(is_found);
 
-    // An API key with another identity is not the gateway's, whether or not the gateway's keys have been billed.
+    // An API key has the same kind of identity on both sides, so it is comparable even if the invoice lacks the
+    // gateway's own keys.
     let is_key =
         |identity: &Option<String>| identity.as_ref().is_some_and(|identity| identity.starts_with("key-"));
     let are_all_keys = recorded.identities.iter().all(is_key);
@@ -157,7 +161,8 @@ fn explain_excesses(pairs: &mut Pairs, excesses: BTreeMap<(String, Day), i64>) {
         for (_, earlier) in pairs.range_mut(earliest..key.clone()) {
             let Causes { unexplained, open, timing, .. } = &mut earlier.line.amounts.difference_nano_usd;
             for missing in [unexplained, open] {
-                // `missing` is negative if the ledger had more than the invoice on the earlier day.
+                // `missing` is negative if the ledger had more than the invoice on the earlier day. The amount that the
+                // excess covers becomes timing on both days: negative on the earlier one, positive on this one.
                 let moved = (-*missing).clamp(0, excess);
                 *missing += moved;
                 *timing -= moved;
@@ -221,14 +226,16 @@ pub(super) fn scale(amount: i64, numerator: u64, denominator: u64) -> i64 {
 }
 
 impl Pair {
-    /// Assigns the difference to its causes. Returns what the provider has billed for usage that the ledger lacks.
+    /// Assigns the difference to its causes, except for the excess: what the provider has billed for usage that the
+    /// ledger lacks. Returns that for `explain_excesses`.
     fn split(&mut self, list: &PerType<PerMillion>, is_open: bool) -> i64 {
         let Self { ours, theirs, line } = self;
         let billed = theirs.nano_usd.iter().sum::<i64>() + theirs.other_nano_usd;
         let causes = &mut line.amounts.difference_nano_usd;
         let has_estimates = ours.estimated_tokens != [0; _];
 
-        // The value of the ledger's tokens at the provider's prices, and the estimated part of that value.
+        // `worth` is the value of the ledger's tokens at the provider's prices, and `estimated` is the part of it that
+        // comes from estimates. If those prices are unknown, the ledger's own cost is used.
         let (worth, estimated) = if theirs.has_prices() {
             (theirs.value(ours.tokens, list), theirs.value(ours.estimated_tokens, list))
         } else {
@@ -262,7 +269,8 @@ impl Pair {
             // the estimated requests (`own`) and those that only the provider has seen (`others`).
             let others = theirs.requests.saturating_sub(ours.requests);
             let own = ours.estimated_requests.max(1);
-            // Without request counts, an estimate is assumed to be at least half of the truth.
+            // Without request counts, assume that the real usage was at most twice the estimate. So the estimates
+            // explain at most their own value.
             causes.estimates = if theirs.requests == 0 {
                 quantity.min(estimated.max(0))
             } else {

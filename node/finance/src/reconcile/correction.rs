@@ -19,11 +19,11 @@ use super::recorded::{Metered, Source};
 
 /// The token types, as a PriceList names them.
 const FIELDS: PerType<&str> = ["input", "cachedInput", "cacheCreationInput", "output"];
-/// Amounts that differ by less than 1/N are the same, because reports round.
+/// Amounts count as equal if they differ by at most one part in this many (0.1%), because reports round.
 const TOLERANCE: u64 = 1_000;
 /// Prices are rounded to a millionth of a dollar per million tokens.
 const PRICE_STEP: i64 = 1_000;
-/// The limit of a PriceList for the backends and the models of an entry.
+/// The max number of backends, and of models, that one entry of a PriceList may name.
 const MAX_NAMES: usize = 64;
 
 /// The sums over the days of one model on which its price differs.
@@ -90,7 +90,7 @@ pub(super) fn price_list(
     for ((model, day), pair) in pairs {
         let cost = pair.ours.nano_usd;
         let difference = pair.line.amounts.difference_nano_usd.price;
-        // The ledger rounds the cost of each request.
+        // The ledger rounds the cost of each request, so allow at least one nano-dollar per request.
         let tolerance = (cost.unsigned_abs() / TOLERANCE).max(pair.ours.requests);
         if pair.theirs.has_prices() && difference.unsigned_abs() > tolerance {
             samples.entry(model).or_default().add(*day, pair);
@@ -171,14 +171,16 @@ impl Sample {
             |one: &BilledPrice| is_near(one.price, scale(list[one.index], factor.unsigned_abs(), NANO_USD));
         let is_even = billed.len() > 1 && billed.iter().all(has_same_factor);
 
-        // A catalog price can be corrected as a whole: by a discount, or else by scaling all its prices.
+        // A price from the built-in catalog can be corrected as a whole. A factor between 0 and 1 becomes a discount,
+        // if the usage is mixed or the change is even. With mixed usage, a higher factor scales all prices.
         if let Some(catalog) = known
             && catalog.origin == PriceOrigin::Catalog
         {
             let is_discount = (1..1_000_000_000).contains(&factor);
             if is_discount && (is_mixed || is_even) {
-                // One minus the factor, rounded to 0.001%. The result is in billionths of a percent, which
-                // `format_dollars` prints as a decimal number.
+                // The discount is one minus the factor. `scale` rounds it to thousandths of a percent, and the
+                // multiplication converts those to billionths of a percent. `format_dollars` prints any number of
+                // billionths as a decimal number.
                 let percent = scale(1_000_000_000 - factor, 1, 10_000) * 1_000_000;
                 return Change::Entry(json!({"discountPercent": format_dollars(percent)}));
             }
@@ -192,7 +194,8 @@ impl Sample {
         }
 
         let mut prices = Map::new();
-        // List each price that differs. A model without a known price needs at least the input price.
+        // List each price that differs. With `inherit`, the other prices stay as they are. A model without a known
+        // price has nothing to inherit, and needs at least the input price.
         for BilledPrice { index, price } in differing {
             prices.insert(FIELDS[*index].to_owned(), json!(format_dollars(*price)));
         }

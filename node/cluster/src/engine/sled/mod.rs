@@ -126,6 +126,8 @@ impl LogEngine for SledEngine {
 
     fn put(&mut self, slot: Slot, value: &[u8]) -> io::Result<()> {
         self.guarded(|engine| {
+            // Each slot is stored with the number of votes saved so far. On open, that number is read from the vote
+            // slot.
             let mut votes = engine.summary.votes;
             if slot == Slot::Vote {
                 votes += 1;
@@ -140,6 +142,7 @@ impl LogEngine for SledEngine {
 
     fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>> {
         self.check_failure()?;
+        // Return the value without the vote count that `put` has stored with it.
         Ok(open::read_slot(&self.db, slot)?.map(|(_, value)| value))
     }
 
@@ -224,6 +227,7 @@ impl SledEngine {
         if tip > stored { Some(tip) } else { None }
     }
 
+    /// Stores the entries in one atomic batch. Each entry is split into parts, which have their own keys.
     fn insert(&mut self, entries: &[Record]) -> io::Result<()> {
         let mut batch = Batch::default();
         let mut summary = self.summary;
@@ -243,6 +247,7 @@ impl SledEngine {
 
     /// Removes all entries after `last`, or all entries if it is `None`.
     fn remove_suffix(&mut self, last: Option<u64>) -> io::Result<()> {
+        // Here and in `remove_prefix`, `end` is inclusive: it is the index of the last stored entry.
         let Some((first, mut end)) = self.summary.range else { return Ok(()) };
         if last.is_some_and(|last| last >= end) {
             return Ok(());
@@ -349,6 +354,7 @@ impl SledEngine {
         Ok(())
     }
 
+    /// Writes `progress` to the marker on this thread, after any background write has finished.
     fn update_marker(&mut self, progress: LogProgress) -> io::Result<()> {
         self.finish_marking()?;
         if progress != self.marked {

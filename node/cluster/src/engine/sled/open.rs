@@ -203,13 +203,14 @@ fn open_store(store: &Path) -> io::Result<Db> {
 
 /// Reads and verifies the whole store.
 fn verify(db: &Db) -> io::Result<StoreSummary> {
+    // A key that cannot be parsed means corruption. The parsed keys themselves are not needed.
     for key in db.iter().keys() {
         frame::Key::parse(&key.map_err(from_sled_error)?).map_err(corruption_error)?;
     }
     let anchor = db.get(frame::ANCHOR).map_err(from_sled_error)?;
     let anchor = anchor.map(|bytes| frame::parse_anchor(&bytes).map_err(corruption_error)).transpose()?;
     let mut summary = StoreSummary { anchor, ..StoreSummary::default() };
-    // Every slot is read in order to verify its checksum.
+    // Reading a slot verifies its checksum, so all are read. Only the vote slot has the current number of votes.
     for slot in Slot::ALL {
         let votes = read_slot(db, slot)?.map_or(0, |(votes, _)| votes);
         if slot == Slot::Vote {

@@ -1,4 +1,7 @@
 //! Resumable snapshot downloads. After a connection failure, the download continues with the next chunk.
+//!
+//! A follower starts a download when the leader sends it an `Offer`, which says how new its snapshot must be. The
+//! source responds with a header, the chunks, and a trailer (`Message::End`) with the checksum.
 
 use std::future::ready;
 use std::time::Duration;
@@ -91,6 +94,7 @@ impl Download {
             let partial = match (message, self.partial.take()) {
                 // A resumed stream repeats the header.
                 (Message::Header(_), Some(partial)) if self.request.parts > 0 => partial,
+                // A header before any chunk starts the file anew. It may describe a newer snapshot than requested.
                 (Message::Header(header), _) => {
                     self.request.of.meta = header.meta;
                     let snapshots = snapshots.clone();
@@ -155,7 +159,8 @@ fn remaining_chunks(
 ) -> Result<Messages, Refusal> {
     let file = snapshots.snapshot(position_of(&meta)).map_err(Refusal::failed)?;
     let header = chunks::encode_header(&TransferHeader { vote, meta, bytes: file.length() });
-    // The slot for a read error is never inspected: the stream then ends without a trailer, which the receiver notices.
+    // `chunk_stream` stores a read error in the `SharedError`, which is not needed here: the stream then ends without a
+    // trailer, and the receiver treats that as a failure.
     let chunks = chunk_stream(file, SharedError::default()).skip(parts);
     Ok(stream::once(ready(header)).chain(chunks).map(Ok).boxed())
 }

@@ -8,6 +8,9 @@
 //!
 //! The middle column has the RPC methods. The right one has the *lanes*: separate connections to the same node, so that
 //! large messages cannot delay heartbeats and votes.
+//!
+//! openraft gives each RPC two time limits. It may cancel the RPC at `hard_ttl`, so calls use the shorter `soft_ttl` as
+//! their timeout.
 
 mod append;
 mod chunks;
@@ -162,7 +165,8 @@ impl RaftNetworkV2<Types> for RaftClient {
             // A heartbeat stream has a single message, so a unary call is cheaper.
             Lane::Heartbeat => stream_append_sequential(self, input, option),
             Lane::Log | Lane::Snapshot | Lane::Control | Lane::Relay(_) => {
-                // For a replication stream, openraft's time limit is one heartbeat interval.
+                // For a replication stream, `hard_ttl` is one heartbeat interval. `append::stream` waits several of
+                // these for each response.
                 let responses = append::stream(self, input, option.hard_ttl());
                 Box::pin(std::future::ready(Ok(responses)))
             }
@@ -190,6 +194,7 @@ impl RaftNetworkV2<Types> for RaftClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        // An offer only tells the follower how new its snapshot must be. The follower then downloads one itself.
         let offer = offer::Offer { vote, meta: snapshot.meta.clone() };
         let sent = async {
             match offer::send(self, &offer).await {

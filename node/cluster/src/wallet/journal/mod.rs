@@ -5,6 +5,7 @@
 //!               └─────── checkpoint ─▶ <data>/journal/<number + 1>.new, then renamed
 //! ```
 //!
+//! A record is *appended* once it is in memory, *written* once it is in the file, and *flushed* once it is on the disk.
 //! A written record survives a process crash, and a flushed record survives a power loss. Records are written in the
 //! order of their appends, so a crash loses only the newest, and nothing that depends on them has happened.
 //!
@@ -45,7 +46,7 @@ const SLOW_FLUSH: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Journal {
     directory: PathBuf,
-    /// Runs the writes that a worker must not wait for.
+    /// The runtime on whose blocking threads `PendingWrite` writes if the disk might block a worker.
     runtime: Handle,
     /// Flushes take this lock for reading, and a checkpoint for writing. Otherwise a flush could make records durable
     /// in the old file just as a checkpoint replaces it with a file in which they are not durable yet.
@@ -89,7 +90,7 @@ pub(super) struct Log {
     flush_started: [Option<Instant>; 2],
     /// Whether the last flush took longer than [`SLOW_FLUSH`].
     was_slow: bool,
-    /// The tasks that wait for a write in the background.
+    /// The tasks that wait for a background write. `PendingWrite` adds them and schedules that write.
     waiters: Vec<Waker>,
     /// Whether a background write is waiting to start.
     is_write_scheduled: bool,
@@ -112,7 +113,8 @@ impl Journal {
         let mut writer = Writer::begin(number, &mut bytes);
         writer.append(&Record::Opened(opened), &mut bytes).map_err(io::Error::other)?;
         state.apply(Record::Opened(opened)).map_err(order_error)?;
-        // Write the file under a temporary name, and then rename it. There are no further frames to add.
+        // `Draft::create` writes the file under a temporary name. `publish` appends further frames, here none, and
+        // renames it.
         let file = Draft::create(directory, number, &bytes)?.publish(&[])?;
         file::sync_directory(directory)?;
 
@@ -272,7 +274,7 @@ impl Journal {
         self.lock().appended
     }
 
-    /// Whether nothing is written after a disk error. Costs one atomic load.
+    /// Whether an error has stopped all writes until the next checkpoint. Costs one atomic load.
     pub(super) fn is_broken(&self) -> bool {
         self.is_broken.load(Ordering::Acquire)
     }
@@ -282,6 +284,7 @@ impl Journal {
         lock(&self.failure).clone()
     }
 
+    /// Marks the journal as broken.
     fn set_failure(&self, error: &io::Error) {
         if !self.is_broken.swap(true, Ordering::AcqRel) {
             tracing::error!("the journal in {} failed: {error}; refusing requests", self.directory.display());
@@ -289,6 +292,7 @@ impl Journal {
         *lock(&self.failure) = Some(error.to_string());
     }
 
+    /// Marks the journal as usable again. The `checkpoint` module calls this after it has replaced the file.
     fn clear_failure(&self) {
         if self.is_broken.swap(false, Ordering::AcqRel) {
             tracing::info!("the journal in {} is writable again", self.directory.display());
