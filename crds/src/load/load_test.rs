@@ -41,6 +41,13 @@ fn errors_include_the_line_number() {
 }
 
 #[test]
+fn aliases_of_a_scalar_count_as_nodes() {
+    let list = |alias| vec![alias; 800].join(", ");
+    let bomb = format!("{MAP}a: &a x\nb: &b [{}]\nc: [{}]\n", list("*a"), list("*b"));
+    assert!(problems(&bomb)[0].contains("at most 500000 nodes"));
+}
+
+#[test]
 fn aliases_are_bounded() {
     let mut bomb =
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\na: &a [x, x, x, x, x, x, x, x, x, x]\n"

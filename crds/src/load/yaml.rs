@@ -128,8 +128,9 @@ impl Reader<'_> {
             | Event::DocumentStart(_)
             | Event::DocumentEnd => Ok(()),
             Event::Scalar(text, style, anchor, tag) => {
+                let nodes_before = self.nodes;
                 let tree = self.scalar(&text, style, tag.as_deref(), line)?;
-                self.complete(tree, anchor, line, self.nodes)
+                self.complete(tree, anchor, line, nodes_before)
             }
             Event::Alias(anchor) => {
                 let Some((tree, size)) = self.anchors.get(&anchor).cloned() else {
