@@ -30,7 +30,10 @@ struct Key {
 
 #[derive(Debug)]
 enum PublicKey {
-    Rsa { n: Vec<u8>, e: Vec<u8> },
+    Rsa {
+        n: Vec<u8>,
+        e: Vec<u8>,
+    },
     /// An uncompressed point on the curve, as for `P384`.
     P256(Vec<u8>),
     P384(Vec<u8>),

@@ -36,7 +36,7 @@ struct Slot {
     state: Mutex<State>,
     /// Held by a caller that waits for a fetch, so that concurrent callers share it. A background refresh does not hold
     /// it.
-    fetching: tokio::sync::Mutex<()>,
+    fetching: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
@@ -156,11 +156,16 @@ impl Slot {
         {
             let mut state = self.state();
             if state.set.is_some() && freshness == Freshness::Cached {
-                if state.is_due(freshness) {
+                if state.is_due(freshness)
+                    && let Ok(fetch_guard) = Arc::clone(&self.fetching).try_lock_owned()
+                {
                     state.attempted_at = Some(Instant::now());
                     let slot = Arc::clone(self);
                     let jwks = jwks.clone();
-                    tokio::spawn(async move { slot.fetch(&jwks).await });
+                    tokio::spawn(async move {
+                        slot.fetch(&jwks).await;
+                        drop(fetch_guard);
+                    });
                 }
                 return; // A stale set serves in the meantime.
             }
@@ -248,21 +253,39 @@ mod tests {
 
     use super::*;
 
+    async fn start_issuer() -> (TcpListener, Jwks) {
+        let issuer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let uri = format!("http://{}/keys", issuer.local_addr().unwrap());
+        (issuer, Jwks::Remote { uri })
+    }
+
+    async fn respond_once(issuer: &TcpListener) {
+        let (mut connection, _) = issuer.accept().await.unwrap();
+        assert!(connection.read(&mut [0; 1024]).await.unwrap() > 0);
+        let response = "HTTP/1.1 200 OK\r\ncontent-length: 11\r\n\r\n{\"keys\":[]}";
+        connection.write_all(response.as_bytes()).await.unwrap();
+    }
+
     #[tokio::test]
     async fn a_caller_waits_for_the_first_fetch_of_another() {
-        let issuer = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let jwks = Jwks::Remote { uri: format!("http://{}/keys", issuer.local_addr().unwrap()) };
-        let respond_once = async {
-            let (mut connection, _) = issuer.accept().await.unwrap();
-            assert!(connection.read(&mut [0; 1024]).await.unwrap() > 0);
-            let response = "HTTP/1.1 200 OK\r\ncontent-length: 11\r\n\r\n{\"keys\":[]}";
-            connection.write_all(response.as_bytes()).await.unwrap();
-        };
+        let (issuer, jwks) = start_issuer().await;
         let cache = KeySetCache::default();
         let get = || cache.get(&jwks, Freshness::Cached);
 
-        let (first, second, ()) = tokio::join!(get(), get(), respond_once);
+        let (first, second, ()) = tokio::join!(get(), get(), respond_once(&issuer));
         assert!(first.is_ok());
         assert!(second.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_caller_that_lacks_a_key_waits_for_the_background_fetch() {
+        let (issuer, jwks) = start_issuer().await;
+        let cache = KeySetCache::default();
+        // A set without a time of fetching is stale.
+        cache.slot(&jwks).state().set = Some(Arc::new(KeySet::parse(br#"{"keys":[]}"#).unwrap()));
+        let stale = cache.get(&jwks, Freshness::Cached).await.unwrap();
+
+        let (fresh, ()) = tokio::join!(cache.get(&jwks, Freshness::Refetch), respond_once(&issuer));
+        assert!(!Arc::ptr_eq(&stale, &fresh.unwrap()));
     }
 }
