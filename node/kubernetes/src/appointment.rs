@@ -33,9 +33,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Appointment {
     /// Before data format 5, the leader mirrors its API server as the only cluster.
-    Leader {
-        term: u64,
-    },
+    Leader { term: u64 },
     Watcher {
         cluster: ClusterNumber,
         /// Increases with each new watcher, so that a node that is appointed again has a new appointment.
