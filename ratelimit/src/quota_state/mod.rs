@@ -25,6 +25,7 @@ mod adjust;
 mod batch;
 mod bucket;
 mod check;
+mod close;
 pub mod command;
 mod debt;
 mod define;
@@ -146,6 +147,22 @@ pub(crate) struct BudgetEntry {
     /// The rules of the buckets that have an override (see `overridden`). Stored in a snapshot section of their own.
     #[serde(skip)]
     pub(crate) overridden: BTreeMap<Key, Budget>,
+}
+
+impl BudgetEntry {
+    const fn new(budget: Budget) -> Self {
+        Self {
+            budget,
+            deleted: false,
+            open_buckets: 0,
+            lowered: false,
+            overran: false,
+            closed: BTreeMap::new(),
+            earlier: ClosedWindow::EMPTY,
+            ceded: 0,
+            overridden: BTreeMap::new(),
+        }
+    }
 }
 
 /// The totals of a window's closed buckets.

@@ -1,5 +1,7 @@
 //! Time-driven maintenance: closes windows, marks unresponsive sessions as fenced, carries debts forward and rolls up
 //! old rows. It never frees an amount that a node may have spent.
+//!
+//! A *check* is a scheduled visit to one bucket, which closes the bucket if it is over.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -28,6 +30,27 @@ impl QuotaState {
         }
         self.rows.roll_up(self.now.day(), Retention::default());
         Outcome::Done
+    }
+
+    /// Schedules the bucket's next check for `at`.
+    pub(super) fn schedule_check(&mut self, slot: u32, at: Timestamp) {
+        self.cancel_check(slot);
+        self.buckets[slot].due = at;
+        if at < Timestamp::NEVER {
+            self.due.entry(at).or_default().insert(slot);
+        }
+    }
+
+    /// Cancels a bucket's check. Keeps `due` consistent with `Bucket::due`, from which it is rebuilt on restore. A
+    /// bucket is listed at most once.
+    pub(super) fn cancel_check(&mut self, slot: u32) {
+        let at = std::mem::replace(&mut self.buckets[slot].due, Timestamp::NEVER);
+        if let Some(slots) = self.due.get_mut(&at) {
+            slots.remove(&slot);
+            if slots.is_empty() {
+                self.due.remove(&at);
+            }
+        }
     }
 
     /// Returns the indexes of the buckets that are due for a check, and takes them off the schedule. `close_or_wait`
