@@ -35,6 +35,12 @@ impl Timestamp {
         Self(self.0.saturating_add(ms))
     }
 
+    /// Subtracts `ms` milliseconds, saturating at 0.
+    #[must_use]
+    pub const fn minus(self, ms: u64) -> Self {
+        Self(self.0.saturating_sub(ms))
+    }
+
     /// Milliseconds since `earlier`, or 0 if that is later.
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)

@@ -365,6 +365,8 @@ fn budget_name(command: &Command) -> Option<&str> {
         | Command::Batches(_)
         | Command::CloseSession { .. }
         | Command::ForgetNode { .. }
+        | Command::WriteOff { .. }
+        | Command::ReturnForfeits { .. }
         | Command::Adjust(_)
         | Command::Job(_)
         | Command::Region(_)

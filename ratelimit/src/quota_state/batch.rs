@@ -27,6 +27,7 @@ impl QuotaState {
         batch: &Batch,
         notifications: &mut Vec<LeaseNotification>,
     ) -> BatchResponse {
+        self.restore_session(batch.session);
         let respond = |verdict, items| BatchResponse {
             session: batch.session,
             sequence: batch.sequence,

@@ -47,6 +47,7 @@ impl QuotaState {
         }
         self.regions.forget_lease(lease.session, lease_slot);
         self.shares.forget_lease(lease_slot);
+        self.forfeits.forget_lease(lease.session, lease_slot);
         self.forget_lease_demand(lease.session, lease_slot);
         self.unlink_from_bucket(lease_slot, &lease);
         self.close_if_over(lease.bucket);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::jobs::JobCommand;
 use super::regions::RegionCommand;
 use super::rows::{Change, Row, RowKey};
-use crate::budget::{BucketName, Budget};
+use crate::budget::{BucketName, Budget, BudgetId};
 use crate::overrides::Definition;
 use crate::time::Timestamp;
 use crate::unit::Amount;
@@ -80,6 +80,17 @@ pub enum Command {
     Job(Box<JobCommand>),
     /// Like `SetBudget`, but also replaces the budget's overrides. Since data format 7.
     Define(Box<Definition>),
+    /// Forfeits the leases of a node that has been absent for long. Unlike `ForgetNode`, this is undone if the node
+    /// returns. Since data format 9.
+    WriteOff {
+        /// The node.
+        node: NodeId,
+    },
+    /// Stops counting forfeited amounts as spent, at an operator's request. Since data format 9.
+    ReturnForfeits {
+        /// The budget, or `None` for all budgets.
+        budget: Option<BudgetId>,
+    },
 }
 
 /// One report from a session. A batch is applied once; repeating its sequence number returns the same response.

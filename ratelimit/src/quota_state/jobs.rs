@@ -301,7 +301,7 @@ impl QuotaState {
             }
         };
         let Some(slot) = slot else { return };
-        let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
+        let forfeited = self.forfeited_in(slot);
         self.buckets[slot].spent -= unused.min(self.buckets[slot].spent - forfeited);
         self.send_availability(slot);
         self.notify_all_denied(slot, notifications);

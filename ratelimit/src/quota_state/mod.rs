@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  Command ─▶ apply ─▶ batch ─▶ item: apply totals, then grant ─▶ BatchResponse
-//!                 ├──▶ define · adjust · session · regions · jobs
+//!                 ├──▶ define · adjust · session · forfeits · regions · jobs
 //!                 └──▶ tick: close windows, fence unresponsive sessions, roll up rows
 //! ```
 //!
@@ -29,6 +29,7 @@ mod close;
 pub mod command;
 mod debt;
 mod define;
+mod forfeits;
 mod grant;
 mod index;
 pub mod jobs;
@@ -54,6 +55,7 @@ use serde::{Deserialize, Serialize};
 
 use self::bucket::Bucket;
 use self::command::{Adjustment, Batch, Command, NodeId, SessionId};
+use self::forfeits::Forfeits;
 use self::index::Index;
 use self::jobs::Jobs;
 use self::lease::Lease;
@@ -87,6 +89,8 @@ pub struct QuotaState {
     leases: Slab<Lease>,
     /// By bucket, the part of `spent` that closed sessions forfeited.
     forfeited: BTreeMap<u32, Amount>,
+    /// What is needed to undo forfeits.
+    forfeits: Forfeits,
     /// By bucket, the spend beyond leases. It is a debt to the extent that the bucket cannot pay for it. See `debt`.
     overruns: BTreeMap<u32, Amount>,
     /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
@@ -215,6 +219,8 @@ impl QuotaState {
             Command::OpenSession { node, incarnation } => self.open_session(*node, *incarnation),
             Command::CloseSession { session } => self.close_session(*session),
             Command::ForgetNode { node } => self.forget_node(*node),
+            Command::WriteOff { node } => self.write_off(*node),
+            Command::ReturnForfeits { budget } => self.return_forfeits(*budget, &mut notifications),
             Command::Adjust(entry) => self.adjust(entry, &mut notifications),
             Command::Tick => self.tick(&mut notifications),
             Command::Region(command) => self.region_command(command, &mut notifications),
@@ -249,6 +255,7 @@ impl QuotaState {
         self.sessions.clear();
         self.session_leases.clear();
         self.incarnations.clear();
+        self.forfeits = Forfeits::default();
     }
 
     fn apply_batches(&mut self, batches: &[Batch], notifications: &mut Vec<LeaseNotification>) -> Outcome {
@@ -274,6 +281,8 @@ impl QuotaState {
 mod debts_test;
 #[cfg(test)]
 mod edges_test;
+#[cfg(test)]
+mod forfeits_test;
 #[cfg(test)]
 mod idle_test;
 #[cfg(test)]

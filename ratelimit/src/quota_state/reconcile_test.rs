@@ -24,6 +24,8 @@ impl Harness {
             | Command::OpenSession { .. }
             | Command::CloseSession { .. }
             | Command::ForgetNode { .. }
+            | Command::WriteOff { .. }
+            | Command::ReturnForfeits { .. }
             | Command::Adjust(_)
             | Command::Job(_)
             | Command::Define(_)

@@ -88,6 +88,9 @@ impl QuotaState {
     /// Opens a session, or returns the one that this incarnation already has. The outcome also lists the node's earlier
     /// sessions that are still open, so that it can settle them from its journal.
     pub(super) fn open_session(&mut self, node: NodeId, incarnation: u64) -> Outcome {
+        for session in self.sessions_of(node) {
+            self.restore_session(session);
+        }
         let live = self.sessions.iter().find(|(_, session)| session.is_live_for(node, incarnation));
         if let Some((&session, _)) = live {
             return Outcome::SessionOpened { session, earlier: self.unfinished(node, session) };
@@ -115,13 +118,13 @@ impl QuotaState {
     }
 
     /// Whether there is room and an unused ID for another session. If the table is full, this first evicts the oldest
-    /// session of a forgotten node.
+    /// session of a forgotten node, or else of one that was written off.
     pub(super) fn ensure_session_capacity(&mut self) -> bool {
         if self.sessions.len() >= MAX_SESSIONS {
             // Sessions are ordered by ID, so the first match is the oldest.
             let oldest = self.sessions.iter().find(|(_, session)| session.status == SessionStatus::Forgotten);
-            if let Some(oldest) = oldest.map(|(id, _)| *id) {
-                self.sessions.remove(&oldest);
+            if let Some(oldest) = oldest.map(|(id, _)| *id).or_else(|| self.forfeits.oldest_session()) {
+                self.close_session(oldest);
             }
         }
         self.sessions.len() < MAX_SESSIONS && self.next_session < u32::MAX
@@ -205,6 +208,7 @@ impl QuotaState {
             self.forfeit(slot);
         }
         self.session_leases.remove(&session);
+        self.forfeits.forget_session(session);
     }
 
     /// Forfeits the leases of all of a node's sessions. The sessions are kept, so that the node's next process, if
@@ -213,16 +217,24 @@ impl QuotaState {
         if !self.incarnations.contains_key(&node) {
             return Outcome::Rejected(Rejected::UnknownNode);
         }
-        let of_node = self.sessions.iter().filter(|(_, session)| session.node == node);
-        let sessions: Vec<SessionId> = of_node.map(|(id, _)| *id).collect();
-        for id in sessions {
-            self.forfeit_all(id);
-            if let Some(session) = self.sessions.get_mut(&id) {
-                session.status = SessionStatus::Forgotten;
-                session.last_response = None;
-            }
+        for session in self.sessions_of(node) {
+            self.forget_session(session);
         }
         Outcome::Done
+    }
+
+    /// Forfeits a session's leases for good, and keeps the session for a late report of its usage.
+    pub(super) fn forget_session(&mut self, id: SessionId) {
+        self.forfeit_all(id);
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.status = SessionStatus::Forgotten;
+            session.last_response = None;
+        }
+    }
+
+    pub(super) fn sessions_of(&self, node: NodeId) -> Vec<SessionId> {
+        let of_node = self.sessions.iter().filter(|(_, session)| session.node == node);
+        of_node.map(|(id, _)| *id).collect()
     }
 
     /// Forfeits a fenced node's leases on rolling buckets that refill quickly.

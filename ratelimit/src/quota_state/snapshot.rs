@@ -48,6 +48,8 @@ const OVERRIDES: u8 = 18;
 const EXEMPTIONS: u8 = 19;
 /// Since data format 8. The rows have the sections from 20 to 23.
 const EXCESS: u8 = 24;
+/// Since data format 9.
+const FORFEITS: u8 = 25;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The quota state's scalar fields.
@@ -83,7 +85,7 @@ impl QuotaStateRestorer {
     /// Restores a chunk of one of the quota state's sections.
     pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         // These sections are single values. Their bytes are collected here and decoded in `finish`.
-        if (REGIONS..=EXEMPTIONS).contains(&chunk.section) || chunk.section == EXCESS {
+        if (REGIONS..=EXEMPTIONS).contains(&chunk.section) || (EXCESS..=FORFEITS).contains(&chunk.section) {
             let encoded = self.values.entry(chunk.section).or_default();
             encoded.extend(chunk.items::<Vec<u8>>()?.concat());
             return Ok(());
@@ -102,6 +104,7 @@ impl QuotaStateRestorer {
         quota_state.jobs = read_value(&values, JOBS)?;
         quota_state.exemptions = read_value(&values, EXEMPTIONS)?;
         quota_state.excess = read_value(&values, EXCESS)?;
+        quota_state.forfeits = read_value(&values, FORFEITS)?;
         for (id, overrides) in read_value::<BTreeMap<BudgetId, Overrides>>(&values, OVERRIDES)? {
             let Some(entry) = quota_state.budgets.get_mut(&id) else {
                 return Err(Violation(format!("overrides of missing {id:?}")));
@@ -132,6 +135,7 @@ impl QuotaState {
             buckets,
             leases,
             forfeited,
+            forfeits,
             overruns,
             excess,
             resizing: _,
@@ -176,6 +180,7 @@ impl QuotaState {
         write_value(out, OVERRIDES, &overrides)?;
         write_value(out, EXEMPTIONS, exemptions)?;
         write_value(out, EXCESS, excess)?;
+        write_value(out, FORFEITS, forfeits)?;
         rows.write(out)
     }
 

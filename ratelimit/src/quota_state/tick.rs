@@ -22,6 +22,7 @@ impl QuotaState {
         // A session that has stopped responding is fenced: requests no longer wait for its leases.
         self.fence_silent();
         self.expire_lost_groups();
+        self.expire_forfeits();
         self.jobs.expire(self.now);
         // The buckets that open jobs have reserved from. `close_if_idle` computes the set when it first needs it.
         let with_jobs = OnceCell::new();

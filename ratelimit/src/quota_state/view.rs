@@ -171,7 +171,7 @@ impl QuotaState {
             limit: BucketLimit::of(rule),
             allowed: bucket.allowed(rule),
             spent: bucket.spent,
-            forfeited: self.forfeited.get(&slot).copied().unwrap_or_default(),
+            forfeited: self.forfeited_in(slot),
             outstanding: Amount::try_from(i128::from(bucket.outstanding) - in_groups).unwrap_or(0),
             free: bucket.free(rule) + in_groups,
             adjusted: bucket.adjusted,

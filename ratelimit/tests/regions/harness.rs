@@ -146,7 +146,13 @@ impl Harness {
     }
 
     pub(crate) fn deliver_report(&mut self, group: SessionId) {
-        self.report(group).map(|report| self.apply(GLOBAL, report));
+        let Some(command) = self.report(group) else { return };
+        if let RegionCommand::Report { report, .. } = &command
+            && let Some(before) = self.quota_states[&group].command_before_report(group, report.sequence)
+        {
+            self.apply(GLOBAL, before);
+        }
+        self.apply(GLOBAL, command);
     }
 
     pub(crate) fn deliver_notices(&mut self, group: SessionId) {

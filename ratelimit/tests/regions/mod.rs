@@ -1,5 +1,6 @@
 //! The guarantees of regional groups and reserves, case by case. `seeded` checks them under random faults.
 
+mod forfeits;
 mod harness;
 mod jobs;
 mod overrides;

@@ -84,7 +84,9 @@ async fn relay_reports(local_group: &LocalGroup) {
         // Hold back the first report until the group has all its voters. The global quota state answers that report
         // with the group's advances, which must never be stored on only one node. Later reports are always due.
         let is_due = sequence > 1 || voters.len() >= VOTERS;
-        let mut commands = vec![RegionCommand::Report { group: *id, voters, report }.into()];
+        let before = consensus.replica.with_state(|state| state.quota().command_before_report(*id, sequence));
+        let mut commands: Vec<Command> = before.into_iter().map(Command::from).collect();
+        commands.push(RegionCommand::Report { group: *id, voters, report }.into());
 
         // If this is the group's final report, `final_sessions` has the sequence number of each node session's last
         // batch.

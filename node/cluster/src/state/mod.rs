@@ -172,6 +172,13 @@ impl State {
         {
             return needs("a data format with overrides");
         }
+        // The log of a regional group keeps the format with which it began. Its leader checks the cluster's format.
+        let is_global = self.quota.group_state().is_none();
+        let undoes_forfeits =
+            |command| matches!(command, &Command::WriteOff { .. } | &Command::ReturnForfeits { .. });
+        if is_global && !self.has_format(quota::FORFEITS_FORMAT) && commands.iter().any(undoes_forfeits) {
+            return needs("a data format that can undo forfeits");
+        }
         Ok(())
     }
 
@@ -198,7 +205,7 @@ impl State {
     }
 
     /// Whether the cluster exists and uses the data format `format` or a newer one.
-    fn has_format(&self, format: u32) -> bool {
+    pub fn has_format(&self, format: u32) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.format >= format)
     }
 

@@ -28,6 +28,8 @@ pub const SESSIONS_FORMAT: u32 = 8;
 pub const LARGE_LIMITS_FORMAT: u32 = 8;
 /// The first data format that records a job's refund to a reopened bucket.
 pub const LATE_REFUNDS_FORMAT: u32 = 9;
+/// The first data format that can undo forfeits.
+pub const FORFEITS_FORMAT: u32 = 9;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(
@@ -80,6 +82,8 @@ fn check_against_registry(command: &Command, nodes: &Nodes) -> Option<Rejected> 
         | Command::ExtendCalendar { .. }
         | Command::Batches(_)
         | Command::CloseSession { .. }
+        | Command::WriteOff { .. }
+        | Command::ReturnForfeits { .. }
         | Command::Adjust(_)
         | Command::Job(_)
         | Command::Define(_)

@@ -15,6 +15,7 @@ use super::Rules;
 use crate::budget::{BucketName, Budget, BudgetId};
 use crate::overrides::Definition;
 use crate::quota_state::command::{Command, NodeId, SessionId};
+use crate::quota_state::forfeits::Forfeit;
 use crate::quota_state::rows::{Row, RowKey};
 use crate::quota_state::shares::{Share, ShareDemand};
 use crate::time::{Span, Timestamp};
@@ -92,6 +93,25 @@ pub enum RegionCommand {
         /// The rows.
         rows: Vec<(RowKey, Row)>,
     },
+    /// Undoes forfeits that a group has reported, because their node has returned. Since data format 9.
+    RestoreForfeits {
+        /// The group.
+        group: SessionId,
+        /// The sequence number of the report that follows in the same log entry. The command has an effect only if that
+        /// report is the next one.
+        report: u64,
+        /// The forfeits.
+        forfeits: Vec<RestoredForfeit>,
+    },
+}
+
+/// A forfeit in one bucket that a group has undone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredForfeit {
+    pub(super) bucket: BucketName,
+    /// The start of the bucket's window.
+    pub(super) start: Timestamp,
+    pub(super) forfeit: Forfeit,
 }
 
 /// A group's changes since its last report.

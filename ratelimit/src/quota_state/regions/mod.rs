@@ -41,11 +41,12 @@ use serde::{Deserialize, Serialize};
 
 pub use self::ended::EndedGroup;
 pub use self::group_state::GroupState;
+pub(super) use self::group_state::UnconfirmedRestore;
 pub(super) use self::lender::{Exemptions, GroupDemand};
 pub use self::lender::{Group, Phase};
 pub use self::lifecycle::{NodeFacts, NodeState, VOTERS};
 pub(super) use self::messages::Urgency;
-pub use self::messages::{Notice, Notices, RegionCommand, RegionReserves, Report};
+pub use self::messages::{Notice, Notices, RegionCommand, RegionReserves, Report, RestoredForfeit};
 pub use self::rules::{GRANT_PERMIT_MS, Rules};
 pub use self::withheld::MAX_REGIONS;
 use super::QuotaState;
@@ -108,6 +109,9 @@ impl QuotaState {
             RegionCommand::ListSessions { group, by, sessions } => self.list_sessions(*group, *by, sessions),
             RegionCommand::RecoverRows { group, source, part, rows } => {
                 self.recover_rows(*group, (*source, *part), rows)
+            }
+            RegionCommand::RestoreForfeits { group, report, forfeits } => {
+                self.restore_group_forfeits(*group, *report, forfeits)
             }
         };
         result.map_or_else(Outcome::Rejected, |()| Outcome::Done)

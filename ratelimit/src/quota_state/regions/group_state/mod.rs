@@ -13,11 +13,13 @@
 mod notices;
 mod refuse;
 mod report;
+mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub(in crate::quota_state) use self::restore::UnconfirmedRestore;
 use super::messages::{Advance, Availability, Report, Urgency};
 use super::{DISCONNECTED_AFTER_MS, SKEW_MS};
 use crate::budget::BudgetId;

@@ -76,7 +76,7 @@ impl QuotaState {
         // The amount by which the bucket is overdrawn, or 0.
         let deficit = Amount::try_from(-self.free(slot)).unwrap_or(0);
         // The part of the spend that is the balance of lost nodes' leases.
-        let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
+        let forfeited = self.forfeited_in(slot);
         let bucket = &self.buckets[slot];
         let window = bucket.window;
         let total_spent = bucket.spent;

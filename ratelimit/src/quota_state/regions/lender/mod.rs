@@ -20,6 +20,7 @@ use self::advances::AdvanceState;
 pub(in crate::quota_state) use self::demand::GroupDemand;
 pub(in crate::quota_state) use self::exemptions::Exemptions;
 use self::reports::GroupLease;
+use super::messages::RestoredForfeit;
 use super::messages::{Notice, NoticeKind, Notices};
 use super::{MAX_REGIONS, SKEW_MS};
 use crate::budget::BudgetId;
@@ -208,6 +209,25 @@ impl QuotaState {
         let leased = self.buckets.iter().filter(|(_, bucket)| bucket.leases > 0).map(|(slot, _)| slot);
         for slot in leased.collect::<Vec<_>>() {
             self.notify_denied(slot, notifications);
+        }
+        Ok(())
+    }
+
+    /// Moves forfeits back into a group's leases, unless the report that they accompany was applied already.
+    pub(super) fn restore_group_forfeits(
+        &mut self,
+        id: SessionId,
+        report: u64,
+        forfeits: &[RestoredForfeit],
+    ) -> Result<(), Rejected> {
+        if report != self.live_group(id)?.reports + 1 {
+            return Ok(());
+        }
+        for restored in forfeits {
+            let bucket = self.find(&restored.bucket, restored.start);
+            if let Some(lease) = bucket.and_then(|slot| self.lease_of(id, slot)) {
+                self.restore_lease(lease, restored.forfeit);
+            }
         }
         Ok(())
     }
