@@ -273,14 +273,7 @@ impl Calendars {
     fn complete(&mut self, budget: &Budget) -> Option<Budget> {
         let mut budget = budget.clone();
         if let Window::Fixed(Fixed { every, zone, boundaries }) = &mut budget.window {
-            // The number of future boundaries to store. A budget gets more a week before they run out, so each count
-            // covers well over a week: for example, 400 hours or 64 days. For seconds and minutes, `upcoming` ignores
-            // the count and returns none, because those windows are computed directly.
-            let count = match every {
-                Period::Second | Period::Minute | Period::Hour => 400,
-                Period::Day => 64,
-                Period::Week | Period::Month | Period::Year => 14,
-            };
+            let count = every.stored_boundaries();
             let known = self.known.entry((*every, zone.clone()));
             *boundaries =
                 known.or_insert_with(|| window::upcoming(*every, zone, self.now, count).ok()).clone()?;
@@ -367,6 +360,7 @@ fn budget_name(command: &Command) -> Option<&str> {
         | Command::ForgetNode { .. }
         | Command::WriteOff { .. }
         | Command::ReturnForfeits { .. }
+        | Command::Rewind { .. }
         | Command::Adjust(_)
         | Command::Job(_)
         | Command::Region(_)

@@ -147,6 +147,7 @@ impl QuotaState {
             adjusted: bucket.adjusted,
         };
         entry.add_closed(&totals);
+        self.timeline.record_closed(bucket.name(), totals);
         if debt > 0 {
             self.carry_debt(&bucket.name(), debt);
         }

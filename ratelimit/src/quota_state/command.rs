@@ -13,6 +13,7 @@ use crate::budget::{BucketName, Budget, BudgetId};
 use crate::overrides::Definition;
 use crate::time::Timestamp;
 use crate::unit::Amount;
+use crate::window::Fixed;
 
 /// A node's ID in the cluster. IDs are never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -90,6 +91,11 @@ pub enum Command {
     ReturnForfeits {
         /// The budget, or `None` for all budgets.
         budget: Option<BudgetId>,
+    },
+    /// Sets cluster time back to this command's stamp, at an operator's request. Since data format 9.
+    Rewind {
+        /// The window boundaries at that time, for each period and time zone that budgets use.
+        calendars: Vec<Fixed>,
     },
 }
 

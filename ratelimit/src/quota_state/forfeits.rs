@@ -69,6 +69,16 @@ impl Forfeits {
     pub(super) fn oldest_session(&self) -> Option<SessionId> {
         self.written_off.keys().next().copied()
     }
+
+    /// Moves all times back by `by_ms`.
+    pub(super) fn rewind(&mut self, by_ms: u64) {
+        for write_off in self.written_off.values_mut() {
+            write_off.at = write_off.at.minus(by_ms);
+        }
+        for at in self.returned_at.values_mut() {
+            *at = at.minus(by_ms);
+        }
+    }
 }
 
 impl QuotaState {

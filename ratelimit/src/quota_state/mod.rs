@@ -41,12 +41,14 @@ mod overridden;
 mod reconcile;
 pub mod regions;
 mod resize;
+mod rewind;
 pub mod rows;
 mod session;
 mod shares;
 mod slab;
 mod snapshot;
 mod tick;
+mod timeline;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -66,8 +68,8 @@ use self::rows::{Row, RowKey, Rows};
 use self::session::Session;
 use self::shares::Shares;
 use self::slab::Slab;
+use self::timeline::Timeline;
 use crate::budget::{Budget, BudgetId, Key};
-use crate::fault::{self, PlantedFault};
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
@@ -75,12 +77,15 @@ pub use check::Violation;
 pub use resize::Resizing;
 pub use session::{FENCED_AFTER_MS, VALIDITY_MS};
 pub use snapshot::{QuotaStateRestorer, RestoreError, SECTIONS};
+pub use timeline::TimeAhead;
 pub use view::{BucketView, LeaseView};
 
 /// The replicated state of all budgets, buckets, leases, sessions and usage rows.
 #[derive(Clone, Default)]
 pub struct QuotaState {
     now: Timestamp,
+    /// What is needed to recover from a wrong clock.
+    timeline: Timeline,
     budgets: BTreeMap<BudgetId, BudgetEntry>,
     names: BTreeMap<String, BudgetId>,
     /// The highest budget ID issued so far. The next budget gets this plus 1.
@@ -95,9 +100,10 @@ pub struct QuotaState {
     overruns: BTreeMap<u32, Amount>,
     /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
     excess: BTreeMap<u32, Excess>,
-    /// This and the next field select behavior that depends on the cluster's data format.
+    /// This and the next two fields select behavior that depends on the cluster's data format.
     resizing: Resizing,
     late_refunds: jobs::LateRefunds,
+    time_ahead: TimeAhead,
     /// See `set_max_budgets`.
     max_budgets: Option<usize>,
     sessions: BTreeMap<SessionId, Session>,
@@ -199,12 +205,10 @@ impl QuotaState {
         Self { index: Index::new(seed), ..Self::default() }
     }
 
-    /// Applies one command from the log. `stamp` is the time at the leader that proposed it. Time never runs backwards:
-    /// an older stamp is treated as the previous one.
+    /// Applies one command from the log. `stamp` is the time at the leader that proposed it. An older stamp does not set
+    /// cluster time back, unless the command is `Rewind`.
     pub fn apply(&mut self, command: &Command, stamp: Timestamp) -> Applied {
-        // A planted fault is a deliberate bug, which only the simulator switches on.
-        let backwards = fault::planted(PlantedFault::TimeRunsBack);
-        self.now = if backwards { stamp } else { self.now.max(stamp) };
+        self.advance_time(command, stamp);
         // Whether a regional group counts as disconnected depends on the time, which has just advanced.
         self.detect_disconnected();
         let mut notifications = Vec::new();
@@ -221,6 +225,7 @@ impl QuotaState {
             Command::ForgetNode { node } => self.forget_node(*node),
             Command::WriteOff { node } => self.write_off(*node),
             Command::ReturnForfeits { budget } => self.return_forfeits(*budget, &mut notifications),
+            Command::Rewind { calendars } => self.rewind(stamp, calendars),
             Command::Adjust(entry) => self.adjust(entry, &mut notifications),
             Command::Tick => self.tick(&mut notifications),
             Command::Region(command) => self.region_command(command, &mut notifications),
@@ -289,5 +294,7 @@ mod idle_test;
 mod quota_state_test;
 #[cfg(test)]
 mod reconcile_test;
+#[cfg(test)]
+mod rewind_test;
 #[cfg(test)]
 mod sessions_test;

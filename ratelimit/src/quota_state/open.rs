@@ -98,7 +98,7 @@ impl QuotaState {
     }
 
     /// Finds or opens the named bucket in `window`.
-    pub(super) fn bucket_in(&mut self, name: &BucketName, window: Span) -> Result<u32, Rejected> {
+    fn bucket_in(&mut self, name: &BucketName, window: Span) -> Result<u32, Rejected> {
         if let Some(slot) = self.find(name, window.start) {
             return Ok(slot);
         }

@@ -26,6 +26,7 @@ impl Harness {
             | Command::ForgetNode { .. }
             | Command::WriteOff { .. }
             | Command::ReturnForfeits { .. }
+            | Command::Rewind { .. }
             | Command::Adjust(_)
             | Command::Job(_)
             | Command::Define(_)

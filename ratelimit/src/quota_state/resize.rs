@@ -79,6 +79,12 @@ impl QuotaState {
 }
 
 impl Excess {
+    /// Moves its times back by `by_ms`.
+    pub(super) const fn rewind(&mut self, by_ms: u64) {
+        self.since = self.since.minus(by_ms);
+        self.until = self.until.minus(by_ms);
+    }
+
     /// The excess that is left at `now`, rounded up.
     fn amount_at(self, now: Timestamp) -> Amount {
         let remaining_ms = u128::from(self.until.since(now));

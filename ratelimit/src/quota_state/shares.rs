@@ -92,6 +92,13 @@ impl Shares {
         self.borrowed.insert(slot, share);
     }
 
+    /// Moves all times back by `by_ms`.
+    pub(super) fn rewind(&mut self, by_ms: u64) {
+        for need in self.needs.values_mut() {
+            need.since = need.since.minus(by_ms);
+        }
+    }
+
     pub(super) fn forget_lease(&mut self, lease: u32) {
         self.holders.remove(&lease);
         self.needs.remove(&lease);

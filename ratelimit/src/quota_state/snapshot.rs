@@ -50,6 +50,7 @@ const EXEMPTIONS: u8 = 19;
 const EXCESS: u8 = 24;
 /// Since data format 9.
 const FORFEITS: u8 = 25;
+const TIMELINE: u8 = 26;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The quota state's scalar fields.
@@ -85,7 +86,7 @@ impl QuotaStateRestorer {
     /// Restores a chunk of one of the quota state's sections.
     pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         // These sections are single values. Their bytes are collected here and decoded in `finish`.
-        if (REGIONS..=EXEMPTIONS).contains(&chunk.section) || (EXCESS..=FORFEITS).contains(&chunk.section) {
+        if (REGIONS..=EXEMPTIONS).contains(&chunk.section) || (EXCESS..=TIMELINE).contains(&chunk.section) {
             let encoded = self.values.entry(chunk.section).or_default();
             encoded.extend(chunk.items::<Vec<u8>>()?.concat());
             return Ok(());
@@ -105,6 +106,7 @@ impl QuotaStateRestorer {
         quota_state.exemptions = read_value(&values, EXEMPTIONS)?;
         quota_state.excess = read_value(&values, EXCESS)?;
         quota_state.forfeits = read_value(&values, FORFEITS)?;
+        quota_state.timeline = read_value(&values, TIMELINE)?;
         for (id, overrides) in read_value::<BTreeMap<BudgetId, Overrides>>(&values, OVERRIDES)? {
             let Some(entry) = quota_state.budgets.get_mut(&id) else {
                 return Err(Violation(format!("overrides of missing {id:?}")));
@@ -129,6 +131,7 @@ impl QuotaState {
         // Every field is named, so that a new one cannot be forgotten. Those with `_` are not stored in snapshots.
         let Self {
             now,
+            timeline,
             budgets,
             names: _,
             next_budget,
@@ -140,6 +143,7 @@ impl QuotaState {
             excess,
             resizing: _,
             late_refunds: _,
+            time_ahead: _,
             max_budgets: _,
             sessions,
             next_session,
@@ -181,6 +185,7 @@ impl QuotaState {
         write_value(out, EXEMPTIONS, exemptions)?;
         write_value(out, EXCESS, excess)?;
         write_value(out, FORFEITS, forfeits)?;
+        write_value(out, TIMELINE, timeline)?;
         rows.write(out)
     }
 

@@ -23,6 +23,7 @@ impl QuotaState {
         self.fence_silent();
         self.expire_lost_groups();
         self.expire_forfeits();
+        self.timeline.expire(self.now);
         self.jobs.expire(self.now);
         // The buckets that open jobs have reserved from. `close_if_idle` computes the set when it first needs it.
         let with_jobs = OnceCell::new();

@@ -133,6 +133,17 @@ impl Fixed {
 }
 
 impl Period {
+    /// The number of boundaries to store with a budget. It gets more a week before they run out, so each count covers
+    /// well over a week. Seconds and minutes need none, because their windows are computed directly.
+    pub const fn stored_boundaries(self) -> usize {
+        match self {
+            Self::Second | Self::Minute => 0,
+            Self::Hour => 400,
+            Self::Day => 64,
+            Self::Week | Self::Month | Self::Year => 14,
+        }
+    }
+
     /// The length of every window, or `None` if windows follow a list of boundaries.
     fn length_ms(self) -> Option<u64> {
         match self {

@@ -28,11 +28,11 @@ pub mod retention;
 pub mod snapshot;
 pub mod warnings;
 
-use tollgate_ratelimit::quota_state::Resizing;
 use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::jobs::LateRefunds;
 use tollgate_ratelimit::quota_state::limits::{FORMER_MAX_BUDGETS, MAX_BUDGETS};
 use tollgate_ratelimit::quota_state::outcome::LeaseNotification;
+use tollgate_ratelimit::quota_state::{Resizing, TimeAhead};
 use tollgate_ratelimit::{Command, QuotaState};
 
 use self::cluster::{Bootstrap, Cluster};
@@ -179,6 +179,10 @@ impl State {
         if is_global && !self.has_format(quota::FORFEITS_FORMAT) && commands.iter().any(undoes_forfeits) {
             return needs("a data format that can undo forfeits");
         }
+        let rewinds = |command| matches!(command, &Command::Rewind { .. });
+        if !self.has_format(quota::REWIND_FORMAT) && commands.iter().any(rewinds) {
+            return needs("a data format that can set its time back");
+        }
         Ok(())
     }
 
@@ -201,6 +205,8 @@ impl State {
         } else {
             LateRefunds::Dropped
         });
+        let can_rewind = self.has_format(quota::REWIND_FORMAT);
+        self.quota.set_time_ahead(if can_rewind { TimeAhead::Runs } else { TimeAhead::Stops });
         self.quota.set_max_budgets(if self.has_large_limits() { MAX_BUDGETS } else { FORMER_MAX_BUDGETS });
     }
 

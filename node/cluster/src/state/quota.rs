@@ -30,6 +30,8 @@ pub const LARGE_LIMITS_FORMAT: u32 = 8;
 pub const LATE_REFUNDS_FORMAT: u32 = 9;
 /// The first data format that can undo forfeits.
 pub const FORFEITS_FORMAT: u32 = 9;
+/// The first data format in which cluster time keeps running while it is ahead, and can be set back.
+pub const REWIND_FORMAT: u32 = 9;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(
@@ -84,6 +86,7 @@ fn check_against_registry(command: &Command, nodes: &Nodes) -> Option<Rejected> 
         | Command::CloseSession { .. }
         | Command::WriteOff { .. }
         | Command::ReturnForfeits { .. }
+        | Command::Rewind { .. }
         | Command::Adjust(_)
         | Command::Job(_)
         | Command::Define(_)

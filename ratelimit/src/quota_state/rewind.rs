@@ -1,0 +1,192 @@
+//! Sets cluster time back at an operator's request, after a wrong clock has moved it ahead. Since data format 9.
+//!
+//! No budget gains by this. A window that becomes current again gets back the spend that it had, and is also charged
+//! all that was spent in the windows that now lie in the future. Leases on those future windows are forfeited, because
+//! their holders would otherwise go on spending them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::command::Command;
+use super::lease::Recall;
+use super::outcome::{Outcome, Rejected};
+use super::timeline::SkippedBucket;
+use super::{ClosedWindow, QuotaState};
+use crate::budget::BucketName;
+use crate::time::Timestamp;
+use crate::unit::MAX_AMOUNT;
+use crate::window::{self, Fixed, Period, Window};
+
+/// The window boundaries for each period and time zone.
+type Calendars<'a> = BTreeMap<(Period, &'a str), &'a Fixed>;
+
+impl QuotaState {
+    /// The command that sets cluster time back to `now`. It must be proposed with that time as its stamp.
+    pub fn rewind_command(&self, now: Timestamp) -> Command {
+        let mut seen = BTreeSet::new();
+        let mut calendars = Vec::new();
+        for (_, budget) in self.budgets() {
+            if let Window::Fixed(Fixed { every, zone, .. }) = &budget.window
+                && seen.insert((*every, zone))
+                && let Ok(boundaries) = window::upcoming(*every, zone, now, every.stored_boundaries())
+            {
+                calendars.push(Fixed { every: *every, zone: zone.clone(), boundaries });
+            }
+        }
+        Command::Rewind { calendars }
+    }
+
+    /// Sets cluster time back to `to`. Does nothing if it is not ahead of that.
+    pub(super) fn rewind(&mut self, to: Timestamp, calendars: &[Fixed]) -> Outcome {
+        let by_ms = self.now.since(to);
+        if by_ms == 0 {
+            return Outcome::Done;
+        }
+        let calendars: Calendars<'_> =
+            calendars.iter().map(|fixed| ((fixed.every, fixed.zone.as_str()), fixed)).collect();
+        if let Err(rejected) = self.validate_rewind(to, &calendars) {
+            return Outcome::Rejected(rejected);
+        }
+
+        let timeline = std::mem::take(&mut self.timeline);
+        let future_buckets = self.take_future_buckets(to);
+        self.move_times_back(by_ms);
+        self.replace_calendars(&calendars);
+
+        for SkippedBucket { name, totals } in timeline.into_skipped_at(to) {
+            self.remove_from_history(&name, &totals);
+            self.charge_current_window(&name, &totals);
+        }
+        for (name, totals) in future_buckets {
+            self.charge_current_window(&name, &totals);
+        }
+        self.reschedule_checks();
+        Outcome::Done
+    }
+
+    fn validate_rewind(&self, to: Timestamp, calendars: &Calendars<'_>) -> Result<(), Rejected> {
+        // A group has its own time, and holds advances for windows that would lie in the future.
+        if !self.groups().is_empty() || self.group_state().is_some() {
+            return Err(Rejected::invalid("groups", "no regional groups"));
+        }
+        for (_, budget) in self.budgets() {
+            let Window::Fixed(fixed) = &budget.window else { continue };
+            let Some(calendar) = calendars.get(&(fixed.every, fixed.zone.as_str())) else {
+                return Err(Rejected::invalid("calendars", "one for each period and time zone"));
+            };
+            let is_valid = Window::Fixed((*calendar).clone()).check().is_ok();
+            if !is_valid || calendar.span_at(to).is_none() {
+                return Err(Rejected::invalid("calendars", "windows that contain the new time"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the buckets whose windows begin after `at`, and returns their totals.
+    fn take_future_buckets(&mut self, at: Timestamp) -> Vec<(BucketName, ClosedWindow)> {
+        let future = self.buckets.iter().filter(|(_, bucket)| bucket.window.start > at);
+        let slots: Vec<u32> = future.map(|(slot, _)| slot).collect();
+        let mut taken = Vec::new();
+        for slot in slots {
+            let leases: Vec<u32> = self.bucket_leases(&self.buckets[slot]).map(|(lease, _)| lease).collect();
+            for lease in &leases {
+                self.count_as_spent(*lease);
+            }
+
+            let forfeited = self.forfeited.remove(&slot).unwrap_or(0);
+            self.overruns.remove(&slot);
+            let bucket = &mut self.buckets[slot];
+            let spent = std::mem::take(&mut bucket.spent);
+            let adjusted = std::mem::take(&mut bucket.adjusted);
+            taken.push((
+                bucket.name(),
+                ClosedWindow { window: bucket.window, buckets: 1, spent, forfeited, adjusted },
+            ));
+
+            // The bucket now looks unused, so it closes without a trace once it has no leases.
+            for lease in leases {
+                self.end_lease(lease);
+            }
+            self.close_if_over(slot);
+        }
+        taken
+    }
+
+    /// Moves cluster time back, together with the times that are measured against it.
+    fn move_times_back(&mut self, by_ms: u64) {
+        let bucket_slots: Vec<u32> = self.buckets.iter().map(|(slot, _)| slot).collect();
+        for slot in bucket_slots {
+            if let Some(minted) = &mut self.buckets[slot].minted {
+                minted.state.upto = minted.state.upto.minus(by_ms);
+            }
+        }
+        let lease_slots: Vec<u32> = self.leases.iter().map(|(slot, _)| slot).collect();
+        for slot in lease_slots {
+            if let Recall::Requested(at) | Recall::Acknowledged(at) = &mut self.leases[slot].recall {
+                *at = at.minus(by_ms);
+            }
+        }
+        for session in self.sessions.values_mut() {
+            session.last_seen_at = session.last_seen_at.minus(by_ms);
+        }
+        for excess in self.excess.values_mut() {
+            excess.rewind(by_ms);
+        }
+        self.shares.rewind(by_ms);
+        self.forfeits.rewind(by_ms);
+        self.now = self.now.minus(by_ms);
+    }
+
+    /// Gives each budget the window boundaries for the new time, and merges the history of windows that now lie in the
+    /// future into its oldest total.
+    fn replace_calendars(&mut self, calendars: &Calendars<'_>) {
+        for entry in self.budgets.values_mut() {
+            if let Window::Fixed(fixed) = &mut entry.budget.window
+                && let Some(calendar) = calendars.get(&(fixed.every, fixed.zone.as_str()))
+            {
+                fixed.boundaries.clone_from(&calendar.boundaries);
+            }
+            for future in entry.closed.split_off(&self.now.plus(1)).into_values() {
+                entry.earlier.add(&future);
+            }
+        }
+    }
+
+    /// Takes a bucket that is being reopened out of its window's total.
+    fn remove_from_history(&mut self, name: &BucketName, totals: &ClosedWindow) {
+        let Some(entry) = self.budgets.get_mut(&name.budget) else { return };
+        let Some(closed) = entry.closed.get_mut(&totals.window.start) else { return };
+        closed.buckets = closed.buckets.saturating_sub(1);
+        closed.spent = closed.spent.saturating_sub(totals.spent);
+        closed.forfeited = closed.forfeited.saturating_sub(totals.forfeited);
+        closed.adjusted = closed.adjusted.saturating_sub(totals.adjusted);
+        if closed.buckets == 0 {
+            entry.closed.remove(&totals.window.start);
+        }
+    }
+
+    /// Adds `totals` to the named bucket in the current window. Does nothing if the budget has been deleted.
+    fn charge_current_window(&mut self, name: &BucketName, totals: &ClosedWindow) {
+        let Ok(slot) = self.current_bucket(name) else { return };
+        let max_adjusted = MAX_AMOUNT.cast_signed();
+        let bucket = &mut self.buckets[slot];
+        let spent = totals.spent.min(MAX_AMOUNT.saturating_sub(bucket.spent));
+        bucket.spent += spent;
+        bucket.adjusted = bucket.adjusted.saturating_add(totals.adjusted).clamp(-max_adjusted, max_adjusted);
+        if totals.forfeited > 0 {
+            *self.forfeited.entry(slot).or_default() += totals.forfeited.min(spent);
+        }
+        // The spend of two windows may exceed the limit. It was allowed at the time, so it is no debt.
+        if let Some(entry) = self.budgets.get_mut(&name.budget) {
+            entry.lowered = true;
+        }
+    }
+
+    /// Schedules each bucket's next check for the new time.
+    fn reschedule_checks(&mut self) {
+        let slots: Vec<u32> = self.buckets.iter().map(|(slot, _)| slot).collect();
+        for slot in slots {
+            self.schedule_check(slot, self.buckets[slot].window.end);
+            self.close_if_over(slot);
+        }
+    }
+}
