@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::lease_size::Shrinking;
 use super::sharing::Sharing;
+use super::shrink::Shrinking;
 use super::tracked::{Role, TrackedLease};
 use super::used_allowance::UsedAllowance;
 use crate::quota_state::command::LeaseId;

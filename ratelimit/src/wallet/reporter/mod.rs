@@ -6,6 +6,7 @@
 
 mod demand_history;
 mod install;
+mod lease_request;
 mod lease_share;
 mod lease_size;
 mod local_bucket_state;
@@ -13,6 +14,7 @@ mod receive;
 mod schedule;
 mod send;
 mod sharing;
+mod shrink;
 mod tick;
 mod tracked;
 mod used_allowance;

@@ -1,0 +1,84 @@
+//! Decides whether a local bucket asks the leader for more. `lease_size` decides how much.
+//!
+//! A lease request has a *need*, without which a waiting request cannot start, and a *want*, which also covers the
+//! requests that are expected. The leader recalls other nodes' leases only for a need. To *restock* is to ask for more
+//! before any request has to wait.
+
+use super::local_bucket_state::{LeaseRequest, LocalBucketState};
+use crate::time::NodeTime;
+use crate::unit::MAX_AMOUNT;
+use crate::wallet::demand::Sizing;
+use crate::window::Refill;
+
+impl LocalBucketState {
+    /// The request to send for the current window. `None` if the balance is sufficient or nothing is available.
+    pub(super) fn lease_request(&self, now: NodeTime, round_trip_ms: u64) -> Option<LeaseRequest> {
+        let terms = self.local_bucket.terms();
+        if terms.allowance() == MAX_AMOUNT {
+            return None; // Only a shadow budget, which never refuses a request, may spend without limit and lease.
+        }
+
+        let tracked = self.current();
+        let mut sizing = self.sizing(round_trip_ms);
+        if now >= tracked.handle.balance.until() {
+            sizing.avail = 0; // The balance of a lease whose window has ended is unusable.
+        }
+        let amount = self.first_waiting();
+        let need = amount.saturating_sub(sizing.avail);
+        let is_need_due = need > 0 && now >= self.retry_at;
+
+        // A paced bucket stands for a provider's capacity. It is leased only as it is needed, because an idle lease
+        // would keep it from refilling.
+        if terms.refill == Refill::Paced {
+            return is_need_due.then_some(LeaseRequest { want: need, need, amount });
+        }
+        if self.is_sharing() {
+            // A share of a rolling bucket refills by itself. With one-second windows, waiting requests may take what is
+            // still free in this window. The need is sent as 0, because the next window's share arrives sooner than
+            // the result of a recall would.
+            let may_ask =
+                !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
+            if need == 0 || !may_ask {
+                return None;
+            }
+            return Some(LeaseRequest { want: self.backlog, need: 0, amount });
+        }
+        if is_need_due {
+            // After a recall, other nodes are short too, so ask for no more than the need.
+            let want = if tracked.recalled { need } else { self.want(sizing, now).max(need) };
+            return Some(LeaseRequest { want, need, amount });
+        }
+        self.restock_request(sizing, now)
+    }
+
+    /// The request for more, made before any request has to wait.
+    fn restock_request(&self, sizing: Sizing, now: NodeTime) -> Option<LeaseRequest> {
+        let tracked = self.current();
+        // The leader has recently recalled, granted nothing or denied, so it has nothing to spare.
+        if tracked.recalled || now < self.quiet_until || self.local_bucket.has_denials(now) {
+            return None;
+        }
+
+        let amount = sizing.typical.max(1);
+        let want = self.want(sizing, now);
+        if self.local_bucket.is_short_for_streams(now) {
+            return Some(LeaseRequest { want: want.max(1), need: 0, amount });
+        }
+        if tracked.id().is_none() {
+            // There is no lease yet. Ask for one as soon as the bucket is in use.
+            let has_spend = tracked.handle.balance.allowance.spent() > 0 || tracked.taken() > 0;
+            return has_spend.then_some(LeaseRequest { want: want.max(1), need: 0, amount });
+        }
+
+        let below_min = self.min_for_distant_leader(now).saturating_sub(sizing.avail);
+        let want = want.max(below_min);
+        // The lease is too small if what is missing (`want`) exceeds what is left, as happens when spending rises. That
+        // does not count after a partial grant, because the leader had no more to give.
+        let is_outgrown =
+            self.last_shortfall == 0 && want > sizing.avail && self.local_bucket.refill().is_slow();
+        let is_half_used = sizing.avail < self.last_grant.div_ceil(2);
+        let is_low = below_min > 0 || is_outgrown || is_half_used;
+        let should_ask = is_low && want > 0 && self.is_used(now, sizing.round_trip_ms);
+        should_ask.then_some(LeaseRequest { want, need: 0, amount })
+    }
+}
