@@ -52,6 +52,18 @@ fn what_a_large_reservation_did_not_spend_is_returned_within_seconds() {
 }
 
 #[test]
+fn a_larger_limit_does_not_put_more_at_risk() {
+    for limit in [100 * LIMIT, 10_000 * LIMIT] {
+        let mut pair = Pair::new(&budget(limit, Window::Lifetime, Enforcement::Strict), 1);
+        for _ in 0..10 {
+            pair.acquire(0, 20_000).unwrap().settle(&[100], row());
+            pass(&mut pair, 1_000);
+        }
+        assert!(at_risk(&pair) <= 3 * 20_000, "{} of {limit}", at_risk(&pair));
+    }
+}
+
+#[test]
 fn a_caller_with_an_output_cap_finds_a_lease_after_a_pause() {
     let mut pair = lifetime();
     pair.acquire(0, 41_000).unwrap().settle(&[500], row());

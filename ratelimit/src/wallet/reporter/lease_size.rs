@@ -86,9 +86,15 @@ impl LocalBucketState {
         self.min_target_balance().max(for_election).max(for_reservations)
     }
 
-    /// The smallest target: enough for `REQUESTS_IN_ADVANCE` requests, but only a negligible part of the limit.
+    /// The smallest target: what `REQUESTS_IN_ADVANCE` requests cost, or one reservation if that is more. It is never
+    /// more than a negligible part of the limit.
     pub(super) fn min_target_balance(&self) -> Amount {
-        let in_advance = self.current().handle.balance.typical().saturating_mul(REQUESTS_IN_ADVANCE);
+        let handle = &self.current().handle;
+        let reservation = handle.balance.typical();
+        let last_cost = handle.usage.last_cost();
+        // Until a request has settled, its reservation is the only estimate of its cost.
+        let cost = if last_cost > 0 { last_cost } else { reservation };
+        let in_advance = cost.saturating_mul(REQUESTS_IN_ADVANCE).max(reservation);
         in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }
 
