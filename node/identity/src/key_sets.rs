@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hashbrown::HashMap;
 use http::uri::InvalidUri;
 use http::{Request, StatusCode, Uri, header};
+use lru::LruCache;
 use serde_json::Value;
 use tollgate_crds::{Egress, Jwks};
 use tollgate_upstream::SendOnceError;
@@ -20,13 +20,12 @@ const CACHE_TTL: Duration = Duration::from_mins(5);
 const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
-/// When the cache reaches this size, it is cleared.
+/// The max number of cached sets. Beyond this, the least recently used is evicted.
 const MAX_SETS: usize = 1_000;
 
 /// Key sets, indexed by their inline text or URLs.
-#[derive(Default)]
 pub struct KeySetCache {
-    sets: Mutex<HashMap<String, Arc<Slot>>>,
+    sets: Mutex<LruCache<String, Arc<Slot>>>,
 }
 
 /// One cached set. Callers wait for a fetch if the set is missing or lacks a key. A stale set is refreshed in the
@@ -109,6 +108,12 @@ enum Cause {
     NoJwksUri,
 }
 
+impl Default for KeySetCache {
+    fn default() -> Self {
+        Self { sets: Mutex::new(LruCache::unbounded()) }
+    }
+}
+
 impl KeySetCache {
     /// Returns an issuer's key set.
     pub async fn get(&self, jwks: &Jwks, freshness: Freshness) -> Result<Arc<KeySet>, KeySetError> {
@@ -138,10 +143,11 @@ impl KeySetCache {
             Jwks::Discovered { metadata } => metadata.join(" "),
         };
         let mut sets = self.sets.lock().unwrap_or_else(PoisonError::into_inner);
-        if sets.len() >= MAX_SETS && !sets.contains_key(&name) {
-            sets.clear();
+        let slot = Arc::clone(sets.get_or_insert(name, Arc::default));
+        if sets.len() > MAX_SETS {
+            sets.pop_lru();
         }
-        Arc::clone(sets.entry(name).or_default())
+        slot
     }
 }
 

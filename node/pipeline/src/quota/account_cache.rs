@@ -10,8 +10,9 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use tollgate_crds::{BudgetRequest, Consumer};
 
 use super::account::{Account, Pricing, RowContext};
+use super::eviction::{self, Stamp, Stamps};
 
-/// Max cached accounts. The cache is cleared when it is full.
+/// Max cached accounts. A full cache evicts the least recently used.
 const MAX_ENTRIES: usize = 20_000;
 /// Longer model and end user names are not cached, because clients choose them.
 const MAX_NAME_BYTES: usize = 200;
@@ -21,6 +22,7 @@ const MAX_NAME_BYTES: usize = 200;
 pub(super) struct AccountCache {
     table: HashTable<CacheEntry>,
     hasher: DefaultHashBuilder,
+    stamps: Stamps,
 }
 
 struct CacheEntry {
@@ -30,6 +32,7 @@ struct CacheEntry {
     rule: usize,
     candidate: usize,
     account: Arc<Account>,
+    last_used: Stamp,
 }
 
 impl AccountCache {
@@ -42,7 +45,9 @@ impl AccountCache {
     ) -> Option<Arc<Account>> {
         let hash = hash_of(&self.hasher, request.consumer, request.model);
         let candidate = candidate_index(request)?;
-        let account = &mut self.table.find_mut(hash, |entry| entry.matches(request, candidate))?.account;
+        let entry = self.table.find_mut(hash, |entry| entry.matches(request, candidate))?;
+        entry.last_used = self.stamps.issue();
+        let account = &mut entry.account;
         if account.key.hour != row.hour {
             *account = Arc::new(Account::new(Arc::clone(&account.covering), pricing, request, row));
         }
@@ -55,7 +60,8 @@ impl AccountCache {
             return;
         }
         if self.table.len() >= MAX_ENTRIES {
-            self.table.clear();
+            let cutoff = eviction::cutoff_when_full(self.table.iter().map(|entry| entry.last_used));
+            self.table.retain(|entry| entry.last_used > cutoff);
         }
         let entry = CacheEntry {
             consumer: request.consumer.cloned(),
@@ -64,9 +70,18 @@ impl AccountCache {
             rule: request.rule.index,
             candidate,
             account: Arc::clone(account),
+            last_used: self.stamps.issue(),
         };
         let rehash = |entry: &CacheEntry| hash_of(&self.hasher, entry.consumer.as_ref(), &entry.model);
         self.table.insert_unique(rehash(&entry), entry, rehash);
+    }
+
+    /// Evicts the idle accounts, and frees the memory that the table no longer needs.
+    pub(super) fn sweep(&mut self) {
+        let cutoff = self.stamps.sweep();
+        self.table.retain(|entry| entry.last_used > cutoff);
+        let rehash = |entry: &CacheEntry| hash_of(&self.hasher, entry.consumer.as_ref(), &entry.model);
+        self.table.shrink_to(2 * self.table.len(), rehash);
     }
 
     pub(super) fn clear(&mut self) {
@@ -239,5 +254,36 @@ spec:
         assert!(cache.table.len() <= MAX_ENTRIES);
         cache.clear();
         assert!(with(rules, (None, None, "1", 0, 0), |request| cache.find(prices, request, at(1)).is_none()));
+    }
+
+    #[test]
+    fn an_account_in_use_survives_a_full_cache_and_idle_ones_are_released() {
+        let (loaded, _) = tollgate_crds::parse("in.yaml", ROUTES, &|_| None);
+        let (snapshot, _) = tollgate_crds::compile(&loaded);
+        let usage_stats = UsageStatsRegistry::default();
+        let rules = snapshot.routes.rules();
+        let prices = Pricing { prices: &snapshot.quota.prices, usage_stats: &usage_stats };
+        let busy: RequestParts<'_> = (None, None, "gpt", 0, 0);
+        let account =
+            Arc::new(with(rules, busy, |request| Account::new(Arc::default(), prices, request, at(1))));
+        let mut cache = AccountCache::default();
+        with(rules, busy, |request| cache.insert(request, &account));
+
+        for number in 0..2 * MAX_ENTRIES {
+            let model = number.to_string();
+            with(rules, (None, None, &model, 0, 0), |request| cache.insert(request, &account));
+            assert!(with(rules, busy, |request| cache.find(prices, request, at(1)).is_some()), "{number}");
+        }
+        assert!((MAX_ENTRIES / 2..=MAX_ENTRIES).contains(&cache.table.len()));
+
+        for _ in 0..3 {
+            cache.sweep();
+            assert!(with(rules, busy, |request| cache.find(prices, request, at(1)).is_some()));
+        }
+        assert_eq!(cache.table.len(), 1);
+        for _ in 0..3 {
+            cache.sweep();
+        }
+        assert_eq!(Arc::strong_count(&account), 1, "the cache no longer keeps the account's buckets alive");
     }
 }

@@ -1,5 +1,6 @@
 //! Finds the budgets that cover a request and the local buckets that pay for it. Each worker caches the buckets that it
-//! has seen, so that a known bucket needs no store lookup, lock or allocation.
+//! has seen, so that a known bucket needs no store lookup, lock or allocation. Idle entries are evicted,
+//! because the wallet keeps a local bucket for as long as a cache refers to it.
 //!
 //! The result is one `RequestBucket` per budget. A node's wallet leases either from the leader (the
 //! *global* wallet) or from its regional group.
@@ -25,6 +26,7 @@ use tollgate_ratelimit::window::Window;
 use super::account::{Account, RowContext};
 use super::account_cache::AccountCache;
 use super::bucket_balance::BucketBalance;
+use super::eviction::{self, Stamp, Stamps};
 use super::request_buckets::{CachedBalance, RequestBucket, RequestBuckets};
 use super::usage_stats::UsageStatsRegistry;
 use crate::quota::account::Pricing;
@@ -36,7 +38,7 @@ const BALANCE_TTL_MS: u64 = 100;
 const HIGH_BALANCE_TTL_MS: u64 = 2_000;
 /// The TTL when more than seven eighths of the limit remain.
 const NEARLY_FULL_BALANCE_TTL_MS: u64 = 30_000;
-/// Max buckets that one worker caches. The cache is cleared when it is full.
+/// Max buckets that one worker caches. A full cache evicts the least recently used.
 const MAX_CACHED_BUCKETS: usize = 100_000;
 
 /// The remaining balance of a bucket, as known to this node.
@@ -58,6 +60,8 @@ struct Source<'a> {
 struct Cached<'a> {
     budgets: &'a mut HashMap<String, CachedBudget>,
     count: &'a mut usize,
+    /// The stamp for the bucket that is looked up.
+    stamp: Stamp,
 }
 
 impl Remaining {
@@ -115,6 +119,7 @@ struct WorkerCache {
     budgets: HashMap<String, CachedBudget>,
     /// The number of local buckets in all of `budgets`.
     bucket_count: usize,
+    stamps: Stamps,
     accounts: AccountCache,
     /// Whether the cached accounts use all ledger columns.
     is_detailed: bool,
@@ -125,7 +130,12 @@ struct WorkerCache {
 struct CachedBudget {
     compiled: Arc<CompiledBudget>,
     id: BudgetId,
-    local_buckets: HashMap<Key, RequestBucket>,
+    local_buckets: HashMap<Key, CachedBucket>,
+}
+
+struct CachedBucket {
+    bucket: RequestBucket,
+    last_used: Stamp,
 }
 
 /// The state of this node from which accounts are built.
@@ -142,6 +152,7 @@ pub(crate) fn account(
     request: &BudgetRequest<'_>,
     row: RowContext<'_>,
 ) -> Result<Arc<Account>, LocalBucketError> {
+    eviction::start_sweeper(sweep);
     let member = source.member;
     let account = CACHE.with_borrow_mut(|cache| cache.account(source, request, row, None))?;
     if member.wallet.is_global(account.covering.wallet()) {
@@ -256,6 +267,17 @@ pub(crate) fn invalidate(budget: &CompiledBudget) {
     }
 }
 
+/// Evicts the idle accounts and buckets from this worker's caches.
+fn sweep() {
+    for cache in [&CACHE, &BYPASS_CACHE] {
+        cache.with_borrow_mut(|cache| {
+            cache.accounts.sweep();
+            let cutoff = cache.stamps.sweep();
+            cache.evict_buckets(cutoff);
+        });
+    }
+}
+
 impl WorkerCache {
     /// Returns the request's account, from the cache if possible. `wallet` replaces the node's current wallet. It is
     /// always `None` for `CACHE`, and always the global wallet for `BYPASS_CACHE`.
@@ -269,9 +291,14 @@ impl WorkerCache {
         let revision = config.revision;
         let quota = &config.snapshot.quota;
         let wallet_switches = member.wallet.changes();
-        // Start over if the node has switched wallets or the cache is full.
-        if wallet_switches != self.wallet_switches || self.bucket_count >= MAX_CACHED_BUCKETS {
+        // Start over if the node has switched wallets.
+        if wallet_switches != self.wallet_switches {
             *self = Self { wallet_switches, ..Self::default() };
+        }
+        if self.bucket_count >= MAX_CACHED_BUCKETS {
+            let buckets = self.budgets.values().flat_map(|budget| budget.local_buckets.values());
+            let cutoff = eviction::cutoff_when_full(buckets.map(|cached| cached.last_used));
+            self.evict_buckets(cutoff);
         }
         if revision > self.revision {
             self.advance(revision, &quota.budgets);
@@ -315,6 +342,15 @@ impl WorkerCache {
         Ok(Arc::new(Arc::unwrap_or_clone(account).covered_by(buckets)))
     }
 
+    /// Evicts the buckets that have not been used since `cutoff`, and frees the memory that the tables no longer need.
+    fn evict_buckets(&mut self, cutoff: Stamp) {
+        for CachedBudget { local_buckets, .. } in self.budgets.values_mut() {
+            local_buckets.retain(|_, cached| cached.last_used > cutoff);
+            local_buckets.shrink_to(2 * local_buckets.len());
+        }
+        self.bucket_count = self.budgets.values().map(|budget| budget.local_buckets.len()).sum();
+    }
+
     /// Moves the cache to a newer configuration revision. It keeps the buckets of unchanged budgets, because the
     /// configuration changes with each new API key, which can be many times a second.
     fn advance(&mut self, revision: u64, table: &BudgetTable) {
@@ -343,7 +379,7 @@ impl WorkerCache {
         if let Some(budget) = table.find_invalid(request) {
             return Err(LocalBucketError::InvalidBudget { budget: budget.to_owned() });
         }
-        let Self { budgets, bucket_count, buffer, wallet, .. } = self;
+        let Self { budgets, bucket_count, stamps, buffer, wallet, .. } = self;
         let wallet = &*wallet.get_or_insert_with(|| member.wallet.current());
         let mut buckets = Vec::new();
         let mut failed = None;
@@ -357,7 +393,7 @@ impl WorkerCache {
                 }
                 Ok(key) => find_bucket(
                     Source { member, wallet },
-                    Cached { budgets, count: bucket_count },
+                    Cached { budgets, count: bucket_count, stamp: stamps.issue() },
                     compiled,
                     key,
                 ),
@@ -378,7 +414,7 @@ impl WorkerCache {
 /// The bucket `key` of a budget, from the cache or else from the wallet.
 fn find_bucket(
     Source { member, wallet }: Source<'_>,
-    Cached { budgets, count }: Cached<'_>,
+    Cached { budgets, count, stamp }: Cached<'_>,
     compiled: &Arc<CompiledBudget>,
     key: &str,
 ) -> Result<RequestBucket, LocalBucketError> {
@@ -394,8 +430,9 @@ fn find_bucket(
         }
     }
     let cached_budget = budgets.get_mut(name).expect("the budget was inserted above if missing");
-    if let Some(existing) = cached_budget.local_buckets.get(key) {
-        return Ok(existing.clone());
+    if let Some(existing) = cached_budget.local_buckets.get_mut(key) {
+        existing.last_used = stamp;
+        return Ok(existing.bucket.clone());
     }
 
     let key = Key(key.into());
@@ -421,7 +458,7 @@ fn find_bucket(
     // A bucket with an idle timeout belongs to an agent session. It is not cached, because the cache would keep it
     // alive after the session has ended.
     if compiled.budget.idle_ms().is_none() {
-        cached_budget.local_buckets.insert(key, bucket.clone());
+        cached_budget.local_buckets.insert(key, CachedBucket { bucket: bucket.clone(), last_used: stamp });
         *count += 1;
     }
     Ok(bucket)

@@ -6,6 +6,7 @@ mod account_cache;
 mod bucket_balance;
 pub mod budget_headers;
 mod budget_status;
+mod eviction;
 pub mod large_reservations;
 mod local_buckets;
 mod reporting;

@@ -6,13 +6,14 @@ mod learned_price;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use hashbrown::HashMap;
+use hashbrown::DefaultHashBuilder;
+use lru::LruCache;
 use tollgate_ratelimit::response::{LengthCache, ModelProfile};
 
 use conversations::Conversations;
 pub(crate) use learned_price::LearnedPrice;
 
-/// Max consumer and model pairs. The statistics are cleared when this is reached.
+/// Max consumer and model pairs. Beyond this, the least recently used are evicted.
 const MAX_PAIRS: usize = 10_000;
 
 /// The statistics for one consumer and model.
@@ -32,17 +33,30 @@ pub(crate) struct UsageStats {
 }
 
 /// Statistics keyed by consumer and model.
-type Profiles = HashMap<(String, String), Arc<ModelProfile>>;
+type Profiles = LruCache<(String, String), Arc<ModelProfile>>;
 
 /// The statistics of all consumers and models.
-#[derive(Default)]
 pub(crate) struct UsageStatsRegistry {
     lengths: Mutex<Profiles>,
     tool_uses: Mutex<Profiles>,
     /// By the hash of backend, model and price version.
-    prices: Mutex<HashMap<u64, Arc<LearnedPrice>>>,
+    prices: Mutex<LruCache<u64, Arc<LearnedPrice>>>,
+    price_hasher: DefaultHashBuilder,
     conversations: Arc<Conversations>,
     by_request_size: Arc<LengthCache>,
+}
+
+impl Default for UsageStatsRegistry {
+    fn default() -> Self {
+        Self {
+            lengths: Mutex::new(LruCache::unbounded()),
+            tool_uses: Mutex::new(LruCache::unbounded()),
+            prices: Mutex::new(LruCache::unbounded()),
+            price_hasher: DefaultHashBuilder::default(),
+            conversations: Arc::default(),
+            by_request_size: Arc::default(),
+        }
+    }
 }
 
 impl UsageStatsRegistry {
@@ -51,24 +65,25 @@ impl UsageStatsRegistry {
         let mut all = self.prices.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= MAX_PAIRS {
             // Clients choose model names, and must not make the node forget a price. So the entries that have learned
-            // nothing go first, and the others only if they fill half of the table.
+            // nothing go first, and the least recently used others only if they fill more than half of the table.
             all.retain(|_, price| !price.is_empty());
-            if all.len() >= MAX_PAIRS / 2 {
-                all.clear();
+            while all.len() > MAX_PAIRS / 2 {
+                all.pop_lru();
             }
         }
-        let hash = all.hasher().hash_one(names);
-        Arc::clone(all.entry(hash).or_default())
+        Arc::clone(all.get_or_insert(self.price_hasher.hash_one(names), Arc::default))
     }
 
     /// Returns the statistics for a consumer and model. The empty consumer name holds those of all consumers.
     pub(crate) fn get(&self, consumer: &str, model: &str) -> UsageStats {
         let find = |profiles: &Mutex<Profiles>, consumer: &str| {
             let mut all = profiles.lock().unwrap_or_else(PoisonError::into_inner);
-            if all.len() >= MAX_PAIRS {
-                all.clear();
+            let profile =
+                Arc::clone(all.get_or_insert((consumer.to_owned(), model.to_owned()), Arc::default));
+            if all.len() > MAX_PAIRS {
+                all.pop_lru();
             }
-            Arc::clone(all.entry((consumer.to_owned(), model.to_owned())).or_default())
+            profile
         };
         UsageStats {
             consumer: find(&self.lengths, consumer),
@@ -130,5 +145,26 @@ impl UsageStats {
         );
         self.consumer.record_length(tokens, was_truncated);
         self.model.record_length(tokens, was_truncated);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_registry_keeps_what_is_in_use() {
+        let registry = UsageStatsRegistry::default();
+        let idle = registry.get("bob", "gpt").consumer;
+        let busy = registry.get("alice", "gpt").consumer;
+        let price = registry.learned_price("gpt");
+        price.record([1, 1]);
+        for number in 0..=MAX_PAIRS {
+            registry.get(&number.to_string(), "gpt");
+            registry.learned_price(number).record([1, 1]);
+            assert!(Arc::ptr_eq(&busy, &registry.get("alice", "gpt").consumer), "{number}");
+            assert!(Arc::ptr_eq(&price, &registry.learned_price("gpt")), "{number}");
+        }
+        assert!(!Arc::ptr_eq(&idle, &registry.get("bob", "gpt").consumer));
     }
 }
