@@ -57,7 +57,7 @@ async fn in_flight_responses_finish_and_new_connections_are_refused() {
 }
 
 #[tokio::test]
-async fn responses_are_truncated_at_the_drain_timeout() {
+async fn responses_end_with_an_error_at_the_drain_timeout() {
     let (mut gateway, _mock_provider) = setup(&["--drain-timeout", "1"]).await;
     // It takes 25 s, so it would finish within the default drain timeout.
     let mut in_flight =
@@ -66,7 +66,11 @@ async fn responses_are_truncated_at_the_drain_timeout() {
     let signalled_at = Instant::now();
     gateway.process.terminate();
     let response = in_flight.rest().await;
-    assert!(response.truncated && !response.text().contains("[DONE]"), "{response:?}");
+    assert!(!response.truncated && !response.text().contains("[DONE]"), "{response:?}");
+    assert_eq!(
+        response.events().pop().unwrap().json()["error"]["message"],
+        "this node is draining; try again"
+    );
     let status = gateway.process.exited().await;
     let took = signalled_at.elapsed();
     assert!(took >= Duration::from_millis(900), "{took:?}");

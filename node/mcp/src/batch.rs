@@ -62,7 +62,9 @@ impl Batch {
             let is_request = matches!(message.kind(), Kind::Request { .. });
             context.mcp = Some(Box::new(describe(&message)));
             context.started = std::time::Instant::now();
-            let response = self.mcp.serve_message(Some(message), authorized.fork(), &mut context).await;
+            let served = Box::pin(self.mcp.serve_message(Some(message), authorized.fork(), &mut context));
+            let response = self.mcp.gateway.drain.timed_out.unless_set(served).await;
+            let response = response.unwrap_or(Err(Refusal::Draining));
             let refuse =
                 |refusal| ErrorFormat::default().render(refusal, &mut context).map(ResponseBody::from_bytes);
             let response = response.unwrap_or_else(refuse);

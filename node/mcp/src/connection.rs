@@ -26,7 +26,7 @@ pub fn relay_handler(gateway: Arc<McpGateway>) -> RelayHandler {
             return stream::empty().boxed();
         };
         let is_new_work = matches!(operation, Operation::Use(..));
-        if !broker::can_serve(&broker, &operation) || (is_new_work && gateway.mcp.is_draining()) {
+        if !broker::can_serve(&broker, &operation) || (is_new_work && gateway.drain.started.is_set()) {
             return stream::empty().boxed();
         }
         broker::serve_peer(&broker, operation)

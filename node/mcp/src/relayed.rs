@@ -19,6 +19,7 @@ use super::transport::Failure;
 use super::watchdog;
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::driver::Watched;
+use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{AttemptState, Charge};
 
 /// A response extension with the error code of a complete response, or `None` if the response is no error.
@@ -118,7 +119,7 @@ impl Relayed {
         })
     }
 
-    /// Runs `relay` until it ends or the client loses its access.
+    /// Runs `relay` until it ends, the client loses its access or the drain timeout expires.
     fn stream<F>(self, relay: impl FnOnce(Self, Sink<Chunk>) -> F + Send + 'static) -> McpStream
     where
         F: Future<Output = ()> + Send + 'static,
@@ -127,10 +128,12 @@ impl Relayed {
         let id = self.request.as_ref().map(|request| request.id.clone());
         // A resumed stream and `subscriptions/listen` have no call to cancel, so they just end.
         let watched = if matches!(self.method(), "" | LISTEN) { Watched::Listener } else { Watched::Call };
+        let drain_timeout = mcp.gateway.drain.timed_out.waiter();
         McpStream::new(move |out| async move {
             tokio::select! {
                 biased;
                 () = relay(self, out.clone()) => {}
+                () = drain_timeout => out.send(drained(id.as_deref())).await,
                 _ = watchdog::until_invalid(&mcp, watched) => {
                     if watched == Watched::Call && let Some(id) = id {
                         mcp.cancel(&id);
@@ -197,4 +200,11 @@ impl Relayed {
             Outcome::Rejected => Some(Charge::Waived(AttemptState::Rejected)),
         }
     }
+}
+
+/// The end of a stream at the drain timeout. `id` is the ID of the client's request, which a resumed stream lacks.
+fn drained(id: Option<&RawValue>) -> Chunk {
+    let refusal = Refusal::Draining;
+    let event = id.map(|id| sse_event(Message::failure(id, REFUSED, &refusal.to_string()).to_json()));
+    Chunk { end: Some(EndReason::Refused(refusal.name())), ..event.unwrap_or_default().into() }
 }

@@ -55,13 +55,15 @@ impl ErrorFormat {
         } else if let Refusal::McpForbidden { message, scopes } = refusal {
             (JsonRpcError::new(StatusCode::FORBIDDEN, REFUSED, message), scopes)
         } else {
+            let is_draining = matches!(refusal, Refusal::Draining);
             let (error, details) = describe(refusal);
-            // Authentication and size errors keep their HTTP status. Any other refusal of a request that has an ID is
-            // sent with status 200, as a tool result or a JSON-RPC error.
-            let keeps_status = matches!(
-                error.status,
-                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::PAYLOAD_TOO_LARGE
-            );
+            // Authentication errors, size errors and a drain keep their HTTP status. Any other refusal of a request
+            // that has an ID is sent with status 200, as a tool result or a JSON-RPC error.
+            let keeps_status = is_draining
+                || matches!(
+                    error.status,
+                    StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::PAYLOAD_TOO_LARGE
+                );
             if is_call
                 && !keeps_status
                 && let Some(id) = id

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tollgate_cluster::member::Member;
@@ -67,7 +66,6 @@ pub struct McpState {
     pub(super) ended_sessions: Cache<String, ()>,
     /// The sessions that their servers have forgotten, by client session and server.
     pub(super) lost_sessions: Cache<(String, String), ()>,
-    is_draining: AtomicBool,
 }
 
 impl McpState {
@@ -99,16 +97,6 @@ impl McpState {
             tokens: Cache::new(Duration::ZERO),
             ended_sessions: Cache::new(SESSION_TTL),
             lost_sessions: Cache::new(SESSION_TTL),
-            is_draining: AtomicBool::new(false),
         }
-    }
-
-    /// Ends the streams of server-initiated messages, and declines new work from other nodes.
-    pub fn start_drain(&self) {
-        self.is_draining.store(true, Ordering::Relaxed);
-    }
-
-    pub(super) fn is_draining(&self) -> bool {
-        self.is_draining.load(Ordering::Relaxed)
     }
 }

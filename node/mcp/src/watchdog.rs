@@ -33,7 +33,8 @@ pub(crate) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid
         // This waits a moment, and authenticates the client again if necessary. `Renewed` means that it is still known,
         // and `Unrouted` that no rule matches its request any more.
         let verdict = watch.next(&gateway.pipeline).await;
-        if is_listener && (gateway.mcp.is_draining() || mcp.client.session.as_ref().is_some_and(has_ended)) {
+        let is_draining = gateway.drain.started.is_set();
+        if is_listener && (is_draining || mcp.client.session.as_ref().is_some_and(has_ended)) {
             return Invalid::Closed;
         }
         match verdict {

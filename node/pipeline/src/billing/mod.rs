@@ -49,6 +49,7 @@ use crate::call::upstream_request::RequestOptions;
 use crate::pools::Permit;
 use crate::quota::{self, Delivery};
 use crate::state::capacity::Turn;
+use crate::state::drain::Waiter;
 use active::ActiveReservation;
 use bill::{Bill, Outcome};
 pub(crate) use grow::Funds;
@@ -85,6 +86,7 @@ pub(crate) struct Admission {
     /// The billing terms that the client requested.
     pub(crate) terms: BillingTerms,
     pub(crate) member: Arc<Member>,
+    pub(crate) drain_timeout: Waiter,
     pub(crate) request_bytes: usize,
     /// The cost in the ledger of all attempts so far, if any had a price.
     pub(crate) cost_nano_usd: Option<Amount>,
@@ -127,6 +129,7 @@ impl Admission {
             rule: Arc::clone(&plan.rule),
             terms: plan.terms,
             member: Arc::clone(&gateway.member),
+            drain_timeout: gateway.drain.timed_out.waiter(),
             request_bytes: call.body.len(),
             cost_nano_usd: None,
         }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use crate::refusal::Refusal;
 use crate::steps::retry::{Cause, Next, Role};
 use crate::steps::send::error::AttemptError;
 use crate::steps::send::failover::Failover;
@@ -71,10 +72,11 @@ pub(super) async fn run<E: Exchange>(
 
         let relevance = Relevance::of(&error, role);
         // The client gets this error unless another candidate had a more relevant one. A request that the primary finds
-        // invalid, or an expired deadline, is always reported.
+        // invalid, an expired deadline or a drain is always reported.
         let is_invalid =
             role == Role::Primary && matches!(error.cause, Cause::Request | Cause::ContextOverflow);
-        let is_conclusive = is_invalid || error.is_past_deadline();
+        let is_conclusive =
+            is_invalid || error.is_past_deadline() || matches!(error.refusal, Refusal::Draining);
         let hides_this_error = |earlier: &Failure| {
             !is_conclusive && earlier.candidate != candidate && earlier.relevance > relevance
         };

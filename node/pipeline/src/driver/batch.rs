@@ -76,6 +76,6 @@ impl Admitted {
             drop(self);
             result
         });
-        submitted.await.unwrap_or_else(|_| Err(Unavailable::Draining.into()))
+        submitted.await.unwrap_or_else(|_| Err(Refusal::Draining))
     }
 }

@@ -4,6 +4,7 @@
 //! send several requests, for example with another API key. `attempts::run` decides what follows a failure, and acts
 //! through the [`Exchange`] methods of `ModelCall`.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -99,7 +100,11 @@ impl Admitted {
                     attempt: None,
                     has_output: false,
                 };
-                let output = attempts::run(&mut call, failover).await.map_err(|error| error.refusal);
+                let drain_timeout = &routed.gateway.drain.timed_out;
+                let output = match drain_timeout.unless_set(pin!(attempts::run(&mut call, failover))).await {
+                    Some(output) => output.map_err(|error| error.refusal),
+                    None => Err(Refusal::Draining),
+                };
                 // If no attempt has succeeded, this settles the call.
                 drop(call);
 
@@ -348,6 +353,8 @@ fn unstarted_attempt(refusal: Refusal) -> AttemptError {
         // `Spilled` means that the rule prefers another backend to waiting for this one. It is unrelated to Azure's
         // `has_spilled`.
         if lack.reason == Reason::Spilled { Cause::Spilled } else { Cause::Request }
+    } else if matches!(refusal, Refusal::Draining) {
+        Cause::Request
     } else {
         // Another backend may have other budgets.
         Cause::Backend

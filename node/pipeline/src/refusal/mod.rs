@@ -118,6 +118,9 @@ pub enum Refusal {
     /// The provider's capacity is used up, and the request cannot wait for it.
     #[error("{0}")]
     NoCapacity(Box<capacity::NoCapacity>),
+    /// The node is shutting down, and cannot wait for the request or finish its response.
+    #[error("this node is draining; try again")]
+    Draining,
     #[error("ContentLog {policy} must store this request, and cannot now; try again")]
     NotRecorded { policy: String },
     #[error("backend {backend} could not be reached: {reason}")]
@@ -289,6 +292,7 @@ impl Refusal {
             Self::Full(_) => "busy",
             Self::Guardrail(refusal) => refusal.reason(),
             Self::NoCapacity(_) => "no_capacity",
+            Self::Draining => "draining",
             Self::NotRecorded { .. } => "content_log_full",
             Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
             Self::CredentialRejected { .. } => "credential_not_taken",
@@ -372,7 +376,7 @@ impl Refusal {
             }
             Self::McpChallenge { status, .. } => (*status, Kind::Upstream, Never),
             Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
-            Self::Full(_) | Self::JwksUnavailable { .. } | Self::NotRecorded { .. } => {
+            Self::Full(_) | Self::JwksUnavailable { .. } | Self::NotRecorded { .. } | Self::Draining => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))
             }
             Self::Guardrail(refusal) => refusal.status_kind_and_retry(),

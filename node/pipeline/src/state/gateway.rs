@@ -15,6 +15,7 @@ use crate::pools::{Pool, Principals, Resource};
 use crate::quota::large_reservations::LargeReservations;
 use crate::quota::usage_stats::UsageStatsRegistry;
 use crate::state::capacity::Queues;
+use crate::state::drain::Drain;
 use crate::state::history::History;
 use crate::state::objects::{ItemStore, ObjectCipher};
 use crate::state::sessions::Lineage;
@@ -66,6 +67,7 @@ pub struct Gateway {
     pub telemetry: Arc<Telemetry>,
     pub limits: Limits,
     pub reverse_proxy: ReverseProxy,
+    pub drain: Drain,
     /// In-flight requests.
     pub slots: Arc<Pool>,
     pub body_memory: Arc<Pool>,
@@ -122,6 +124,7 @@ impl Gateway {
             telemetry,
             limits,
             reverse_proxy,
+            drain: Drain::default(),
             slots: Pool::new(Resource::Requests, limits.requests),
             body_memory: Pool::with_min_share(Resource::Memory, limits.body_memory, limits.body_bytes),
             long_waiters: Pool::new(Resource::Waiters, limits.requests / LONG_WAIT_DIVISOR),

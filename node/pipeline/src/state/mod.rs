@@ -3,6 +3,7 @@
 //! These modules know nothing of calls or steps.
 
 pub mod capacity;
+pub mod drain;
 pub mod gateway;
 pub mod history;
 pub mod objects;

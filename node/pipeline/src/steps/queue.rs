@@ -6,6 +6,7 @@
 //! backend instead of waiting. A *slot* is one unit of a concurrency limit, and a *flow* is the requests of one class
 //! and one owner, such as a team.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -154,9 +155,9 @@ fn size(Routed { call, .. }: Routed<'_>, admission: &Admission) -> Size {
     }
 }
 
-/// Waits for the request's turn, until it times out, is evicted or spills over to another backend.
+/// Waits for the request's turn, until it times out, is evicted, spills over to another backend or the node drains.
 async fn wait(
-    Entry { routed: Routed { plan, .. }, client, has_fallback }: Entry<'_>,
+    Entry { routed: Routed { gateway, plan, .. }, client, has_fallback }: Entry<'_>,
     Place { claim, priority, queue, mut waiting }: Place<'_>,
     context: &mut RequestContext,
 ) -> Result<Turn, Refusal> {
@@ -177,6 +178,9 @@ async fn wait(
         limit = if gets_slot { SLOT_GRACE } else { Duration::ZERO };
     }
 
+    // A request that has not been sent anywhere leaves a draining node at once, because another node can serve it.
+    let drain = if context.attempts == 0 { &gateway.drain.started } else { &gateway.drain.timed_out };
+
     // For the request's record: the class and the owner of the flow that it waits behind.
     let behind = found
         .behind
@@ -195,14 +199,25 @@ async fn wait(
     // This counts the request as waiting, and records its `outcome` in the metrics when it is dropped.
     let mut gauge = telemetry::Waiting::start(record);
     client.is_queued.store(true, Ordering::Relaxed);
-    let result =
-        if limit.is_zero() { None } else { tokio::time::timeout(limit, &mut waiting.turn).await.ok() };
+    let mut is_drained = false;
+    let result = if limit.is_zero() {
+        None
+    } else {
+        let turn = pin!(tokio::time::timeout(limit, &mut waiting.turn));
+        let ended = drain.unless_set(turn).await;
+        is_drained = ended.is_none();
+        ended.and_then(Result::ok)
+    };
     client.is_queued.store(false, Ordering::Relaxed);
     drop(waiting);
     // Stop the record's clock: `before` now has the total of all waits, including this one.
     record.before = record.duration();
     record.since = None;
 
+    if is_drained {
+        gauge.outcome = Outcome::Refused;
+        return Err(Refusal::Draining);
+    }
     let reason = match result {
         Some(Ok(turn)) => {
             gauge.outcome = Outcome::Waited;

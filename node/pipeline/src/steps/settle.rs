@@ -1,6 +1,6 @@
 //! Settle: charges a call and records it when its response ends, for any reason.
 
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use tollgate_api::exchange::ResponseStats;
@@ -13,6 +13,7 @@ use tollgate_telemetry::timing::OutputTiming;
 use crate::billing::{Admission, AttemptState, Funds};
 use crate::call::MAX_MODEL_BYTES;
 use crate::call::response::ModelResponse;
+use crate::refusal::Refusal;
 
 /// Settles a request when its response ends. It also settles on drop, so a client that disconnects is charged for the
 /// usage so far.
@@ -80,6 +81,15 @@ impl SettlementGuard {
             self.context.record_truncation(admission.exhausted_budget());
         }
         funds
+    }
+
+    /// Ready if the response must end because the node's drain timeout has expired. That is recorded as the request's
+    /// outcome, and the result is its end reason.
+    pub(crate) fn poll_drain_timeout(&mut self, cx: &mut Context<'_>) -> Poll<EndReason> {
+        let Some(admission) = &mut self.admission else { return Poll::Pending };
+        ready!(admission.drain_timeout.poll_set(cx));
+        Refusal::Draining.record(&mut self.context);
+        Poll::Ready(self.context.end)
     }
 
     /// Settles the reservation with the metered usage. Later calls do nothing. Returns the settlement's journal write,

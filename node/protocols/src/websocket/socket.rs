@@ -20,6 +20,7 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 use tollgate_pipeline::pools::{Full, Permit};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::drain::Waiter;
 use tollgate_pipeline::state::gateway::Gateway;
 
 use super::client::Client;
@@ -44,6 +45,7 @@ pub(super) struct Socket {
     max_bytes: usize,
     /// None once the drain has been reported.
     draining: Option<watch::Receiver<bool>>,
+    drain_timeout: Waiter,
     ticks: Interval,
     /// When a text message was last received or sent. Pings do not count, so they do not prevent the idle timeout.
     last_message: Instant,
@@ -101,12 +103,14 @@ impl Socket {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let gateway = Arc::clone(gateway);
         let draining = Some(draining);
+        let drain_timeout = gateway.drain.timed_out.waiter();
 
         Some(Self {
             stream,
             gateway,
             max_bytes,
             draining,
+            drain_timeout,
             ticks,
             last_message: now,
             last_write: now,
@@ -115,17 +119,13 @@ impl Socket {
         })
     }
 
-    /// Waits for a message, a tick or the drain signal. Cancel safe.
+    /// Waits for a message, a tick, the start of a drain or its timeout. Cancel safe.
     pub(super) async fn next(&mut self) -> Input {
         loop {
             let message = tokio::select! {
                 biased;
-                () = drain(&mut self.draining) => {
-                    let message = "this node is shutting down; open a new connection";
-                    let status = StatusCode::SERVICE_UNAVAILABLE;
-                    let failure = Failure::with_code(status, "server_shutting_down", message);
-                    return Input::Ending(failure.closing(CloseCode::Away));
-                }
+                () = &mut self.drain_timeout => return Input::Gone(Some(shutting_down())),
+                () = drain(&mut self.draining) => return Input::Ending(shutting_down()),
                 _ = self.ticks.tick() => return Input::Tick,
                 message = self.stream.next() => message,
             };
@@ -227,6 +227,13 @@ impl Socket {
         };
         Failure::new(&refusal.into_error()).closing(code)
     }
+}
+
+/// The error that closes the connections of a draining node.
+fn shutting_down() -> Failure {
+    let message = "this node is shutting down; open a new connection";
+    let failure = Failure::with_code(StatusCode::SERVICE_UNAVAILABLE, "server_shutting_down", message);
+    failure.closing(CloseCode::Away)
 }
 
 /// Completes once, when the node starts to drain.

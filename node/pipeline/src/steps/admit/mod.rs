@@ -131,6 +131,7 @@ async fn reserve_any(
             .inspect_err(|denial| denial.record(gateway))
         {
             Ok(active) => return Ok((candidate, active)),
+            Err(denial) if matches!(denial.refusal, Refusal::Draining) => return Err(denial.refusal),
             Err(denial) if denial.on_exhausted == OnExhausted::Refuse => {
                 // This budget allows no further fallback. The first candidate's denial still takes precedence if
                 // waiting may resolve it, or if this denial is not about a balance, such as a missing price.

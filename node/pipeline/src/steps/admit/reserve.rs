@@ -138,6 +138,8 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
         let extension = if is_long { gateway.limits.contention_wait } else { Duration::ZERO };
         if !wait.pause((gateway.admission_wait() + extension).max(MIN_NEW_BUDGET_WAIT)).await {
             return estimate;
+        } else if gateway.drain.started.is_set() {
+            return Err(Refusal::Draining);
         }
     }
 }
@@ -315,7 +317,7 @@ impl PendingReservation<'_> {
             && denial.bucket.as_ref().is_some_and(|bucket| bucket.local_bucket.is_held())
     }
 
-    /// Retries until other requests release enough quota, a leader is elected, or the wait times out.
+    /// Retries until other requests release enough quota, a leader is elected, the node drains or the wait times out.
     async fn wait(
         &mut self,
         mut last_denial: Denial,
@@ -348,6 +350,8 @@ impl PendingReservation<'_> {
 
             if should_fail_over || wait.elapsed() >= wait_limit {
                 return Err(last_denial);
+            } else if self.routed.gateway.drain.started.is_set() {
+                return Err(Refusal::Draining.into());
             }
 
             // Pause before the next attempt, so that other requests can release quota to this node's leases. After a

@@ -38,6 +38,7 @@ use tollgate_upstream::response::UpstreamResponse;
 use crate::billing::{Admission, Funds, meter};
 use crate::call::timeouts::Timeouts;
 use crate::detach::detach;
+use crate::refusal::Refusal;
 use crate::steps::settle::Metered;
 use crate::steps::settle::SettlementGuard;
 use coalesce::Coalescer;
@@ -171,6 +172,10 @@ impl ModelStream {
                 }
                 State::Aborted => return Poll::Ready(Some(Err(ResponseAborted))),
                 State::Streaming => {}
+            }
+            if let Poll::Ready(end) = self.settlement.poll_drain_timeout(cx) {
+                self.fail(end, &Refusal::Draining.into_error());
+                continue;
             }
             let frame = match self.settlement.poll_funds(cx, &self.metered) {
                 Poll::Ready(Funds::Available) => Pin::new(&mut self.upstream).poll_frame(cx),

@@ -92,6 +92,13 @@ impl Relay {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
+        // An MCP stream ends itself with a JSON-RPC error. Any other body has no known format for an error.
+        if matches!(self.source, Source::Http(_))
+            && let Poll::Ready(end) = self.settlement.poll_drain_timeout(cx)
+        {
+            self.finish(end);
+            return Poll::Ready(Some(Err(ResponseAborted)));
+        }
         let frame = ready!(match &mut self.source {
             Source::Http(body) => body.poll(cx),
             Source::Mcp(stream) => {
