@@ -321,6 +321,8 @@ impl Wallet {
 #[cfg(test)]
 mod care_test;
 #[cfg(test)]
+mod eviction_test;
+#[cfg(test)]
 mod lease_size_test;
 #[cfg(test)]
 mod leave_test;

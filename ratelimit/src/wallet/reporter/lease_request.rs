@@ -6,16 +6,14 @@
 
 use super::local_bucket_state::{LeaseRequest, LocalBucketState};
 use crate::time::NodeTime;
-use crate::unit::MAX_AMOUNT;
 use crate::wallet::demand::Sizing;
 use crate::window::Refill;
 
 impl LocalBucketState {
     /// The request to send for the current window. `None` if the balance is sufficient or nothing is available.
     pub(super) fn lease_request(&self, now: NodeTime, round_trip_ms: u64) -> Option<LeaseRequest> {
-        let terms = self.local_bucket.terms();
-        if terms.allowance() == MAX_AMOUNT {
-            return None; // Only a shadow budget, which never refuses a request, may spend without limit and lease.
+        if self.is_shadow() {
+            return None; // A shadow budget never refuses a request, so it needs no lease.
         }
 
         let tracked = self.current();
@@ -29,7 +27,7 @@ impl LocalBucketState {
 
         // A paced bucket stands for a provider's capacity. It is leased only as it is needed, because an idle lease
         // would keep it from refilling.
-        if terms.refill == Refill::Paced {
+        if self.local_bucket.refill() == Refill::Paced {
             return is_need_due.then_some(LeaseRequest { want: need, need, amount });
         }
         if self.is_sharing() {

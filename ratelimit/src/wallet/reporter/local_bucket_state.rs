@@ -14,7 +14,7 @@ use super::tracked::{Role, TrackedLease};
 use super::used_allowance::UsedAllowance;
 use crate::quota_state::command::LeaseId;
 use crate::time::{NodeTime, Span};
-use crate::unit::Amount;
+use crate::unit::{Amount, MAX_AMOUNT};
 use crate::wallet::demand::{Demand, Sizing};
 use crate::wallet::local_bucket::LocalBucket;
 use crate::wallet::shared::SharedState;
@@ -176,12 +176,15 @@ impl LocalBucketState {
     /// before the next report.
     pub(super) fn retire_current(&mut self) {
         self.retire_share();
+        let is_shadow = self.is_shadow();
         let old = self.current_mut();
         old.role = Role::Ended;
         // Withdraw the unused allowance, so that `allowance_size` is the part that was spent or reserved. That part is
         // deducted from the allowance of later balances in the same window.
         old.handle.balance.allowance.withdraw(Amount::MAX);
-        if let Some(window) = old.window {
+        if let Some(window) = old.window
+            && !is_shadow
+        {
             let used = old.allowance_size();
             self.used_allowance.add(window, used);
         }
@@ -396,14 +399,22 @@ impl LocalBucketState {
         }
     }
 
-    /// Whether the whole lease can be returned: nothing is waiting or reserved, and the leader has charged all spend
-    /// from the allowance to the bucket.
-    pub(super) fn can_release(&self) -> bool {
+    /// Whether the budget only counts, so that the node may spend without a limit and without a lease.
+    pub(super) fn is_shadow(&self) -> bool {
+        self.local_bucket.terms().allowance() == MAX_AMOUNT
+    }
+
+    /// Whether the whole lease can be returned: nothing is waiting or reserved, and the node does not depend on the
+    /// lease to get its allowance back.
+    pub(super) fn can_release(&self, now: NodeTime) -> bool {
         let tracked = self.current();
         let balance = &tracked.handle.balance;
         let is_free = balance.lease.parts().held() == Some(0) && balance.allowance.parts().held() == Some(0);
         let is_needed = self.is_sharing() || !self.waiting.is_empty();
-        tracked.id().is_some() && !is_needed && is_free && !tracked.has_uncovered_overrun()
+        // The allowance comes back as the leader charges its spend to the bucket. That no longer matters once the
+        // window has ended, and never matters for a shadow budget.
+        let awaits_allowance = tracked.has_uncovered_overrun() && now < balance.until() && !self.is_shadow();
+        tracked.id().is_some() && !is_needed && is_free && !awaits_allowance
     }
 
     /// Whether the unreported spend can wait, because it is negligible and spend was reported in the last `minor_ms`.

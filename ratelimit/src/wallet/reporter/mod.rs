@@ -210,7 +210,11 @@ impl Reporter {
     pub(super) fn sweep(&mut self, count: usize) {
         for _ in 0..count.min(self.entries.len()) {
             self.sweep_cursor = (self.sweep_cursor + 1) % self.entries.len();
-            let Some(entry) = &self.entries[self.sweep_cursor] else { continue };
+            let Some(entry) = &mut self.entries[self.sweep_cursor] else { continue };
+            if let Some(cluster_time) = self.applied_at {
+                let window = entry.current().window;
+                entry.used_allowance.forget_before(cluster_time, window);
+            }
             // The in-flight batch may refer to this index, and its response would go to whichever local bucket reuses
             // it.
             let is_in_flight = self.in_flight.is_some() && entry.last_draft == self.drafts;

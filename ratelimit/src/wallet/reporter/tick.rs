@@ -54,7 +54,7 @@ impl Reporter {
             entry.next = if is_used { NextLease::Due } else { entry.postpone_prefetch(now) };
             is_urgent |= is_used;
         }
-        if is_idle && entry.can_release() {
+        if is_idle && entry.can_release(now) {
             entry.release_lease(&shared);
             has_amount_to_return = true; // Not urgent: the leader recalls a lease that another node needs.
         }
