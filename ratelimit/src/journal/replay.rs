@@ -12,6 +12,7 @@ use super::frame::{FRAME_HEADER_BYTES, HEADER_BYTES, MAGIC, MAX_FRAME_BYTES, VER
 use super::record::{BootId, Opened, Record};
 use super::state::{JournalState, Phase, RecordOrderError};
 use crate::fault;
+use crate::quota_state::command::SessionId;
 use crate::wire::bytes::{self, DecodeError, checksum};
 
 /// The result of replaying a journal.
@@ -141,6 +142,11 @@ impl Replayed {
     /// The session that owns the journal.
     pub const fn opened(&self) -> Opened {
         self.state.opened
+    }
+
+    /// Assigns the journal of a run that never reached a leader to the session that was opened for it later.
+    pub const fn assign_session(&mut self, session: SessionId) {
+        self.state.opened.session = session;
     }
 
     /// The number of open reservations. They count as fully spent.

@@ -23,6 +23,11 @@ pub struct NodeId(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub u32);
 
+impl SessionId {
+    /// Stands for the session of a node that has not reached a leader since it started. It is never assigned.
+    pub const PENDING: Self = Self(0);
+}
+
 /// Identifies a lease by slot and generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaseId {

@@ -176,6 +176,14 @@ impl Wallet {
         Arc::new(Self { shared, reporter: Mutex::new(reporter) })
     }
 
+    /// Creates a wallet for a node that cannot reach a leader. It admits only what needs no lease, and reports that
+    /// after [`Wallet::resume`].
+    pub fn without_session(settings: Settings) -> Arc<Self> {
+        let wallet = Self::new(SessionId::PENDING, settings);
+        lock(&wallet.reporter).mark_lost();
+        wallet
+    }
+
     /// Returns the local bucket for `name`, creating it if needed. Callers should keep it for later requests.
     pub fn local_bucket(&self, name: &BucketName, terms: &Terms) -> Result<Arc<LocalBucket>, WalletFull> {
         lock(&self.reporter).local_bucket(name, terms)
@@ -326,6 +334,8 @@ mod eviction_test;
 mod lease_size_test;
 #[cfg(test)]
 mod leave_test;
+#[cfg(test)]
+mod outage_test;
 #[cfg(test)]
 mod pair_test;
 #[cfg(test)]

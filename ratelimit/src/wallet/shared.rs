@@ -120,14 +120,13 @@ impl SharedState {
     /// Whether rows should be sent now, ahead of their own interval. That is cheap if there are few, and necessary if a
     /// stripe is half full, because a full stripe loses the names of further rows.
     pub(super) fn should_report_rows(&self) -> bool {
-        let mut sum = 0;
-        let mut largest = 0;
-        for stripe in &self.stripes {
-            let rows = lock(&stripe.usage).rows.len();
-            sum += rows;
-            largest = largest.max(rows);
-        }
-        sum <= FEW_ROWS || largest >= MAX_ROWS_PER_STRIPE / 2
+        let rows: usize = self.stripes.iter().map(|stripe| lock(&stripe.usage).rows.len()).sum();
+        rows <= FEW_ROWS || self.is_filling_up()
+    }
+
+    /// Whether a stripe is half full.
+    pub(super) fn is_filling_up(&self) -> bool {
+        self.stripes.iter().any(|stripe| lock(&stripe.usage).rows.len() >= MAX_ROWS_PER_STRIPE / 2)
     }
 
     /// Moves all rows into `sums`.

@@ -231,14 +231,19 @@ impl Reporter {
         } else {
             self.unsure_rows += flight.batch.rows.len() as u64;
         }
-        self.is_lost = true;
-        self.shared.set_valid_until(EXPIRED);
+        self.mark_lost();
         let shared = Arc::clone(&self.shared);
         for entry in self.entries.iter_mut().flatten() {
             entry.drop_all_leases(&shared);
         }
         self.leases.clear();
         results.extend(self.finish_all_waits(now));
+    }
+
+    /// Stops sending batches and spending leases, until `resume` provides a session.
+    pub(in crate::wallet) fn mark_lost(&mut self) {
+        self.is_lost = true;
+        self.shared.set_valid_until(EXPIRED);
     }
 
     pub(in crate::wallet) const fn is_lost(&self) -> bool {

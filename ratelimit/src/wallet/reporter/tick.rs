@@ -7,6 +7,9 @@ use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::wait::WaitResult;
 use crate::time::NodeTime;
 
+/// Max rows that are kept while no leader responds. That many take about 400 MB of memory.
+const MAX_UNREPORTED_ROWS: usize = 1_000_000;
+
 impl Reporter {
     /// Runs the timers that are due, and returns the waits that have ended. A *wait* is a request that waits for a
     /// lease. It ends when it is served or its deadline expires. An `index` identifies a local bucket.
@@ -25,7 +28,16 @@ impl Reporter {
             self.serve(index, now, &mut results);
         }
         self.expire(now, &mut results);
+        self.keep_unreported_rows();
         results
+    }
+
+    /// While no leader responds, moves rows out of the shared state before that fills up and merges their names.
+    fn keep_unreported_rows(&mut self) {
+        let is_waiting = self.is_lost || self.in_flight.as_ref().is_some_and(|flight| flight.copies > 1);
+        if is_waiting && self.rows.len() < MAX_UNREPORTED_ROWS && self.shared.is_filling_up() {
+            self.shared.collect(&mut self.rows);
+        }
     }
 
     /// Does what is due for one local bucket, and schedules its report if there is something to report.
