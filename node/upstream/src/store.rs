@@ -58,6 +58,8 @@ impl Store {
         let builder = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
             .with_http_connector(StoreClient)
+            // Not every S3-compatible server has `DeleteObjects`.
+            .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 2, ..RetryConfig::default() });
         Ok(Self {
             objects: Box::new(builder.build().map_err(|error| error.to_string())?),
@@ -132,6 +134,16 @@ impl Store {
             let _best_effort = block_on(upload.abort());
         }
         completed.map(drop)
+    }
+
+    /// Deletes a file, if it exists.
+    pub fn delete(&self, name: &str) -> io::Result<()> {
+        block_on(async {
+            match self.objects.delete(&self.path(name)).await {
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+                Err(error) => Err(error),
+            }
+        })
     }
 
     fn path(&self, name: &str) -> Path {

@@ -1,16 +1,19 @@
 //! Writes a backup. The state is one consistent copy, and the segments that it names never change.
 
+use std::convert::Infallible;
 use std::io;
 
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};
 use tollgate_cluster::backup::{Backup, BackupKey};
 use tollgate_cluster::state::archive::{Digest, Segment};
+use tollgate_ratelimit::time::Timestamp;
 use tollgate_runtime::clock;
 use tollgate_upstream::store::{Store, part_count, part_of};
 
-use super::manifest::{FORMAT, Manifest};
-use super::{OnMissing, Report, read_verified, segment_name, state_name};
+use super::manifest::{FORMAT, Manifest, file_name};
+use super::{OnMissing, Report, id, read_verified, segment_name, state_name};
+use crate::low_priority::run_low_priority;
 use crate::verify::{damage, digest, finish, is_damage};
 
 const MIN_PASSPHRASE_CHARS: usize = 16;
@@ -44,27 +47,52 @@ pub struct BackupOptions<'a> {
 
 /// Adds a backup to the destination.
 pub fn create(source: &BackupSource<'_>, options: &BackupOptions<'_>) -> Result<Report, String> {
+    let store = open_destination(options)?;
+    create_with_id(source, &store, id::manual(Timestamp(clock::unix_ms())), options)
+}
+
+/// Checks the options and opens the destination. A missing directory is created.
+pub(super) fn open_destination(options: &BackupOptions<'_>) -> Result<Store, String> {
     if options.passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
         return Err(format!("the passphrase must have at least {MIN_PASSPHRASE_CHARS} characters"));
     }
-    let store = Store::create(options.destination, DIRECTORY_MODE)?;
+    Store::create(options.destination, DIRECTORY_MODE)
+}
+
+/// Adds a backup to the opened destination.
+pub(super) fn create_with_id(
+    source: &BackupSource<'_>,
+    store: &Store,
+    id: String,
+    options: &BackupOptions<'_>,
+) -> Result<Report, String> {
     let salt = format!("{:032x}", rand::random::<u128>());
-    let key = BackupKey::derive(options.passphrase, &salt);
-    let id = clock::now().strftime("%Y%m%dT%H%M%S%.3fZ").to_string();
+    let key = run_low_priority(|| Ok::<_, Infallible>(BackupKey::derive(options.passphrase, &salt)))?;
     let state = (source.state)(&key)?;
     // Decrypting also proves that this version can restore the state.
-    let (cluster, segments) =
-        Backup::decrypt(&state, &key).map(|backup| (backup.cluster(), backup.segments().to_vec()))?;
+    let (cluster, segments) = run_low_priority(|| {
+        Backup::decrypt(&state, &key).map(|backup| (backup.cluster(), backup.segments().to_vec()))
+    })?;
     let mut report = Report { id, cluster, segments: segments.len(), copied: 0, skipped: Vec::new() };
-    // The oldest segments come first, because they may expire soon.
-    for segment in &segments {
-        if !is_stored(&store, segment, options).map_err(|error| error.to_string())? {
-            report.add(copy(source, &store, segment), options.on_missing)?;
-        }
-    }
+
+    // The state comes first. It tells retention that a running backup relies on the segments at the destination.
+    let state_file = state_name(&report.id);
     let state_bytes = state.len() as u64;
-    let written = store.write(&state_name(&report.id), state_bytes, |index| Ok(part_of(&state, index)));
+    let written = store.write(&state_file, state_bytes, |index| Ok(part_of(&state, index)));
     written.map_err(|error| error.to_string())?;
+
+    // The oldest segments come first, because they may expire soon.
+    let copied = segments.iter().try_for_each(|segment| {
+        if is_stored(store, segment, options).map_err(|error| error.to_string())? {
+            return Ok(());
+        }
+        report.add(copy(source, store, segment), options.on_missing)
+    });
+    if let Err(error) = copied {
+        let _best_effort = store.delete(&state_file);
+        return Err(error);
+    }
+
     let manifest = Manifest {
         format: FORMAT,
         cluster: cluster.to_string(),
@@ -73,8 +101,12 @@ pub fn create(source: &BackupSource<'_>, options: &BackupOptions<'_>) -> Result<
         state_sha256: digest(&state).to_string(),
         segments: segments.iter().map(|segment| segment.digest.to_string()).collect(),
     };
-    manifest.write(&store, &report.id)?;
-    Ok(report)
+    let written = manifest.write(store, &report.id);
+    // A write that reports an error may have succeeded, and then the backup needs its state.
+    if written.is_err() && matches!(store.size(&file_name(&report.id)), Ok(None)) {
+        let _best_effort = store.delete(&state_file);
+    }
+    written.map(|()| report)
 }
 
 /// Whether the destination already has the segment. A damaged copy counts as missing.

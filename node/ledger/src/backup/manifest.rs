@@ -54,7 +54,7 @@ impl Manifest {
     }
 }
 
-/// The IDs of the finished backups, oldest first.
+/// The IDs of the finished backups, ordered by their times.
 pub(super) fn list(store: &Store) -> Result<Vec<String>, String> {
     let names = store.list(DIRECTORY).map_err(|error| error.to_string())?;
     let mut ids: Vec<String> =
@@ -63,7 +63,7 @@ pub(super) fn list(store: &Store) -> Result<Vec<String>, String> {
     Ok(ids)
 }
 
-fn file_name(id: &str) -> String {
+pub(super) fn file_name(id: &str) -> String {
     format!("{DIRECTORY}/{id}.json")
 }
 

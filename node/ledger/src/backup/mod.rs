@@ -2,15 +2,19 @@
 //!
 //! ```text
 //! volumes/<digest>.parquet   shared by all backups in this location
-//! states/<id>                the encrypted replicated state
+//! states/<id>                the encrypted replicated state, written first: without a manifest, it marks a running backup
 //! manifests/<id>.json        written last: a backup exists once it has a manifest
 //! ```
 //!
 //! A backup only adds files or replaces damaged ones, so an interrupted backup leaves the earlier ones restorable.
+//! Only `retention` deletes finished backups, and only scheduled ones.
 
 mod create;
+mod id;
 mod manifest;
 mod restore;
+mod retention;
+mod schedule;
 
 use std::io;
 
@@ -20,12 +24,15 @@ use tollgate_upstream::store::Store;
 
 pub use self::create::{BackupOptions, BackupSource, create};
 pub use self::restore::{RestoreOptions, restore};
+pub use self::schedule::{Schedule, ScheduleStatus};
 use crate::verify::{damage, finish, is_damage};
+
+const STATES: &str = "states";
 
 /// What a backup or a restore has done.
 #[derive(Debug)]
 pub struct Report {
-    /// The backup's ID, which is its UTC time.
+    /// The backup's ID, which starts with its UTC time.
     pub id: String,
     /// The cluster that the backup was taken from.
     pub cluster: ClusterId,
@@ -64,7 +71,7 @@ fn segment_name(digest: Digest) -> String {
 }
 
 fn state_name(id: &str) -> String {
-    format!("states/{id}")
+    format!("{STATES}/{id}")
 }
 
 /// Copies a file to `output`. Reports damage if the file is missing, or has another size or digest.

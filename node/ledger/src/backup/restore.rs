@@ -7,7 +7,7 @@ use tollgate_cluster::wallet::clock;
 use tollgate_upstream::store::Store;
 
 use super::manifest::{self, Manifest};
-use super::{OnMissing, Report, read_verified, segment_name, state_name};
+use super::{OnMissing, Report, id, read_verified, segment_name, state_name};
 use crate::directory::Directory;
 
 /// The settings of a restore.
@@ -30,8 +30,8 @@ pub fn restore(target: RestoreDirectory, options: &RestoreOptions<'_>) -> Result
     let store = Store::open(options.source)?;
     let id = match options.id {
         Some(id) => id.to_owned(),
-        None => manifest::list(&store)?
-            .pop()
+        None => id::newest(&manifest::list(&store)?)
+            .cloned()
             .ok_or_else(|| format!("{} has no finished backup", options.source))?,
     };
     let backup =
