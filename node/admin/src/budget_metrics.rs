@@ -3,23 +3,30 @@
 
 #![expect(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use metrics::{Key, Label, Recorder as _};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_pipeline::state::history::History;
-use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::budget::{Budget, BudgetId};
+use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_telemetry::metrics::{
-    BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, CONTENT_DROPPED, FILES_DAMAGED,
-    INCIDENTS_DROPPED, LEDGER_ROWS, METADATA, RECONCILIATION_BILLED, RECONCILIATION_DIFFERENCE,
-    RECONCILIATION_SUCCESS, REQUESTS_DROPPED, SEGMENTS, SEGMENTS_MISSING, SEGMENTS_UNEXPORTED,
-    WARNINGS_WAITING,
+    BUDGET_FORECAST, BUDGET_FORFEITED, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, CONTENT_DROPPED,
+    FILES_DAMAGED, INCIDENTS_DROPPED, LEDGER_ROWS, LEDGER_ROWS_CLOSING, METADATA, RECONCILIATION_BILLED,
+    RECONCILIATION_DIFFERENCE, RECONCILIATION_SUCCESS, REQUESTS_DROPPED, SEGMENTS, SEGMENTS_MISSING,
+    SEGMENTS_UNEXPORTED, WARNINGS_WAITING,
 };
+
+/// The most budgets whose forfeited amounts are exported.
+const MAX_FORFEIT_SERIES: usize = 500;
 
 /// Renders the metrics in the Prometheus text format.
 pub(crate) fn render(history: &History) -> String {
-    let recorder = PrometheusBuilder::new().with_recommended_naming(true).build_recorder();
+    let recorder = new_recorder();
     record_buckets(&recorder, history);
     record_reconciliations(&recorder, history);
     record_segments(&recorder, history);
@@ -27,7 +34,21 @@ pub(crate) fn render(history: &History) -> String {
     recorder.handle().render()
 }
 
-fn set_gauge(
+/// A recorder for one scrape.
+pub(super) fn new_recorder() -> PrometheusRecorder {
+    PrometheusBuilder::new().with_recommended_naming(true).build_recorder()
+}
+
+pub(super) fn set_counter(
+    recorder: &PrometheusRecorder,
+    (name, help): (&'static str, &'static str),
+    count: u64,
+) {
+    recorder.describe_counter(name.into(), None, help.into());
+    recorder.register_counter(&Key::from_name(name), &METADATA).absolute(count);
+}
+
+pub(super) fn set_gauge(
     recorder: &PrometheusRecorder,
     (name, help): (&'static str, &'static str),
     labels: &[Label],
@@ -37,13 +58,46 @@ fn set_gauge(
     recorder.register_gauge(&Key::from_parts(name, labels.to_vec()), &METADATA).set(value);
 }
 
-/// Records the balances of the most used buckets.
+/// The label of a budget's unit, and the stored amount of one such unit. Costs are stored in nano-dollars and reported in
+/// dollars.
+fn reported_unit(budget: &Budget) -> (&str, f64) {
+    if budget.unit == Unit::Cost { ("usd", 1e9) } else { (budget.unit.name(), 1.0) }
+}
+
+/// The forfeited amount of each budget, summed over the buckets that were added.
+#[derive(Default)]
+struct Forfeits(BTreeMap<BudgetId, (Arc<Budget>, Amount)>);
+
+impl Forfeits {
+    fn add(&mut self, usage: &BucketUsage) {
+        if usage.is_rate_limit() {
+            return;
+        }
+        let (_, name) = &usage.bucket;
+        let (_, total) = self.0.entry(name.budget).or_insert_with(|| (Arc::clone(&usage.budget), 0));
+        *total = total.saturating_add(usage.forfeited);
+    }
+
+    /// Records the largest amounts.
+    fn record(self, recorder: &PrometheusRecorder) {
+        let mut budgets: Vec<_> = self.0.into_values().collect();
+        budgets.sort_by_key(|(_, total)| Reverse(*total));
+        for (budget, total) in budgets.into_iter().take(MAX_FORFEIT_SERIES) {
+            let (unit, scale) = reported_unit(&budget);
+            let labels = [Label::new("budget", budget.name.clone()), Label::new("unit", unit.to_owned())];
+            set_gauge(recorder, BUDGET_FORFEITED, &labels, total as f64 / scale);
+        }
+    }
+}
+
+/// Records the balances of the most used buckets, and what each budget has forfeited.
 fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &History) {
-    // The callback would see every bucket. Only the most used ones are needed here.
-    for status in survey::most_used(cluster, |_| {}) {
+    let mut forfeits = Forfeits::default();
+    let most_used = survey::most_used(cluster, |usage| forfeits.add(usage));
+    forfeits.record(recorder);
+    for status in most_used {
         let BucketUsage { budget, bucket: (_, bucket), spent, allowed, .. } = &status;
-        // Costs are stored in nano-dollars and reported in dollars.
-        let (unit, scale) = if budget.unit == Unit::Cost { ("usd", 1e9) } else { (budget.unit.name(), 1.0) };
+        let (unit, scale) = reported_unit(budget);
         let labels = [
             Label::new("budget", budget.name.clone()),
             Label::new("bucket", bucket.key.describe(&budget.per).replace('\\', "%5C")),
@@ -95,11 +149,13 @@ fn record_segments(recorder: &PrometheusRecorder, History { cluster, archiver, e
         .filter(|segment| !setup.is_lazy && setup.directory.find(segment.digest).is_none());
     // If this node does not export, `usize::MAX` makes the number of unexported segments 0.
     let exported = exported.as_ref().map_or(usize::MAX, |count| count.load(Ordering::Relaxed));
+    let closing = archive.closing.as_ref().map_or(0, |closing| closing.rows.count());
 
     for (metric, count) in [
         (WARNINGS_WAITING, waiting),
         // The rows that are in no segment yet, including those that are being written to the next one.
-        (LEDGER_ROWS, rows + archive.closing.map_or(0, |closing| closing.rows.count())),
+        (LEDGER_ROWS, rows + closing),
+        (LEDGER_ROWS_CLOSING, closing),
         (SEGMENTS, archive.segments.len()),
         (SEGMENTS_MISSING, missing.count()),
         (SEGMENTS_UNEXPORTED, archive.segments.len().saturating_sub(exported)),
@@ -111,13 +167,12 @@ fn record_segments(recorder: &PrometheusRecorder, History { cluster, archiver, e
 /// Records what the logs have dropped, and the damaged files.
 fn record_losses(recorder: &PrometheusRecorder, history: &History) {
     let History { archiver, requests, incidents, content, .. } = history;
-    for ((name, help), count) in [
+    for (metric, count) in [
         (REQUESTS_DROPPED, requests.dropped()),
         (CONTENT_DROPPED, content.dropped()),
         (INCIDENTS_DROPPED, incidents.dropped()),
         (FILES_DAMAGED, archiver.setup.directory.damaged_count()),
     ] {
-        recorder.describe_counter(name.into(), None, help.into());
-        recorder.register_counter(&Key::from_name(name), &METADATA).absolute(count);
+        set_counter(recorder, metric, count);
     }
 }

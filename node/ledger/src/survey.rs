@@ -33,6 +33,8 @@ pub struct BucketUsage {
     pub window: Span,
     /// The amount spent. For a rolling window, the amount not yet refilled.
     pub spent: Amount,
+    /// The part of `spent` that lost nodes forfeited. It is 0 for a rolling window, which refills that part too.
+    pub forfeited: Amount,
     /// The limit. For a rolling window, the burst size.
     pub allowed: Amount,
 }
@@ -40,11 +42,11 @@ pub struct BucketUsage {
 impl BucketUsage {
     /// Builds the status from the quota state's view of a bucket.
     pub fn from_view(budget: &Arc<Budget>, view: &BucketView) -> Self {
-        let (spent, allowed) = match &budget.window {
+        let (spent, forfeited, allowed) = match &budget.window {
             // A rolling bucket refills. `missing` is what it lacks to be full.
-            Window::Rolling(_) => (view.missing, view.limit.capacity),
+            Window::Rolling(_) => (view.missing, 0, view.limit.capacity),
             Window::Fixed(_) | Window::Lifetime => {
-                (view.spent, Amount::try_from(view.allowed.max(0)).unwrap_or(Amount::MAX))
+                (view.spent, view.forfeited, Amount::try_from(view.allowed.max(0)).unwrap_or(Amount::MAX))
             }
         };
         Self {
@@ -52,6 +54,7 @@ impl BucketUsage {
             bucket: (view.window.end, view.name.clone()),
             window: view.window,
             spent,
+            forfeited,
             allowed,
         }
     }
@@ -215,7 +218,14 @@ mod tests {
         ];
         for (age_ms, spent, samples_all, want, why) in rows {
             let bucket = (window.end, BucketName { budget: BudgetId(1), key: Key::default() });
-            let usage = BucketUsage { budget: Arc::clone(&budget), bucket, window, spent, allowed: 1_000 };
+            let usage = BucketUsage {
+                budget: Arc::clone(&budget),
+                bucket,
+                window,
+                spent,
+                forfeited: 0,
+                allowed: 1_000,
+            };
             let mut burn = SpendHistory::default();
             if let Some(age_ms) = age_ms {
                 burn.add(Timestamp(now - age_ms), spent);

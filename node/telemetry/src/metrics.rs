@@ -50,6 +50,8 @@ pub(super) const SPANS_DROPPED: &str = "tollgate.traces.spans_dropped";
 pub const BUDGET_LIMIT: (&str, &str) =
     ("tollgate.budget.limit", "The bucket's limit for the current window.");
 pub const BUDGET_SPENT: (&str, &str) = ("tollgate.budget.spent", "The bucket's spent amount.");
+pub const BUDGET_FORFEITED: (&str, &str) =
+    ("tollgate.budget.forfeited", "The part of the budget's spent amount that lost nodes forfeited.");
 pub const BUDGET_LEFT: (&str, &str) =
     ("tollgate.budget.left", "The bucket's unspent amount, including leases.");
 pub const BUDGET_FORECAST: (&str, &str) =
@@ -57,6 +59,8 @@ pub const BUDGET_FORECAST: (&str, &str) =
 pub const WARNINGS_WAITING: (&str, &str) =
     ("tollgate.budget.warnings_waiting", "Budget warnings not yet delivered to the webhook.");
 pub const LEDGER_ROWS: (&str, &str) = ("tollgate.ledger.rows", "Ledger rows held in memory.");
+pub const LEDGER_ROWS_CLOSING: (&str, &str) =
+    ("tollgate.ledger.rows_closing", "Ledger rows whose segment is not on a majority of the voters yet.");
 pub const SEGMENTS: (&str, &str) = ("tollgate.ledger.volumes", "Closed ledger volumes in the cluster.");
 pub const SEGMENTS_MISSING: (&str, &str) =
     ("tollgate.ledger.volumes_missing", "Ledger volumes that are missing on this node.");
@@ -86,6 +90,22 @@ pub const CONTENT_DROPPED: (&str, &str) = (
 );
 pub const INCIDENTS_DROPPED: (&str, &str) =
     ("tollgate.incidents.dropped", "Incidents that were dropped because they could not be stored.");
+pub const BACKUP_INTERVAL: (&str, &str) =
+    ("tollgate.backup.interval_seconds", "The configured time between two scheduled backups.");
+pub const BACKUP_AGE: (&str, &str) =
+    ("tollgate.backup.age_seconds", "The age of the newest scheduled backup (leader only).");
+pub const BACKUP_FAILURES: (&str, &str) =
+    ("tollgate.backup.failures", "Failed attempts to make a scheduled backup or to delete expired ones.");
+pub const DISK_FREE: (&str, &str) =
+    ("tollgate.disk.free_bytes", "Free space on the file system of the data directory.");
+pub const CERTIFICATE_EXPIRY: (&str, &str) =
+    ("tollgate.certificate.expiry_timestamp_seconds", "The Unix time at which a certificate expires.");
+pub const CLOCK_CORRECTION: (&str, &str) = (
+    "tollgate.clock.correction_seconds",
+    "What this node adds to its system clock, because that disagrees with the other nodes.",
+);
+pub const CLUSTER_TIME_AHEAD: (&str, &str) =
+    ("tollgate.cluster.time_ahead_seconds", "How far cluster time is ahead of this node's corrected clock.");
 
 /// Powers of four from 1 to 4^13, as OpenTelemetry recommends for token counts.
 const TOKEN_BUCKETS: [f64; 14] = [
