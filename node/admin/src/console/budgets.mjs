@@ -5,7 +5,7 @@ import { get, post } from "./api.mjs";
 import { limits } from "./budget_editor.mjs";
 import { burnDown } from "./charts.mjs";
 import { ask } from "./dialog.mjs";
-import { badge, bar, button, faint, h, labelled, table } from "./dom.mjs";
+import { badge, bar, button, copyable, faint, h, labelled, notes, table } from "./dom.mjs";
 import { callerFilters, filterBar, searchBox, textFilter } from "./filters.mjs";
 import { amount, period, shortName, when, words } from "./format.mjs";
 import { CALLERS, changed, chosen, filters, link, PAGE_ROWS, pageOf, pager, pageUrl } from "./location.mjs";
@@ -63,6 +63,22 @@ const give = (bucket) => {
   );
 };
 
+/** @type {(bucket: Bucket) => Child} */
+const spending = ({ counts, spent, forfeited, allowed }) => {
+  const unit = counts === "cost" ? "" : ` ${words(counts)}`;
+  const total = `${amount(counts, spent)} of ${amount(counts, allowed)}${unit}`;
+  if (!forfeited) return total;
+  const parts = `${amount(counts, spent - forfeited)} used, ${amount(counts, forfeited)} forfeited`;
+  return h("div", {}, total, h("div", {}, faint(parts)));
+};
+
+/** @type {(buckets: Bucket[]) => Child} */
+const forfeitHelp = (buckets) =>
+  buckets.some((one) => one.forfeited > 0) && [
+    notes(["Forfeited amounts were leased to nodes that were lost, and count as spent. An admin can return them:"]),
+    copyable("the command that returns forfeited amounts", "tollgate budget return-forfeits"),
+  ];
+
 /**
  * @param {Bucket[]} buckets
  * @param {(values: Record<string, string>) => string} urlOf The URL that shows a bucket's chart.
@@ -70,11 +86,10 @@ const give = (bucket) => {
 const bucketTable = (buckets, urlOf) => {
   const rows = buckets.map((one) => {
     const share = one.allowed ? one.spent / one.allowed : 1;
-    const unit = one.counts === "cost" ? "" : ` ${words(one.counts)}`;
     return [
       one.is_rate ? nameOf(one) : link(urlOf({ budget: one.budget, for: one.for }), nameOf(one)),
       h("span", {}, bar(share), ` ${(100 * share).toFixed(1)} %`),
-      `${amount(one.counts, one.spent)} of ${amount(one.counts, one.allowed)}${unit}`,
+      spending(one),
       faint(renewal(one)),
       outlook(one),
       mayGive(one) && button("Grant", () => give(one), { "aria-label": `Grant to ${nameOf(one)}` }),
@@ -111,7 +126,7 @@ const balances = () =>
       h("h3", {}, `Remaining balance of ${nameOf(shown)} `, faint("The dashed line is the forecast.")),
       burnDown(shown, now_ms, width),
     ];
-    return [bucketTable(buckets, changed), pager("budgets", total), chart];
+    return [bucketTable(buckets, changed), pager("budgets", total), forfeitHelp(buckets), chart];
   });
 
 export const budgetsPage = () => [

@@ -51,6 +51,7 @@ export interface Bucket {
   until_ms: number | null;
   allowed: number;
   spent: number;
+  forfeited: number;
   left: number;
   points: [number, number][];
   forecast: number | null;
