@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::ledger::{Company, chat, eventually, receiver};
-use tollgate_harness::programs::{from_conda_forge, on_path};
+use tollgate_harness::programs::on_path;
+use tollgate_harness::prometheus::install_monitoring_programs;
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::skip;
 use tollgate_harness::until;
@@ -53,7 +54,13 @@ async fn each_threshold_warns_once_across_leader_changes() {
 async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
     let (collector, received) = receiver(0).await;
     let url = collector.url();
-    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*url), ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json")];
+    let backups = tempfile::tempdir().unwrap();
+    let variables = [
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", &*url),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json"),
+        ("TOLLGATE_BACKUP_TO", backups.path().to_str().unwrap()),
+        ("TOLLGATE_BACKUP_PASSPHRASE", "correct horse battery staple"),
+    ];
     let company = Company::start(&variables).await;
     let trace = "ab".repeat(16);
     let parent = "cd".repeat(8);
@@ -88,6 +95,11 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
         exported.contains(left).then_some(exported)
     })
     .await;
+    let of_leader = until("the age of a backup", async || {
+        let exported = company.node(company.cluster.leader().await).metrics().await;
+        exported.contains("tollgate_backup_age_seconds").then_some(exported)
+    })
+    .await;
     let words = |text: &str| -> Vec<String> {
         text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
             .map(str::to_owned)
@@ -98,7 +110,7 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
         include_str!("../../../deploy/monitoring/grafana.json")
     );
     let mut named = words(files);
-    let exported = words(&exported);
+    let exported = words(&format!("{exported}{of_leader}"));
     named.retain(|word| word.starts_with("tollgate_") || word.starts_with("gen_ai_"));
     assert!(named.len() > 20);
     // In a month's first hour there is no forecast.
@@ -131,6 +143,6 @@ fn search_path() -> Result<String, String> {
     if serves_s3 && on_path("prometheus").is_ok() {
         return Ok(path);
     }
-    let installed = from_conda_forge("monitoring", &["prometheus=2.34.0", "rclone=1.73.3"])?;
+    let installed = install_monitoring_programs()?;
     Ok(format!("{}:{path}", installed.display()))
 }
