@@ -151,6 +151,8 @@ impl Member {
             }
             if *self.leave_requested.borrow() {
                 self.leave().await;
+            } else if self.node.failure().is_none() {
+                self.node.hand_over_votes().await;
             }
             self.node.stop().await;
         });

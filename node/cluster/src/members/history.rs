@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Follower, Health, Intent, Location, MemberStatus, Membership, NodeId, Replication};
+use super::{Health, Intent, Location, MemberStatus, Membership, NodeId, Replication};
 use crate::gossip::view::{ServingState, View};
 
 /// The thresholds used to classify nodes.
@@ -20,6 +20,9 @@ pub struct Thresholds {
     pub ready: Duration,
     /// A node is lost after it has been unresponsive and absent from gossip for this long.
     pub lost: Duration,
+    /// Replaces `lost` if it is shorter and another node of the region responds, which rules out that the region is
+    /// merely cut off.
+    pub lost_alone: Duration,
     /// A node that drains for this long is not just restarting, and should stop voting.
     pub drain: Duration,
 }
@@ -31,6 +34,7 @@ impl Default for Thresholds {
             lag: 100,
             ready: Duration::from_secs(3),
             lost: Duration::from_mins(10),
+            lost_alone: Duration::from_secs(20),
             drain: Duration::from_secs(30),
         }
     }
@@ -48,6 +52,20 @@ pub struct Observation<'a> {
     /// Nodes that an operator removed with `tollgate node remove`. A node that leaves by itself announces that through
     /// gossip.
     pub leaving: &'a BTreeSet<NodeId>,
+}
+
+impl Observation<'_> {
+    /// Whether a node is the leader, or has responded to it `within` this time.
+    fn is_responsive(&self, node: NodeId, within: Duration) -> bool {
+        let last_response = self.replication.followers.get(&node).and_then(|follower| follower.last_response);
+        node == self.replication.leader || last_response.is_some_and(|ago| ago <= within)
+    }
+
+    /// Whether any node in the region of `location` is responsive.
+    fn region_responds(&self, location: &Location, within: Duration) -> bool {
+        let mut in_region = self.membership.nodes.iter().filter(|(_, other)| other.region == location.region);
+        in_region.any(|(node, _)| self.is_responsive(*node, within))
+    }
 }
 
 /// How long each node has been in its current condition.
@@ -89,11 +107,10 @@ impl History {
         observation: Observation<'_>,
         now: Duration,
     ) -> MemberStatus {
-        let Thresholds { response, lag, ready, lost, drain } = self.thresholds;
+        let Thresholds { response, lag, ready, lost, lost_alone, drain } = self.thresholds;
         let leads = node == observation.replication.leader;
-        let follower = observation.replication.followers.get(&node).copied().unwrap_or_default();
-        let Follower { matched, last_response } = follower;
-        let is_responsive = leads || last_response.is_some_and(|ago| ago <= response);
+        let matched = observation.replication.followers.get(&node).map_or(0, |follower| follower.matched);
+        let is_responsive = observation.is_responsive(node, response);
         let peer = observation.view.get(&node);
         // `matched` is the follower's last log index, and `last` is the leader's.
         let is_close = observation.replication.last.saturating_sub(matched) < lag;
@@ -111,11 +128,13 @@ impl History {
         let lasted = |since: Option<Duration>, minimum| {
             since.is_some_and(|since| now.saturating_sub(since) >= minimum)
         };
+        let is_lost_alone =
+            lasted(since.unreachable, lost_alone) && observation.region_responds(location, response);
         let health = if leads || lasted(since.caught_up, ready) {
             Health::Ready
         } else if is_responsive {
             Health::Behind
-        } else if lasted(since.unreachable, lost) {
+        } else if is_lost_alone || lasted(since.unreachable, lost) {
             Health::Lost
         } else {
             Health::Unresponsive
@@ -126,6 +145,8 @@ impl History {
             Intent::Drain
         } else if peer.is_some_and(|peer| peer.info.stays_learner) {
             Intent::LearnerOnly
+        } else if draining {
+            Intent::Stop
         } else {
             Intent::Stay
         };

@@ -1,6 +1,6 @@
 //! Tests of how long a node takes to count as ready, lost or draining.
 
-use super::super::{Phase, Revision};
+use super::super::{Follower, Phase, Revision};
 use super::*;
 use crate::gossip::view::{NodeInfo, NodeStatus, Peer};
 
@@ -87,11 +87,19 @@ fn health_changes_after_thresholds() {
         ( 1000, (None,       0,  None),           Unresponsive),  // a clock that runs back proves nothing
     ];
     let mut cluster = Cluster::new();
+    cluster.membership.nodes.insert(NODE, Location { region: "elsewhere".to_owned(), zone: String::new() });
     for (step, (at_s, seen, health)) in steps.into_iter().enumerate() {
         let statuses = cluster.observe(at_s, seen);
         assert_eq!(statuses[&NODE].health, health, "step {step}");
         assert_eq!(statuses[&1].health, Ready, "the leader follows itself");
     }
+}
+
+#[test]
+fn a_node_is_lost_sooner_if_its_region_responds() {
+    let mut cluster = Cluster::new();
+    let health = [0, 19, 20].map(|at_s| cluster.observe(at_s, (None, 0, None))[&NODE].health);
+    assert_eq!(health, [Health::Unresponsive, Health::Unresponsive, Health::Lost]);
 }
 
 #[test]
@@ -101,11 +109,11 @@ fn drain_counts_only_if_it_outlasts_a_restart() {
     let steps: [(u64, Option<ServingState>, Intent); 8] = [
         // at  by gossip         intent            why
         (   0, Some(Serving),    Intent::Stay),
-        (  10, Some(Draining),   Intent::Stay),   // perhaps a restart
+        (  10, Some(Draining),   Intent::Stop),   // perhaps a restart
         (  20, None,             Intent::Stay),   // it was one
         (  30, Some(Serving),    Intent::Stay),
-        (  40, Some(Draining),   Intent::Stay),
-        (  69, Some(Draining),   Intent::Stay),
+        (  40, Some(Draining),   Intent::Stop),
+        (  69, Some(Draining),   Intent::Stop),
         (  70, Some(Draining),   Intent::Drain),  // half a minute
         (  71, Some(Serving),    Intent::Stay),   // the drain was cancelled
     ];

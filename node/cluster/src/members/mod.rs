@@ -18,7 +18,7 @@
 //!    tolerates no more failures. Of two nodes, one votes. The number is even only if a voter leaves without a
 //!    replacement.
 //! 6. If node locations allow it, a quorum survives the loss of any one region, and secondly of any one zone.
-//! 7. A lost voter is replaced if possible. Otherwise it stays, because fewer voters would not be safer.
+//! 7. A lost or stopping voter is replaced if possible. Otherwise it stays, because fewer voters would not be safer.
 //! 8. A node is removed only if it was told to leave or an operator forgot it, and only after it has stopped voting.
 
 pub mod history;
@@ -121,6 +121,8 @@ pub enum Health {
 pub enum Intent {
     /// The node stays and may vote.
     Stay,
+    /// The node is stopping, perhaps only to restart. It gives up its vote if another node can take it.
+    Stop,
     /// The node has been draining for a while and should not vote.
     Drain,
     /// The node was started as a permanent learner.

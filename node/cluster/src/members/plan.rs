@@ -91,6 +91,13 @@ impl PlanInput<'_> {
         let mut spare: BTreeSet<NodeId> = self.membership.nodes.keys().filter(stays).copied().collect();
         spare.retain(|node| !voters.contains(node) && self.health(*node) == Health::Ready);
 
+        // The only voter of a cluster that wants no more does not move to another region just because it restarts.
+        if self.target_count() == 1
+            && let Some(stopping) = voters.iter().find(|node| self.intent(**node) == Intent::Stop)
+        {
+            spare.retain(|node| self.region(*node) == self.region(*stopping));
+        }
+
         // Replace lost voters, as far as there are spares.
         let lost: Vec<NodeId> =
             target.iter().filter(|node| self.health(**node) == Health::Lost).copied().collect();
@@ -108,10 +115,33 @@ impl PlanInput<'_> {
         {
             target.remove(&worst);
         }
+        self.keep_stopping_voters(voters, &mut target, &mut spare);
 
         self.swap_in_preferred(&mut target, &mut spare);
         self.spread(&mut target, &mut spare);
         target
+    }
+
+    /// Fills the place of each stopping voter with a spare, or else with that voter itself. A restart therefore never
+    /// leaves the cluster with fewer voters.
+    fn keep_stopping_voters(
+        &self,
+        voters: &BTreeSet<NodeId>,
+        target: &mut BTreeSet<NodeId>,
+        spare: &mut BTreeSet<NodeId>,
+    ) {
+        // An even number is only a step towards an odd one, as when the only voter passes its vote on.
+        let required = odd_floor(voters.len().min(self.target_count()));
+        let mut stopping: Vec<NodeId> =
+            voters.iter().copied().filter(|node| self.intent(*node) == Intent::Stop).collect();
+        // If one of them must stay, it should be the leader, which saves an election.
+        stopping.sort_by_key(|node| *node != self.leader);
+        let replaced = stopping.len().min(spare.len()).min(required.saturating_sub(target.len()));
+        for _ in 0..replaced {
+            self.add_best(target, spare);
+        }
+        let unreplaced = required.saturating_sub(target.len());
+        target.extend(stopping.into_iter().take(unreplaced));
     }
 
     /// Swaps in the nodes that an operator prefers.
@@ -141,8 +171,7 @@ impl PlanInput<'_> {
     /// The number of voters to add to reach the largest possible odd count, up to the desired count.
     fn voters_to_add(&self, voters: usize, spare: usize) -> usize {
         let possible = (voters + spare).min(self.target_count());
-        let odd = if possible.is_multiple_of(2) { possible.saturating_sub(1) } else { possible };
-        odd.saturating_sub(voters)
+        odd_floor(possible).saturating_sub(voters)
     }
 
     /// Adds the best spare: a preferred one first, then the one with the fewest neighbours (voters in the same region
@@ -214,6 +243,15 @@ impl PlanInput<'_> {
     fn intent(&self, node: NodeId) -> Intent {
         self.statuses.get(&node).map_or(Intent::Stay, |status| status.intent)
     }
+
+    fn region(&self, node: NodeId) -> Option<&str> {
+        self.membership.nodes.get(&node).map(|location| location.region.as_str())
+    }
+}
+
+/// The largest odd number up to `count`, or 0.
+const fn odd_floor(count: usize) -> usize {
+    if count.is_multiple_of(2) { count.saturating_sub(1) } else { count }
 }
 
 #[cfg(test)]

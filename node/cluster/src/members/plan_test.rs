@@ -3,7 +3,7 @@
 use super::super::{Location, Revision};
 use super::*;
 use Health::{Behind, Lost, Ready, Unresponsive};
-use Intent::{Drain, LearnerOnly, Leave, Stay};
+use Intent::{Drain, LearnerOnly, Leave, Stay, Stop};
 
 /// A simulated cluster that applies the controller's changes.
 #[derive(Clone, Debug)]
@@ -175,6 +175,36 @@ impl SimulatedCluster {
 
 fn vote(nodes: &[NodeId]) -> Step {
     Step::SetVoters(nodes.iter().copied().collect())
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_stopping_voter_is_replaced_but_never_dropped() {
+    const L: Node = (1, Voter, Ready, Stay, "eu");
+    const STOPPING_LEADER: Node = (1, Voter, Ready, Stop, "eu");
+    let voter = |node, intent| (node, Voter, Ready, intent, "eu");
+    let spare = |node, region| (node, Learner, Ready, Stay, region);
+    let cases: [(&[Node], usize, &[NodeId], &str); 9] = [
+        (&[L, voter(2, Stay), voter(3, Stop), spare(4, "eu")],               3, &[1, 2, 4], "a spare takes the vote"),
+        (&[L, voter(2, Stay), voter(3, Stop)],                               3, &[1, 2, 3], "a restart changes nothing"),
+        (&[L, voter(2, Stop), voter(3, Stop), spare(4, "eu")],               3, &[1, 2, 4], "one spare for two"),
+        (&[STOPPING_LEADER, voter(2, Stop), voter(3, Stop)],                 3, &[1, 2, 3], "all stop together"),
+        (&[STOPPING_LEADER, voter(2, Stay), voter(3, Stay), spare(4, "eu")], 3, &[2, 3, 4], "the leader too"),
+        (&[L, voter(2, Stay), voter(3, Stop), (4, Learner, Ready, Stop, "eu")], 3, &[1, 2, 3], "the spare stops too"),
+        (&[STOPPING_LEADER, spare(2, "us")],                                 3, &[2],       "the only voter of two nodes"),
+        (&[STOPPING_LEADER, spare(2, "us"), spare(3, "eu")],                 1, &[3],       "a single vote stays in its region"),
+        (&[STOPPING_LEADER, spare(2, "us")],                                 1, &[1],       "or where it is"),
+    ];
+    for (nodes, wanted, expected, why) in cases {
+        let mut cluster = simulated_cluster(nodes, wanted);
+        for _ in 0..4 {
+            if let Some(change) = plan(cluster.input()) {
+                cluster.step(change).unwrap_or_else(|error| panic!("{why}: {error}"));
+            }
+        }
+        assert_eq!(plan(cluster.input()), None, "{why}");
+        assert_eq!(cluster.voters().iter().copied().collect::<Vec<_>>(), expected, "{why}");
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@
 
 mod discovery;
 mod format_upgrade;
+mod handover;
 mod join_hooks;
 mod liveness;
 mod maintenance;

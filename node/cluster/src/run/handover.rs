@@ -1,0 +1,76 @@
+//! Lets a stopping voter wait until another node has taken its vote. The leaders make the change when gossip shows
+//! that the node is draining; see [`crate::members`].
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::regions::Phase;
+
+use super::Node;
+use crate::gossip::view::ServingState;
+
+/// Covers a change of leader, after which a new voter must be caught up for three seconds.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Node {
+    /// Waits while this node has a vote that another node can take.
+    pub(crate) async fn hand_over_votes(&self) {
+        let deadline = Instant::now() + HANDOVER_TIMEOUT;
+        while self.can_hand_over_global_vote() || self.can_hand_over_regional_vote() {
+            if Instant::now() >= deadline {
+                return tracing::warn!("no other node has taken this node's vote; stopping as a voter");
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The other members that serve and may vote, in this node's region or anywhere.
+    pub(crate) fn possible_voters(&self, region: Option<&str>) -> BTreeSet<u64> {
+        let view = self.gossip.peers().borrow().clone();
+        let mut possible = BTreeSet::new();
+        for (id, peer) in &view {
+            let may_vote = peer.status.serving_state == ServingState::Serving && !peer.info.stays_learner;
+            let is_in_region = region.is_none_or(|region| peer.info.member.region == region);
+            let is_member = self.replica().with_state(|state| state.nodes().node(*id).is_some());
+            if *id != self.id() && may_vote && is_in_region && is_member {
+                possible.insert(*id);
+            }
+        }
+        possible
+    }
+
+    fn can_hand_over_global_vote(&self) -> bool {
+        // During a change, these are the voters of both the old and the new set.
+        let voters: BTreeSet<u64> = self.metrics().membership_config.voter_ids().collect();
+        if !voters.contains(&self.id()) || self.quorum_problem().is_some() {
+            return false;
+        }
+        let wants_one_voter =
+            self.replica().with_state(|state| state.cluster().is_some_and(|cluster| cluster.voters == 1));
+        let region = if wants_one_voter { Some(self.member.region.as_str()) } else { None };
+        self.has_successor(&voters, &self.possible_voters(region))
+    }
+
+    fn can_hand_over_regional_vote(&self) -> bool {
+        let voters = self.replica().with_state(|state| {
+            let mut open = state.quota().groups().values().filter(|group| group.phase == Phase::Open);
+            let own = open.find(|group| group.voters.contains(&NodeId(self.id())))?;
+            Some(own.voters.iter().map(|voter| voter.0).collect::<BTreeSet<u64>>())
+        });
+        // The list of a group's voters is current only while the cluster's leader can be reached.
+        let Some(voters) = voters else { return false };
+        self.quorum_problem().is_none()
+            && self.has_successor(&voters, &self.possible_voters(Some(&self.member.region)))
+    }
+
+    /// Whether one of the `possible` voters can replace this node, or is doing so.
+    fn has_successor(&self, voters: &BTreeSet<u64>, possible: &BTreeSet<u64>) -> bool {
+        let has_spare = !possible.is_subset(voters);
+        // An even number of voters means that the successor has been added, and this node is not removed yet.
+        let others_stay = voters.iter().all(|voter| *voter == self.id() || possible.contains(voter));
+        has_spare || (voters.len().is_multiple_of(2) && others_stay)
+    }
+}
