@@ -74,7 +74,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
         name: node.member().name.clone(),
         address: node.member().address.clone(),
         leader: metrics.current_leader,
-        failure: member.failure().or_else(|| member.partition_reason()),
+        failure: member.failure().or_else(|| member.stuck_replica()).or_else(|| member.partition_reason()),
         clock_correction_ms: clock::correction_ms(),
         term: metrics.current_term,
         last_entry: last,

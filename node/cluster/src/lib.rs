@@ -21,6 +21,7 @@ pub mod backup;
 pub mod clock;
 pub mod cluster_metrics;
 mod consensus;
+mod critical;
 pub mod engine;
 pub mod gossip;
 pub mod identity;

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::gossip::view::ServingState;
-use crate::run::{Node, Wallets};
+use crate::run::{Node, Reference, Wallets};
 use crate::state::Proposal;
 use crate::state::nodes::NodeRemoval;
 use crate::wallet::clock;
@@ -58,6 +58,15 @@ impl Member {
     /// The failure that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
         self.wallet.failure().or_else(|| self.node.failure())
+    }
+
+    /// Says that this node's replica has stopped following the others, if it has. Its configuration may be out of date.
+    pub fn stuck_replica(&self) -> Option<String> {
+        self.node.stuck_replica(if self.wallet.is_regional() {
+            Reference::Region
+        } else {
+            Reference::Cluster
+        })
     }
 
     /// The reason why this node cannot reach consensus with the others, if any.

@@ -30,3 +30,8 @@ pub(crate) fn plant() {
 pub fn planted(fault: Planted) -> bool {
     COMPILED_IN && format!("{fault:?}") == *NAMED
 }
+
+/// Whether the background task with this name should panic, as `PanicIn:wallet` asks of the wallet's task.
+pub(crate) fn panics_in(task: &str) -> bool {
+    COMPILED_IN && NAMED.strip_prefix("PanicIn:") == Some(task)
+}

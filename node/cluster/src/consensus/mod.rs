@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 pub use self::events::{Changes, Events};
+use crate::critical::watched;
 use crate::engine::log::Log;
 use crate::engine::sled::{OpenError, Owner, SledEngine};
 use crate::engine::writer::{self, WriterThread};
@@ -160,9 +161,10 @@ impl Consensus {
         let round_trip = move || rtt_peers.round_trips().farthest();
         let mut tasks = JoinSet::new();
         // These tasks schedule heartbeats and elections, measure round-trip times, and compact the log.
-        tasks.spawn(timing::run(raft.clone(), name.node, abstention.clone(), round_trip));
-        tasks.spawn(measure_rtt(raft.clone(), peers.clone()));
-        tasks.spawn(compaction::run(raft.clone(), log.clone(), snapshots));
+        tasks
+            .spawn(watched("election", timing::run(raft.clone(), name.node, abstention.clone(), round_trip)));
+        tasks.spawn(watched("round-trip time", measure_rtt(raft.clone(), peers.clone())));
+        tasks.spawn(watched("compaction", compaction::run(raft.clone(), log.clone(), snapshots)));
         Ok(Self {
             peers,
             raft,

@@ -185,7 +185,7 @@ fn start_bound(
         throttle,
         contacts: contacts.subscribe(),
     };
-    let task = tokio::spawn(runner.run());
+    let task = crate::critical::spawn("gossip", runner.run());
     Ok(Gossip { address, local_status, applied, contacts, stats, keys, peers, health_reports, stop, task })
 }
 

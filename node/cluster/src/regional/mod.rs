@@ -36,6 +36,7 @@ use tollgate_ratelimit::quota_state::regions::{Group, GroupState, Phase, RegionC
 
 use crate::clock::stamp;
 use crate::consensus::{Consensus, ConsensusError};
+use crate::critical::watched;
 use crate::gossip::Gossip;
 use crate::gossip::view::View;
 use crate::identity::node_identity::NodeIdentity;
@@ -192,8 +193,8 @@ impl Groups {
 
         let local_group = Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() });
         let mut tasks = JoinSet::new();
-        tasks.spawn(voters::run(Arc::clone(&local_group)));
-        tasks.spawn(relay::run(Arc::clone(&local_group)));
+        tasks.spawn(watched("regional membership", voters::run(Arc::clone(&local_group))));
+        tasks.spawn(watched("regional relay", relay::run(Arc::clone(&local_group))));
         tasks.spawn(Arc::clone(&local_group).open_wallet());
         lock(&self.running).insert(id, Running { group: local_group, tasks });
         Ok(())

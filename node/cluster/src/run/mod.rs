@@ -11,11 +11,13 @@
 
 mod discovery;
 mod format_upgrade;
+mod gossip_setup;
 mod handover;
 mod join_hooks;
 mod liveness;
 mod maintenance;
 mod peer_query;
+mod progress;
 mod recovery;
 mod refusals;
 mod settings;
@@ -23,7 +25,6 @@ mod start;
 mod wallets;
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -38,6 +39,7 @@ use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{Group, Phase, Rules};
 
 pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
+pub(crate) use self::progress::Reference;
 pub use self::refusals::Refusing;
 pub use self::settings::{ClusterListener, MissingAdvertiseAddress, Settings};
 pub use self::start::StartError;
@@ -45,23 +47,21 @@ pub use self::wallets::Wallets;
 pub use crate::consensus::{Changes, ConsensusError, Events, Metrics};
 
 use self::format_upgrade::FormatUpgrade;
+use self::gossip_setup::{start_gossip, track_key_rotation};
 use self::maintenance::Controller;
 use self::start::Started;
 use crate::consensus::{Consensus, clock_check};
-use crate::gossip::encrypt::{Key, Keyring};
-use crate::gossip::view::{NodeInfo, ServingState};
-use crate::gossip::{self, Gossip};
+use crate::critical;
+use crate::gossip::Gossip;
+use crate::gossip::view::ServingState;
+use crate::identity::NodeName;
 use crate::identity::node_identity::NodeIdentity;
-use crate::identity::secret::Purpose;
-use crate::identity::token::TokenHash;
-use crate::identity::{ClusterId, NodeName};
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
 use crate::regional::{self, Groups};
 use crate::state::Proposal;
-use crate::state::ciphertext::Ciphertext;
 use crate::state::cluster::{Change, Setting};
 use crate::state::nodes::NodeStart;
 use crate::sync::lock;
@@ -83,6 +83,7 @@ pub struct Node {
     /// Each node's start counter as it was a few seconds ago. It tells a node that has just started, and that gossip
     /// has not seen yet, from one that is down.
     past_incarnations: liveness::PastIncarnations,
+    progress: Arc<Mutex<progress::Progress>>,
     /// The server for RPCs from other nodes. `None` after `stop`.
     server: Mutex<Option<Server>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -132,27 +133,49 @@ impl Node {
         };
 
         let past_incarnations = Arc::default();
+        let progress = Arc::default();
         let mut tasks = vec![
-            tokio::spawn(upgrade.run()),
-            tokio::spawn(controller.run()),
-            tokio::spawn(clock_check::run(peers.clone(), replica.clone())),
-            tokio::spawn(Groups::run(Arc::downgrade(&groups))),
-            tokio::spawn(regional::lifecycle::run(raft.clone(), Arc::clone(&groups.setup))),
-            tokio::spawn(discovery::run(Arc::clone(&gossip), replica.clone(), settings.join.clone())),
-            tokio::spawn(liveness::track_incarnations(replica.clone(), Arc::clone(&past_incarnations))),
-            tokio::spawn(maintenance::track_addresses(
-                gossip.peers(),
-                (replica.clone(), events.changes()),
-                peers.clone(),
-            )),
-            tokio::spawn(maintenance::renew_certificate(Arc::clone(&identity), replica.clone(), keys)),
-            tokio::spawn(publish_applied_index(raft.clone(), Arc::clone(&gossip))),
-            tokio::spawn(track_key_rotation(
-                replica.clone(),
-                Arc::clone(&identity),
-                events.clone(),
-                Arc::clone(&gossip),
-            )),
+            critical::spawn("format upgrade", upgrade.run()),
+            critical::spawn("membership", controller.run()),
+            critical::spawn("clock check", clock_check::run(peers.clone(), replica.clone())),
+            critical::spawn("regional groups", Groups::run(Arc::downgrade(&groups))),
+            critical::spawn(
+                "regional lifecycle",
+                regional::lifecycle::run(raft.clone(), Arc::clone(&groups.setup)),
+            ),
+            critical::spawn(
+                "discovery",
+                discovery::run(Arc::clone(&gossip), replica.clone(), settings.join.clone()),
+            ),
+            critical::spawn(
+                "liveness",
+                liveness::track_incarnations(replica.clone(), Arc::clone(&past_incarnations)),
+            ),
+            critical::spawn(
+                "peer addresses",
+                maintenance::track_addresses(
+                    gossip.peers(),
+                    (replica.clone(), events.changes()),
+                    peers.clone(),
+                ),
+            ),
+            critical::spawn(
+                "certificate renewal",
+                maintenance::renew_certificate(Arc::clone(&identity), replica.clone(), keys),
+            ),
+            critical::spawn(
+                "progress",
+                progress::track(raft.clone(), Arc::clone(&gossip), Arc::clone(&progress)),
+            ),
+            critical::spawn(
+                "key rotation",
+                track_key_rotation(
+                    replica.clone(),
+                    Arc::clone(&identity),
+                    events.clone(),
+                    Arc::clone(&gossip),
+                ),
+            ),
         ];
         let incarnation = lock(&identity).incarnation();
         let node_start = NodeStart { node: peers.local_id(), incarnation, member: member.clone() };
@@ -166,6 +189,7 @@ impl Node {
             peer_query,
             gossip,
             past_incarnations,
+            progress,
             server: Mutex::new(Some(server)),
             tasks: Mutex::new(tasks),
             groups,
@@ -262,9 +286,9 @@ impl Node {
         self.global.metrics()
     }
 
-    /// Returns the fatal error that stopped a Raft group on this node, if any. Only a restart clears it.
+    /// Returns the fatal error that stopped a Raft group or a background task, if any. Only a restart clears it.
     pub fn failure(&self) -> Option<String> {
-        self.global.failure().or_else(|| self.groups.failure())
+        self.global.failure().or_else(|| self.groups.failure()).or_else(critical::failure)
     }
 
     /// Returns why this node cannot take part in a quorum, if it cannot. Uses local information only.
@@ -335,105 +359,6 @@ impl Node {
     /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.
     pub async fn transfer_leadership(&self) {
         self.global.transfer_leadership().await;
-    }
-}
-
-fn start_gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartError> {
-    let name = lock(&started.identity).name();
-    // The seeds are the addresses that gossip contacts first: those from `--join`, and the members' last known ones.
-    let mut seeds = settings.join.clone();
-    let (_last_applied, known) = started.global.replica.position();
-    seeds.extend(known.membership().nodes().map(|(_, member)| member.address.clone()));
-    seeds.retain(|seed| *seed != started.member.address);
-    let advertise = settings.listener.advertise.as_deref().map(resolve).transpose()?;
-    let config = gossip::Config {
-        cluster: name.cluster.to_string(),
-        node: name.node,
-        listen: settings.listener.listen,
-        advertise,
-        seeds,
-        keys: keyring(&started.global.replica, &started.identity),
-        info: NodeInfo {
-            member: started.member.clone(),
-            admin: settings.admin.clone(),
-            version: settings.version.clone(),
-            stays_learner: settings.stays_learner,
-            wants_no_group: settings.wants_no_group,
-        },
-        interval: gossip::Config::INTERVAL,
-    };
-    gossip::start_on(config, &settings.listener.udp).map_err(StartError::Gossip)
-}
-
-fn resolve(advertise: &str) -> Result<SocketAddr, StartError> {
-    let failed = |reason: String| StartError::Failed(format!("--advertise {advertise}: {reason}"));
-    let mut found = advertise.to_socket_addrs().map_err(|error| failed(error.to_string()))?;
-    found.next().ok_or_else(|| failed("the name resolves to no address".to_owned()))
-}
-
-/// Returns the active gossip keys from the replicated state; the newest one is used for sending. If none is stored,
-/// uses the initial key derived from the cluster secret.
-fn keyring(replica: &Replica, identity: &Mutex<NodeIdentity>) -> Keyring {
-    let (name, secret) = {
-        let identity = lock(identity);
-        (identity.name(), identity.secret().clone())
-    };
-    let encrypted = replica.with_state(|state| {
-        state.cluster().map(|cluster| cluster.secrets.gossip_keys.clone()).unwrap_or_default()
-    });
-    let mut keys: Vec<Key> = Vec::new();
-    for Ciphertext(stored) in &encrypted {
-        match secret.decrypt(name.cluster, Purpose::GossipKeys, stored) {
-            Ok(bytes) => keys.extend(derive_key(&bytes, name.cluster)),
-            Err(reason) => tracing::error!("cannot decrypt a stored gossip key: {reason}"),
-        }
-    }
-
-    // The stored keys are ordered oldest first. The last one is for sending, and the one before it is still accepted.
-    let initial = secret.key(name.cluster, Purpose::GossipKeys);
-    let send =
-        keys.pop().or_else(|| derive_key(&initial, name.cluster)).expect("32 bytes are enough for a key");
-    Keyring { send, also: keys.pop() }
-}
-
-fn derive_key(secret: &[u8], cluster: ClusterId) -> Option<Key> {
-    Key::derive(secret, &cluster.to_string())
-        .inspect_err(|short| tracing::error!("a gossip key is too short: {} bytes", short.len))
-        .ok()
-}
-
-/// After each change to the cluster settings, switches to the current gossip keys and removes a replaced join token.
-async fn track_key_rotation(
-    replica: Replica,
-    identity: Arc<Mutex<NodeIdentity>>,
-    events: Events,
-    gossip: Arc<Gossip>,
-) {
-    let mut changes = events.changes();
-    // `cluster` counts the changes to the cluster settings. Other changes of the state also wake this task.
-    let mut last_count = changes.borrow_and_update().cluster;
-    while changes.changed().await.is_ok() {
-        let count = changes.borrow_and_update().cluster;
-        if count != last_count {
-            last_count = count;
-            gossip.rotate(keyring(&replica, &identity));
-            let token =
-                replica.with_state(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
-            let identity = lock(&identity);
-            if let Err(error) = identity.remove_stale_token(token.map(TokenHash)) {
-                tracing::warn!(why = %error, "cannot remove the obsolete join token from the data folder");
-            }
-        }
-    }
-}
-
-/// Passes the index of the last applied entry to gossip, once per round.
-async fn publish_applied_index(raft: Raft<Types, StateMachine>, gossip: Arc<Gossip>) {
-    let mut ticker = tokio::time::interval(gossip::Config::INTERVAL);
-    loop {
-        ticker.tick().await;
-        let applied = raft.metrics().borrow_watched().last_applied.as_ref().map_or(0, |at| at.index);
-        gossip.set_applied_index(applied);
     }
 }
 

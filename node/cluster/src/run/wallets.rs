@@ -21,11 +21,11 @@ use tollgate_ratelimit::wallet::Heartbeats;
 
 use super::Node;
 use super::refusals::{RecentRefusals, Refusing, RequestTotals};
-use crate::clock;
 use crate::raft::types::LogPosition;
 use crate::regional::Groups;
 use crate::sync::lock;
 use crate::wallet::{NodeWallet, NodeWalletStats};
+use crate::{clock, critical};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Once a regional group has been unresponsive for this long, the global wallet starts its heartbeats to prepare for a
@@ -115,7 +115,7 @@ impl Wallets {
             refusals: Mutex::default(),
             global_progress: Mutex::new(LogProgress { applied: None, seen_at: Instant::now() }),
         });
-        tokio::spawn(run(Arc::downgrade(&wallets)));
+        critical::spawn("wallet selection", run(Arc::downgrade(&wallets)));
         Ok(wallets)
     }
 

@@ -23,6 +23,7 @@ use tollgate_ratelimit::quota_state::outcome::{BatchResponse, LeaseNotification,
 
 use super::metric_names;
 use crate::clock::stamp;
+use crate::critical;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
@@ -114,8 +115,9 @@ impl Batcher {
         };
         let batcher = Self(Arc::new(inner));
         let proposing = batcher.clone().propose(queued);
-        let notifying = tokio::spawn(batcher.clone().forward_notifications(notifications));
-        tokio::spawn(async move {
+        let notifying =
+            critical::spawn("lease notifications", batcher.clone().forward_notifications(notifications));
+        critical::spawn("batcher", async move {
             proposing.await;
             notifying.abort();
         });

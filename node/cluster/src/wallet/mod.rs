@@ -51,6 +51,7 @@ use self::driver::Driver;
 use self::journal::Journal;
 pub(crate) use self::recover::{unreported_rows, write_until_applied};
 
+use crate::critical;
 use crate::sync::lock;
 
 /// The name of the journal's directory.
@@ -143,7 +144,7 @@ impl NodeWallet {
         let driver = Driver::start(cluster, &directory.join(JOURNAL)).await?;
         let shared = Arc::clone(&driver.shared);
         let (stop, stopped) = oneshot::channel();
-        let task = tokio::spawn(driver.run(stopped));
+        let task = critical::spawn("wallet", driver.run(stopped));
         Ok(Self { shared, driver: Arc::new(Mutex::new(Some(Running { stop, task }))) })
     }
 

@@ -24,7 +24,7 @@ impl Gateway {
         if self.slots.used() >= self.slots.limit() {
             return Readiness::NotReady("at the limit of concurrent requests".to_owned());
         }
-        if let Some(failure) = self.member.failure() {
+        if let Some(failure) = self.member.failure().or_else(|| self.member.stuck_replica()) {
             return Readiness::NotReady(failure);
         }
         match (self.member.partition_reason(), wallet.refusing()) {

@@ -1,0 +1,169 @@
+//! Compares the progress of this node's replica with that of other nodes, as gossip reports it.
+//!
+//! A node can get leases from the leader while its own replica receives nothing. It would then keep accepting revoked
+//! keys, so it must not report ready.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use openraft::Raft;
+use openraft::async_runtime::WatchReceiver;
+use tollgate_ratelimit::time::NodeTime;
+
+use super::Node;
+use crate::clock;
+use crate::gossip::view::View;
+use crate::gossip::{self, Gossip};
+use crate::raft::state_machine::StateMachine;
+use crate::raft::types::Types;
+use crate::sync::lock;
+
+/// A replica is stuck if another node has applied entries this long after it applied its last one.
+const STUCK_AFTER_MS: u64 = 20_000;
+
+/// When the applied index last grew on this node, in its region, and anywhere.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    own: Advance,
+    in_region: Advance,
+    anywhere: Advance,
+    /// When another node was first seen to be ahead of `own`.
+    behind_since: Option<NodeTime>,
+}
+
+/// The highest applied index so far, and when it was first seen.
+#[derive(Clone, Copy, Debug, Default)]
+struct Advance {
+    index: u64,
+    at: NodeTime,
+}
+
+/// The applied indexes at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    own: u64,
+    /// The highest of this node's region.
+    in_region: u64,
+    /// The highest of all nodes.
+    anywhere: u64,
+}
+
+/// The nodes that a replica is compared with.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Reference {
+    /// Those of its region. A region that is cut off as a whole goes on serving from its regional group.
+    Region,
+    /// All nodes.
+    Cluster,
+}
+
+impl Advance {
+    const fn record(&mut self, index: u64, now: NodeTime) {
+        if index > self.index {
+            *self = Self { index, at: now };
+        }
+    }
+}
+
+impl Progress {
+    fn record(&mut self, sample: Sample, now: NodeTime) {
+        if sample.own > self.own.index {
+            self.behind_since = None;
+        }
+        self.own.record(sample.own, now);
+        self.in_region.record(sample.in_region, now);
+        self.anywhere.record(sample.anywhere, now);
+        if self.anywhere.index > self.own.index {
+            self.behind_since.get_or_insert(now);
+        }
+    }
+
+    /// For how long other nodes have gone on without this one, if that is too long. Without a quorum nobody advances,
+    /// so a node that merely missed the last entry is not stuck.
+    fn stuck_for(&self, reference: Reference) -> Option<Duration> {
+        let others = match reference {
+            Reference::Region => self.in_region,
+            Reference::Cluster => self.anywhere,
+        };
+        let stuck_ms = others.at.since(self.behind_since?);
+        let is_stuck = others.index > self.own.index && stuck_ms >= STUCK_AFTER_MS;
+        is_stuck.then(|| Duration::from_millis(stuck_ms))
+    }
+
+    /// The time since any node was last seen to apply an entry.
+    pub(super) fn cluster_idle_for(&self, now: NodeTime) -> Duration {
+        Duration::from_millis(now.since(self.own.at.max(self.anywhere.at)))
+    }
+}
+
+/// Once per gossip round, publishes this node's applied index and records that of the others.
+pub(super) async fn track(
+    raft: Raft<Types, StateMachine>,
+    gossip: Arc<Gossip>,
+    progress: Arc<Mutex<Progress>>,
+) {
+    let mut ticker = tokio::time::interval(gossip::Config::INTERVAL);
+    let view = gossip.peers();
+    loop {
+        ticker.tick().await;
+        let node = raft.metrics().borrow_watched().id;
+        let applied = raft.metrics().borrow_watched().last_applied.as_ref().map_or(0, |at| at.index);
+        gossip.set_applied_index(applied);
+        let sample = sample(&view.borrow(), node, applied);
+        lock(&progress).record(sample, clock::now());
+    }
+}
+
+fn sample(view: &View, node: u64, own: u64) -> Sample {
+    let region = view.get(&node).map(|peer| &peer.info.member.region);
+    let in_region = view.values().filter(|peer| Some(&peer.info.member.region) == region);
+    Sample {
+        own,
+        in_region: in_region.map(|peer| peer.applied).max().unwrap_or(0),
+        anywhere: view.values().map(|peer| peer.applied).max().unwrap_or(0),
+    }
+}
+
+impl Node {
+    /// Says that this node's replica is stuck, if it is.
+    pub(crate) fn stuck_replica(&self, reference: Reference) -> Option<String> {
+        let stuck_s = lock(&self.progress).stuck_for(reference)?.as_secs();
+        Some(format!("this node's replica is stuck: other nodes have gone on without it for {stuck_s} s"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Records one sample per second for a minute.
+    fn after_a_minute(sample_at: fn(u64) -> [u64; 3]) -> Progress {
+        let mut progress = Progress::default();
+        for second in 1..=60 {
+            let [own, in_region, anywhere] = sample_at(second);
+            progress.record(Sample { own, in_region, anywhere }, NodeTime(second * 1_000));
+        }
+        progress
+    }
+
+    #[test]
+    fn a_replica_is_stuck_only_while_others_advance_without_it() {
+        type Indexes = fn(u64) -> [u64; 3];
+        #[rustfmt::skip]
+        let rows: [(Indexes, [bool; 2], &str); 6] = [
+            // own, region, anywhere at a second                            stuck: region, cluster
+            (|at| [at, at + 5, at + 5],                                     [false, false], "it follows"),
+            (|at| [5, at, at],                                              [true, true],   "it stands still"),
+            (|at| [5, 5, at],                                               [false, true],  "its region is cut off"),
+            (|_| [5, 6, 6],                                                 [false, false], "the quorum is lost"),
+            (|at| if at < 59 { [5, 5, 5] } else { [5, at, at] },            [false, false], "the quorum has just returned"),
+            (|at| if at < 60 { [5, at, at] } else { [30, at, at] },         [false, false], "it moves again"),
+        ];
+        for (sample_at, expected, why) in rows {
+            let progress = after_a_minute(sample_at);
+            let stuck = [Reference::Region, Reference::Cluster]
+                .map(|reference| progress.stuck_for(reference).is_some());
+            assert_eq!(stuck, expected, "{why}");
+        }
+    }
+}
