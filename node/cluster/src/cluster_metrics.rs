@@ -84,7 +84,10 @@ pub const DESCRIPTIONS: [(&str, &str); 43] = [
     (BYTES, "Journal file size in bytes."),
     (FLUSHES, "Journal flushes."),
     (gossiping::PEERS, "Live nodes, including this one."),
-    (MISSING, "Cluster members that gossip does not report as live."),
+    (
+        MISSING,
+        "Cluster members that gossip does not report as live, except learners that have stopped cleanly.",
+    ),
     (gossiping::RESTARTS, "Gossip restarts."),
     (socket::SENT, "Gossip datagrams sent."),
     (socket::UNSENT, "Gossip datagrams that could not be sent."),
@@ -117,9 +120,7 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     if let Some(at) = raft.last_quorum_acked {
         gauge!(QUORUM_AGE).set(at.elapsed().as_secs_f64());
     }
-    let live = node.gossip().peers().borrow().clone();
-    let members = raft.membership_config.membership().nodes();
-    set(MISSING, members.filter(|(id, _)| !live.contains_key(*id)).count() as u64);
+    set(MISSING, missing_members(node) as u64);
     let batcher = node.batcher().stats();
     counter!(PROPOSED).absolute(batcher.entries);
     counter!(CARRIED).absolute(batcher.batches);
@@ -153,6 +154,13 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     counter!(FLUSHES).absolute(journal_flushes);
     set(REGIONAL, u64::from(wallets.is_regional()));
     set(FAILS, u64::from(wallets.failure().is_some()));
+}
+
+/// The number of members that gossip does not see. A learner that has stopped cleanly is not missed.
+fn missing_members(node: &Node) -> usize {
+    let live = node.gossip().peers().borrow().clone();
+    let members = node.metrics().membership_config;
+    members.nodes().filter(|(id, _)| !live.contains_key(*id) && !node.is_stopped_learner(**id)).count()
 }
 
 /// The leader, if it can commit this node's writes. Raft itself names the last leader until a new term begins, which

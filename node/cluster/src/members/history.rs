@@ -49,7 +49,7 @@ pub struct Observation<'a> {
     pub membership: &'a Membership,
     /// The followers' replication progress.
     pub replication: &'a Replication,
-    /// Nodes that an operator removed with `tollgate node remove`. A node that leaves by itself announces that through
+    /// Nodes that have expired, or that an operator removed. A node that leaves by itself announces that through
     /// gossip.
     pub leaving: &'a BTreeSet<NodeId>,
 }

@@ -367,7 +367,8 @@ fn with_leader_time(mut proposal: Proposal) -> Proposal {
         | Proposal::RecordStart(_)
         | Proposal::Edit(_)
         | Proposal::AuditedEdit(..)
-        | Proposal::Record(_) => {}
+        | Proposal::Record(_)
+        | Proposal::Presence(_) => {}
     }
     proposal
 }

@@ -126,6 +126,13 @@ async fn maintain(local_group: &LocalGroup) {
         for node in gone {
             write(forward, vec![Command::ForgetNode { node }]).await;
         }
+        let silent = replica.with_state(|state| state.quota().nodes_to_write_off(|_| true));
+        for node in silent {
+            // Nodes expire only in a data format that all of the group's members understand.
+            if setup.global.with_state(|state| state.nodes().is_expired(node.0)) {
+                write(forward, vec![Command::WriteOff { node }]).await;
+            }
+        }
 
         // Notices move the group's time up to that of the global state. So the group's time is wrong only if it is
         // ahead of both that time and this node's.

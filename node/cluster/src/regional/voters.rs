@@ -42,13 +42,14 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
         };
 
         // Find the nodes that may vote. They must be live and announce that they run this group. Nodes that have moved
-        // to another region, or were removed from the cluster (forgotten), must leave.
+        // to another region, or were removed from the cluster, must leave.
         let mut view = setup.gossip.peers().borrow().clone();
         view.retain(|_, peer| peer.status.groups.contains_key(&local_group.id.0));
         let mut leaving: BTreeSet<u64> = setup.global.with_state(|state| {
             let moved =
                 state.nodes().all().filter(|(_, node)| node.member.region != region).map(|(id, _)| id);
-            moved.chain(state.nodes().forgotten().map(|(id, _)| id)).collect()
+            let known = membership.nodes.keys().chain(view.keys()).copied();
+            moved.chain(known.filter(|id| state.nodes().is_removed(*id))).collect()
         });
         let may_vote =
             |peer: &Peer| !peer.info.stays_learner && peer.status.serving_state == ServingState::Serving;

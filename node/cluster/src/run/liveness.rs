@@ -29,6 +29,12 @@ pub(super) async fn track_incarnations(replica: Replica, past: PastIncarnations)
 }
 
 impl Node {
+    /// Whether a member has stopped cleanly and has no vote, so that nothing depends on its return.
+    pub fn is_stopped_learner(&self, node: u64) -> bool {
+        self.replica().with_state(|state| state.nodes().is_stopped(node))
+            && self.metrics().membership_config.voter_ids().all(|voter| voter != node)
+    }
+
     /// Returns the members that match `filter` and that gossip sees, or has not had the time to see.
     pub fn presumed_live(&self, filter: impl Fn(u64, &Member) -> bool) -> Vec<u64> {
         let members: Vec<_> = self.replica().with_state(|state| {

@@ -1,7 +1,7 @@
 //! Background tasks of a node: membership reconciliation on the leader, and peer address tracking and certificate
 //! renewal on every node.
 //!
-//! A node is *registered* in the replicated state when it joins, and *forgotten* when it is removed permanently. The
+//! A node is *registered* in the replicated state when it joins, and *forgotten* or *expired* when it is removed. The
 //! controller makes Raft's own membership follow that registry.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,11 +64,12 @@ impl Controller {
 
             // `wanted` is the desired number of voters, and `preferred` has the nodes that an operator prefers as
             // voters.
-            let (forgotten, wanted, preferred) = self.replica.with_state(|state| {
-                let forgotten: BTreeSet<u64> = state.nodes().forgotten().map(|(node, _)| node).collect();
+            let (removed, wanted, preferred) = self.replica.with_state(|state| {
+                let members = membership.nodes.keys().copied();
+                let removed: BTreeSet<u64> = members.filter(|node| state.nodes().is_removed(*node)).collect();
                 let cluster = state.cluster();
                 let wanted = cluster.map_or(1, |cluster| cluster.voters);
-                (forgotten, wanted, cluster.map_or_else(Vec::new, |cluster| cluster.preferred.clone()))
+                (removed, wanted, cluster.map_or_else(Vec::new, |cluster| cluster.preferred.clone()))
             });
             let leader = replication.leader;
             let history = history.get_or_insert_with(|| History::new(Thresholds::default()));
@@ -78,7 +79,7 @@ impl Controller {
                     view: &view,
                     membership: &membership,
                     replication: &replication,
-                    leaving: &forgotten,
+                    leaving: &removed,
                 };
                 history.observe(observation, started.elapsed())
             };
@@ -93,7 +94,7 @@ impl Controller {
             let Some(change) = plan(input) else { continue };
             // The planner also removes a node that has announced through gossip that it is leaving. Postpone that until
             // the node is forgotten, because it still needs the log to close its regional group.
-            if matches!(change.step, Step::Remove(node) if !forgotten.contains(&node)) {
+            if matches!(change.step, Step::Remove(node) if !removed.contains(&node)) {
                 continue;
             }
             match apply_change(&self.raft, &change).await {

@@ -10,6 +10,7 @@
 //! The *global* group is the Raft group of all nodes. A node may also take part in regional groups.
 
 mod discovery;
+mod expiry;
 mod format_upgrade;
 mod gossip_setup;
 mod handover;
@@ -46,6 +47,7 @@ pub use self::start::StartError;
 pub use self::wallets::Wallets;
 pub use crate::consensus::{Changes, ConsensusError, Events, Metrics};
 
+use self::expiry::Expiry;
 use self::format_upgrade::FormatUpgrade;
 use self::gossip_setup::{start_gossip, track_key_rotation};
 use self::maintenance::Controller;
@@ -122,6 +124,12 @@ impl Node {
         });
         // The controller maintains the Raft membership.
         let controller = Controller { raft: raft.clone(), replica: replica.clone(), view: gossip.peers() };
+        let expiry = Expiry {
+            raft: raft.clone(),
+            replica: replica.clone(),
+            forward: forward.clone(),
+            view: gossip.peers(),
+        };
         // The upgrade task raises the cluster's data format once all nodes support a newer one.
         let upgrade = FormatUpgrade {
             format: settings.max_format(),
@@ -137,6 +145,7 @@ impl Node {
         let mut tasks = vec![
             critical::spawn("format upgrade", upgrade.run()),
             critical::spawn("membership", controller.run()),
+            critical::spawn("node expiry", expiry.run()),
             critical::spawn("clock check", clock_check::run(peers.clone(), replica.clone())),
             critical::spawn("regional groups", Groups::run(Arc::downgrade(&groups))),
             critical::spawn(

@@ -20,6 +20,7 @@ pub mod ciphertext;
 pub mod cluster;
 pub mod history;
 pub mod nodes;
+pub mod presence;
 mod proposal;
 pub mod quota;
 pub mod refused;
@@ -137,6 +138,17 @@ impl State {
             }
             Proposal::Register(request) => (self.nodes.register(index, request)?, Part::Nodes),
             Proposal::RecordStart(start) => (self.nodes.record_start(start)?, Part::Nodes),
+            Proposal::Presence(_) if !self.has_format(presence::SINCE_FORMAT) => {
+                return Err(Refused::invalid(
+                    "format",
+                    "a data format in which nodes expire",
+                    "an older one",
+                ));
+            }
+            Proposal::Presence(change) => {
+                self.nodes.change_presence(change)?;
+                (Applied::Nothing, Part::Nodes)
+            }
             Proposal::Edit(edits) => (self.resources.edit(index, edits, self.capacity())?, Part::Resources),
             Proposal::AuditedEdit(..) | Proposal::Record(_) if !self.keeps_history() => {
                 return Err(Refused::invalid("format", "a data format with a history", "an older one"));

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::Applied;
+use super::presence::Presence;
 use super::refused::{Refused, check_size};
 
 /// The ID of the bootstrap node. No registration has this index, because the first entries are Raft's own.
@@ -68,11 +69,14 @@ pub struct NodeRemoval {
     pub at: Timestamp,
 }
 
-/// The registered and the forgotten nodes.
+/// The registered nodes, and those that were removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nodes {
     pub(super) known: BTreeMap<u64, Node>,
     pub(super) forgotten: BTreeMap<u64, Forgotten>,
+    /// The nodes that were removed for their absence. See `presence`.
+    pub(super) expired: BTreeMap<u64, Node>,
+    pub(super) presence: Presence,
 }
 
 /// A registered node.
@@ -121,6 +125,10 @@ impl Nodes {
     /// Registers a node under `id`. A repeated request returns the ID that it got the first time.
     pub(super) fn register(&mut self, id: u64, registration: &Registration) -> Result<Applied, Refused> {
         check(&registration.member)?;
+        // A node that was registered, but never got the response, may have expired before it asks again.
+        if let Some((id, _)) = self.expired.iter().find(|(_, node)| node.request == registration.request) {
+            self.readmit(*id)?;
+        }
         if let Some((id, _)) = self.known.iter().find(|(_, node)| node.request == registration.request) {
             return Ok(Applied::Registered { node: *id });
         }
@@ -137,31 +145,40 @@ impl Nodes {
         Ok(Applied::Registered { node: id })
     }
 
-    /// Records a node's new incarnation (run number) and description. Refuses a number that is not higher than the
-    /// known one, unless the announcement is an exact repeat.
+    /// Records a node's new incarnation (run number) and description, and readmits the node if it has expired. Refuses
+    /// a number that is not higher than the known one, unless the announcement is an exact repeat.
     pub(super) fn record_start(&mut self, start: &NodeStart) -> Result<Applied, Refused> {
         let NodeStart { node: id, incarnation, member } = start;
         check(member)?;
-        self.check_registered(*id)?;
-        let node = self.known.get_mut(id).ok_or(Refused::UnknownNode { node: *id })?;
-        let is_repeat = *incarnation == node.incarnation && *member == node.member;
-        if *incarnation <= node.incarnation && !is_repeat {
-            let newest = node.incarnation;
-            let got = *incarnation;
-            return Err(Refused::OldIncarnation { node: *id, newest, got });
+        if let Some(node) = self.known.get(id).or_else(|| self.expired.get(id)) {
+            let is_repeat = *incarnation == node.incarnation && *member == node.member;
+            if *incarnation <= node.incarnation && !is_repeat {
+                return Err(Refused::OldIncarnation {
+                    node: *id,
+                    newest: node.incarnation,
+                    got: *incarnation,
+                });
+            }
         }
+        self.readmit(*id)?;
+        self.check_registered(*id)?;
+
+        let node = self.known.get_mut(id).ok_or(Refused::UnknownNode { node: *id })?;
         node.incarnation = *incarnation;
         node.member.clone_from(member);
+        self.presence.clear(*id);
         Ok(Applied::StartRecorded)
     }
 
-    /// Removes a node permanently. Idempotent.
+    /// Removes a registered or expired node permanently. Idempotent.
     pub(super) fn forget(&mut self, removal: NodeRemoval) -> Result<Applied, Refused> {
         let NodeRemoval { node: id, at } = removal;
         if self.forgotten.contains_key(&id) {
             return Ok(Applied::Forgotten);
         }
-        let Node { request, member, .. } = self.known.remove(&id).ok_or(Refused::UnknownNode { node: id })?;
+        let removed = self.known.remove(&id).or_else(|| self.expired.remove(&id));
+        let Node { request, member, .. } = removed.ok_or(Refused::UnknownNode { node: id })?;
+        self.presence.clear(id);
         self.forgotten.insert(id, Forgotten { request, name: member.name, at });
         if self.forgotten.len() > MAX_FORGOTTEN {
             self.forgotten.pop_first();

@@ -11,6 +11,7 @@ use tollgate_ratelimit::time::Timestamp;
 use super::cluster::{Bootstrap, Change};
 use super::history::{AuditEntry, Record};
 use super::nodes::{NodeRemoval, NodeStart, Registration};
+use super::presence::PresenceChange;
 use super::refused::Refused;
 use super::resources::Edit;
 
@@ -40,6 +41,8 @@ pub enum Proposal {
     AuditedEdit(Vec<Edit>, Vec<AuditEntry>),
     /// Updates the history. Since format 2.
     Record(Record),
+    /// Records that a node has stopped, is absent, has expired or has returned. Since format 9.
+    Presence(PresenceChange),
 }
 
 impl fmt::Display for Proposal {
@@ -53,6 +56,7 @@ impl fmt::Display for Proposal {
                 write!(f, "incarnation {} of node {}", start.incarnation, start.node)
             }
             Self::Forget(removal) => write!(f, "removal of node {}", removal.node),
+            Self::Presence(_) => f.write_str("a change to the presence of nodes"),
             Self::Record(_) => f.write_str("a history record"),
             Self::Edit(edits) | Self::AuditedEdit(edits, _) => write!(f, "{} resource edits", edits.len()),
         }
@@ -62,7 +66,7 @@ impl fmt::Display for Proposal {
 /// The outcome of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Applied {
-    /// There is no result: the entry was internal to Raft, or a history record.
+    /// There is no result: the entry was internal to Raft, a history record, or about a node's presence.
     Nothing,
     /// One outcome per command.
     Quota(Vec<Outcome>),

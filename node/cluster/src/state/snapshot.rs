@@ -15,6 +15,7 @@ use tollgate_ratelimit::wire::snapshot::{Chunk, Reader, SnapshotError, SnapshotE
 
 use super::cluster::{self, Cluster, FORMAT};
 use super::nodes::{Forgotten, Node};
+use super::presence::Presence;
 use super::resources::{Resource, ResourceKey};
 use super::{State, UnsupportedFormat};
 
@@ -27,6 +28,9 @@ const RESOURCES: u8 = 104;
 const REVISION: u8 = 105;
 /// Only in backups and in restored clusters. The history has the sections from 106 to 123.
 const OBJECT_KEY: u8 = 150;
+/// Since data format 9. Both are omitted if they are empty.
+const EXPIRED: u8 = 151;
+const PRESENCE: u8 = 152;
 
 /// The first section, so that a newer format is detected before the rest is parsed.
 #[derive(Serialize, Deserialize)]
@@ -89,6 +93,10 @@ impl State {
         }
         nodes.all().try_for_each(|node| out.item(NODES, &node))?;
         nodes.forgotten().try_for_each(|node| out.item(FORGOTTEN, &node))?;
+        nodes.expired.iter().try_for_each(|node| out.item(EXPIRED, &node))?;
+        if nodes.presence != Presence::default() {
+            out.item(PRESENCE, &nodes.presence)?;
+        }
         resources.all().try_for_each(|(key, resource)| out.item(RESOURCES, &(key, resource.as_ref())))?;
         out.item(REVISION, &resources.revision())?;
         history.write(&mut out)?;
@@ -129,6 +137,8 @@ impl State {
             CLUSTER => self.cluster = chunk.items::<Cluster>()?.pop(),
             NODES => self.nodes.known.extend(chunk.items::<(u64, Node)>()?),
             FORGOTTEN => self.nodes.forgotten.extend(chunk.items::<(u64, Forgotten)>()?),
+            EXPIRED => self.nodes.expired.extend(chunk.items::<(u64, Node)>()?),
+            PRESENCE => self.nodes.presence = chunk.items()?.pop().unwrap_or_default(),
             RESOURCES => {
                 for (key, resource) in chunk.items::<(ResourceKey, Resource)>()? {
                     self.resources.restore(key, resource);
