@@ -91,10 +91,14 @@ pub(super) fn periods() -> Vec<Period> {
     vec![Period::Second, Period::Minute, Period::Hour, Period::Day, Period::Week, Period::Month, Period::Year]
 }
 
-pub(super) fn windows() -> Vec<Window> {
+fn calendar() -> Fixed {
     let boundaries = vec![Timestamp(1_727_733_600_000), Timestamp(1_730_415_600_000)];
+    Fixed { every: Period::Month, zone: name("Europe/Berlin"), boundaries }
+}
+
+pub(super) fn windows() -> Vec<Window> {
     vec![
-        Window::Fixed(Fixed { every: Period::Month, zone: name("Europe/Berlin"), boundaries }),
+        Window::Fixed(calendar()),
         Window::Rolling(Rolling { period_ms: 60_000, burst: 500 }),
         Window::Lifetime,
     ]
@@ -166,6 +170,9 @@ pub(super) fn commands() -> Vec<Command> {
             budget: budget(Unit::Cost, Window::Lifetime, Enforcement::Strict, OnExhausted::Refuse),
             overrides: [(Key("bob".into()), BucketLimit { limit: 500, capacity: 500 })].into(),
         })),
+        Command::WriteOff { node: NodeId(2) },
+        Command::ReturnForfeits { budget: Some(BudgetId(4)) },
+        Command::Rewind { calendars: vec![calendar()] },
     ]
 }
 
