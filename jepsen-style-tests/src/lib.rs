@@ -1,9 +1,10 @@
 //! Correctness tests for Tollgate.
 //!
 //! - `model` checks the quota core (`tollgate_ratelimit`) in every reachable state of small clusters.
-//! - `world` simulates larger clusters from a seed and checks the `properties`. It has four scenarios:
+//! - `world` simulates larger clusters from a seed and checks the `properties`. It has five scenarios:
 //!   - `sim` injects random faults, in one region or combined with regional groups and a Capacity.
 //!   - `region_sim` checks how well three regions serve steady traffic.
+//!   - `machine_sim` bounds what a lost machine or a wrong clock costs.
 //!   - `efficiency` measures the overhead of leases.
 //!   - `capacity_sim` measures how nodes share a provider's capacity.
 //! - `raft_sim` runs the real Raft code on simulated time, disks and networks.
@@ -13,6 +14,7 @@
 pub mod capacity_sim;
 pub mod efficiency;
 mod fixtures;
+pub mod machine_sim;
 pub mod model;
 mod planted;
 pub mod properties;

@@ -2,6 +2,7 @@
 
 mod capacity_sim;
 mod efficiency;
+mod machine_sim;
 mod model;
 mod model_faults;
 mod raft_sim;

@@ -14,7 +14,9 @@ const fn scope_of(fault: PlantedFault) -> Scope {
         PlantedFault::ReclaimedByTimeout => scopes::FENCE,
         PlantedFault::JournalForgotten | PlantedFault::RowsSentTwice => scopes::CRASH,
         PlantedFault::WindowOffByOne | PlantedFault::TimeRunsBack => scopes::ROLL_OVER,
-        PlantedFault::GrantUncounted | PlantedFault::LimitByHearsay => scopes::SHARING,
+        PlantedFault::GrantUncounted | PlantedFault::LimitByHearsay | PlantedFault::LeaseSizedByLimit => {
+            scopes::SHARING
+        }
         PlantedFault::ForfeitFreed => scopes::FORGOTTEN,
         PlantedFault::OverrunForgotten => scopes::OVERRUN,
         PlantedFault::RaiseGivesAll => scopes::LIMITS,
@@ -42,11 +44,10 @@ fn every_planted_fault_violates_a_property() {
         return;
     }
     silence_quota_state_panics();
-    // These two faults need streaming rates or real wallets, which only the simulator has.
-    for fault in ALL
-        .into_iter()
-        .filter(|fault| ![PlantedFault::EndedTooLate, PlantedFault::LimitByHearsay].contains(fault))
-    {
+    // These faults need streaming rates or real wallets, which only the simulator has.
+    let excluded =
+        [PlantedFault::EndedTooLate, PlantedFault::LimitByHearsay, PlantedFault::LeaseSizedByLimit];
+    for fault in ALL.into_iter().filter(|fault| !excluded.contains(fault)) {
         let search = shortest_violation(fault, scope_of(fault), MAX_STEPS);
         let search = search.unwrap_or_else(|| panic!("{fault:?} causes no violation in {MAX_STEPS} steps"));
         let violation = &search.discoveries[0];

@@ -6,6 +6,7 @@ use tollgate_jepsen::region_sim::run;
 use tollgate_jepsen::world::config::Version;
 use tollgate_jepsen::world::fault::BudgetChange::{Reapply, Remove, Reserve, SetLimit};
 use tollgate_jepsen::world::fault::Fault;
+use tollgate_jepsen::world::fault::NodeFault::Replace;
 use tollgate_jepsen::world::fault::RegionFault::{BootAhead, Crash, Heal, Join, LoseTwo, Partition, Stop};
 
 const DAY_MS: u64 = 86_400_000;
@@ -66,6 +67,17 @@ fn a_budget_that_is_removed_and_reapplied_in_a_partition_is_not_overspent() {
 fn a_region_that_stops_cleanly_holds_nothing_of_a_lowered_limit() {
     let faults = [(20_000, Fault::Region(1, Stop)), (40_000, Fault::Budget(BUDGET, SetLimit(20)))];
     assert_fixed("a clean stop holds nothing", &plan(Kind::Lifetime, 1_000_000, &faults));
+}
+
+#[test]
+fn a_region_serves_on_while_its_voters_are_replaced() {
+    // Nodes 3 to 5 are the voters of region 1.
+    let faults = [
+        (20_000, Fault::Node(3, Replace)),
+        (40_000, Fault::Node(4, Replace)),
+        (80_000, Fault::ReturnForfeits),
+    ];
+    assert_eq!(run(&plan(Kind::Lifetime, 1_000_000, &faults), Version::Current).err(), None);
 }
 
 #[test]

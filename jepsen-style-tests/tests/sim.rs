@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use tollgate_jepsen::sim::campaign::{Campaign, minimised_trace};
+use tollgate_jepsen::sim::campaign::{Campaign, Churn, minimised_trace};
 use tollgate_jepsen::sim::plan::{Cluster, Plan};
 use tollgate_jepsen::sim::{Tracing, run};
 use tollgate_jepsen::world::observation::RunStats;
@@ -19,6 +19,7 @@ const COMBINED_SEEDS: Range<u64> = 0..21;
 fn five_hundred_seeds_satisfy_every_property() {
     let campaign = Campaign {
         cluster: Cluster::OneRegion,
+        churn: Churn::Off,
         seeds: 0..500,
         events: EVENTS,
         fault: None,
@@ -64,6 +65,20 @@ fn combined_faults_satisfy_every_property() {
 }
 
 #[test]
+fn machines_that_come_and_go_satisfy_every_property() {
+    for (cluster, seeds) in [(Cluster::OneRegion, 0..60), (Cluster::Combined, 0..6)] {
+        let campaign =
+            Campaign { cluster, churn: Churn::On, seeds, events: EVENTS, fault: None, threads: THREADS };
+        let result = campaign.run(1);
+        assert!(result.failed.is_empty(), "sim --churn, {cluster:?}: {:?}", result.failed);
+        assert!(result.stats.write_offs > 0, "{cluster:?}: {:?}", result.stats);
+        if cluster == Cluster::OneRegion {
+            assert!(result.stats.returned_forfeits > 0, "{:?}", result.stats);
+        }
+    }
+}
+
+#[test]
 fn regression_seeds_pass() {
     #[rustfmt::skip]
     let seeds = [
@@ -75,15 +90,23 @@ fn regression_seeds_pass() {
         (Cluster::Combined,  213, "the property expected the refills that a forfeited share never reported"),
     ];
     for (cluster, seed, bug) in seeds {
-        let result =
-            Campaign { cluster, seeds: seed..seed + 1, events: EVENTS, fault: None, threads: 1 }.run(1);
+        let result = Campaign {
+            cluster,
+            churn: Churn::Off,
+            seeds: seed..seed + 1,
+            events: EVENTS,
+            fault: None,
+            threads: 1,
+        }
+        .run(1);
         assert!(result.failed.is_empty(), "{bug}: {:?}", result.failed);
     }
 }
 
-/// Each planted fault, and the number of seeds within which it must be detected.
+/// Each planted fault, and the number of seeds within which it must be detected. `LeaseSizedByLimit` needs the huge
+/// limits of `machine_sim`, and is tested there.
 #[rustfmt::skip]
-const DETECTED_WITHIN: [(PlantedFault, u64); ALL.len()] = [
+const DETECTED_WITHIN: [(PlantedFault, u64); ALL.len() - 1] = [
     (PlantedFault::SequenceUnchecked,     5),
     (PlantedFault::ReturnedTwice,         5),
     (PlantedFault::ReclaimedByTimeout,   10),
@@ -107,11 +130,12 @@ fn every_planted_fault_is_detected() {
     if !crate::has_planted_faults() {
         return;
     }
-    for fault in ALL {
+    for fault in ALL.into_iter().filter(|fault| *fault != PlantedFault::LeaseSizedByLimit) {
         let (_, max_seeds) =
             DETECTED_WITHIN.iter().find(|(listed, _)| *listed == fault).expect("each fault has its row");
         let result = Campaign {
             cluster: Cluster::OneRegion,
+            churn: Churn::Off,
             seeds: 0..*max_seeds,
             events: EVENTS,
             fault: Some(fault),

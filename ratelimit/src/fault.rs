@@ -36,10 +36,12 @@ pub enum PlantedFault {
     EndedTooLate,
     /// A node spends up to the whole limit of a strict budget without a lease.
     LimitByHearsay,
+    /// A lease is sized by the budget's limit instead of the node's traffic.
+    LeaseSizedByLimit,
 }
 
 /// All faults, for campaigns that test each one.
-pub const ALL: [PlantedFault; 16] = [
+pub const ALL: [PlantedFault; 17] = [
     PlantedFault::SequenceUnchecked,
     PlantedFault::ReturnedTwice,
     PlantedFault::ReclaimedByTimeout,
@@ -56,6 +58,7 @@ pub const ALL: [PlantedFault; 16] = [
     PlantedFault::GrowthForgotten,
     PlantedFault::EndedTooLate,
     PlantedFault::LimitByHearsay,
+    PlantedFault::LeaseSizedByLimit,
 ];
 
 std::thread_local! {

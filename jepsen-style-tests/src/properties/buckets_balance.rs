@@ -45,7 +45,11 @@ fn check_sums(world: &World) -> Result<(), Violation> {
         let may_have_expired = adjustments != 0
             && (budget.idle_ms().is_some()
                 || closed_before_reopening(&bucket, &world.truth, world.global()).is_some());
-        let may_carry_debt = carried_debt > 0 && world.truth.overran.contains(&id);
+        // A returned forfeit becomes debt if its node had spent it, and others spend it again.
+        let returns = world.truth.returned.iter().filter(|(bucket, _)| bucket.name == view.name);
+        let returned: i64 = returns.map(|(_, amount)| amount.cast_signed()).sum();
+        let may_carry_debt =
+            carried_debt > 0 && (world.truth.overran.contains(&id) || carried_debt <= returned);
         let is_explained = carried_debt == 0 || may_have_expired || may_carry_debt;
 
         let sum = i128::from(view.spent) + i128::from(view.outstanding) + view.free;

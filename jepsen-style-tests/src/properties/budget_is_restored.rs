@@ -27,7 +27,9 @@ pub(super) fn check(
         other != *id && was_missing && truth.budgets.get(&other).is_some_and(|one| one.name == budget.name)
     };
     let spent = truth.spent.iter().find(|(bucket, spent)| {
-        bucket.start == window.start && spent.leased > 0 && is_forgotten(bucket.name.budget)
+        // The quota state no longer knows of spend that a returned forfeit covered.
+        let has_spend = spent.leased > truth.returned_to(bucket);
+        bucket.start == window.start && has_spend && is_forgotten(bucket.name.budget)
     });
     match spent {
         None => Ok(()),

@@ -1,5 +1,6 @@
 //! Everything spent from the global quota state's leases was already counted there as spent or outstanding. A regional
 //! group spends its advance before it reports that, so its leases are covered by "never overspent" alone.
+//! A forfeited amount that an operator has returned is no longer counted.
 
 use tollgate_ratelimit::quota_state::QuotaState;
 use tollgate_ratelimit::quota_state::command::{Command, Target};
@@ -40,7 +41,7 @@ pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, global: &QuotaState) -
         None => 0,
     };
     let reopened = closed_before_reopening(bucket, truth, global).map_or(0, |closed| closed.spent);
-    let counted = view.spent + view.outstanding + expired + reopened;
+    let counted = view.spent + view.outstanding + expired + reopened + truth.returned_to(bucket);
     let leased = spent.leased - truth.leased_in_groups.get(bucket).copied().unwrap_or_default();
     if leased <= counted {
         return Ok(());

@@ -5,8 +5,9 @@ mod budget_is_restored;
 mod current_window;
 mod groups_finish_closing;
 mod leases_cover_spend;
+pub(crate) mod loss_is_bounded;
 mod never_overspent;
-mod no_needless_forfeits;
+pub(crate) mod no_needless_forfeits;
 mod quota_state_matches_spend;
 mod replicas_agree;
 mod rows_are_complete;
@@ -62,6 +63,8 @@ impl std::fmt::Display for Violation {
 /// What the properties need to know of a quota state before it applies a command.
 pub(crate) struct Before {
     now: Timestamp,
+    /// The proposer's clock.
+    stamp: Timestamp,
     /// The rolling buckets whose limit the command sets.
     resized: Vec<BucketView>,
 }
@@ -70,6 +73,7 @@ pub(crate) struct Before {
 pub(crate) fn before_command(quota_state: &QuotaState, command: &Command, timestamp: Timestamp) -> Before {
     Before {
         now: quota_state.now(),
+        stamp: timestamp,
         resized: spend_survives_limit_change::affected(command, timestamp, quota_state),
     }
 }
@@ -83,7 +87,7 @@ pub(crate) fn after_command(
     outcome: &Outcome,
 ) -> Result<(), Violation> {
     let quota_state = &world.logs[&log].quota_state;
-    time_is_monotonic::check(before.now, quota_state)?;
+    time_is_monotonic::check(before, command, quota_state)?;
     current_window::check(command, outcome)?;
     totals_are_valid::check(command, outcome)?;
     // The remaining checks scan the whole quota state, which is too slow for runs with many requests.

@@ -1,6 +1,6 @@
 //! Apart from overruns, the actual spend in a strict bucket never exceeds its limit plus operator credits. A bounded
 //! bucket may exceed that sum by the per-node allowance, once for each session that spends. An agent session gets its
-//! limit again only after it has been idle.
+//! limit again only after it has been idle. A forfeited amount that an operator returns counts as a credit.
 
 use tollgate_ratelimit::budget::{Budget, Enforcement};
 use tollgate_ratelimit::time::Timestamp;
@@ -23,7 +23,7 @@ pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, now: Timestamp) -> Res
         Enforcement::Shadow => return Ok(()),
     };
 
-    let credits = truth.credits.get(bucket).copied().unwrap_or_default();
+    let credits = truth.credits.get(bucket).copied().unwrap_or_default() + truth.returned_to(bucket);
     let allowed = limit_until(now, bucket, budget, truth) + i128::from(credits + allowance);
     let actual = spent.leased + spent.lent;
     if i128::from(actual) <= allowed {

@@ -1,10 +1,26 @@
 //! No lease is forfeited (counted as spent without a usage report) if every journal is intact and every node restarts.
 //! The exception is a request that cost more than it reserved, in a process that died before it wrote the settlement to
 //! its journal. Since data format 4, a fenced session also forfeits its leases on rolling buckets.
+//!
+//! A node that was written off for its absence is no exception: its return undoes the forfeit.
+
+use tollgate_ratelimit::unit::Amount;
 
 use super::Violation;
 use super::quota_state_matches_spend::recorded_totals;
 use crate::world::World;
+
+const PROPERTY: &str = "no needless forfeits";
+
+/// Checks a node that was written off and has returned with its journal. This holds even if other nodes have lost
+/// theirs. `before` and `after` are the forfeited totals before its absence and after its return.
+pub(crate) fn check_return(node: usize, before: Amount, after: Amount) -> Result<(), Violation> {
+    if after == before {
+        return Ok(());
+    }
+    let detail = format!("node {node} has returned, but the forfeited total went from {before} to {after}");
+    Err(Violation::new(PROPERTY, detail))
+}
 
 pub(super) fn check(world: &World) -> Result<(), Violation> {
     let truth = &world.truth;
@@ -19,7 +35,7 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
         let unproven: u64 = in_window.map(|(_, spent)| spent.unproven).sum();
         if recorded.forfeited > 0 && unproven == 0 && !truth.may_forfeit_when_fenced(window.budget) {
             let detail = format!("{recorded:?} for {window:?}, but no journal was lost");
-            return Err(Violation::new("no needless forfeits", detail));
+            return Err(Violation::new(PROPERTY, detail));
         }
     }
     Ok(())

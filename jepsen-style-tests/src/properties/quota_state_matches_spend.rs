@@ -2,7 +2,7 @@
 //!
 //! Crashes make the match inexact, so each window's recorded spend must lie in a range. The quota state may count more
 //! than was spent, because it counts open reservations and forfeited leases in full. It may count less if a journal was
-//! lost: see `min_recorded`.
+//! lost (see `min_recorded`), and less by the forfeits that an operator has returned.
 //!
 //! The budgets of a Capacity are exempt, because nodes do not journal what they draw from them.
 
@@ -42,6 +42,8 @@ struct Comparison {
     unattributed: Spent,
     /// Whether a session that spent in this window lost its journal or could not report all of it.
     has_losses: bool,
+    /// The forfeits that an operator has returned.
+    returned: u64,
 }
 
 /// Checks the property, after all nodes were told to stop.
@@ -58,7 +60,7 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
     }
 
     for (window, comparison) in comparisons(world) {
-        let min = min_recorded(window.budget, &comparison, &world.truth);
+        let min = min_recorded(window.budget, &comparison, &world.truth).saturating_sub(comparison.returned);
         let Comparison { recorded, attributed, unattributed, .. } = comparison;
         // At most, the quota state counts all actual spend, every amount that a crash has left in doubt, and the
         // forfeited leases.
@@ -157,6 +159,9 @@ fn comparisons(world: &World) -> BTreeMap<BudgetWindow, Comparison> {
                 truth.may_forfeit_when_fenced(bucket.name.budget) && !spenders.is_disjoint(&truth.fenced);
             comparison.has_losses |= was_fenced || !spenders.is_disjoint(&truth.lost);
         }
+    }
+    for (bucket, returned) in &truth.returned {
+        windows.entry(key(bucket.name.budget, bucket.start)).or_default().returned += returned;
     }
     windows.retain(|window, _| is_journaled(window.budget, truth));
     windows

@@ -1,14 +1,16 @@
-//! Cluster time never runs backwards, even if a leader's clock does.
+//! Cluster time never runs backwards, even if a leader's clock does. Only an operator's `Rewind` sets it back, and only
+//! to the time that the operator asked for.
 
 use tollgate_ratelimit::quota_state::QuotaState;
-use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::quota_state::command::Command;
 
-use super::Violation;
+use super::{Before, Violation};
 
-pub(super) fn check(before: Timestamp, quota_state: &QuotaState) -> Result<(), Violation> {
+pub(super) fn check(before: &Before, command: &Command, quota_state: &QuotaState) -> Result<(), Violation> {
     let now = quota_state.now();
-    if now >= before {
+    let is_rewound = matches!(command, Command::Rewind { .. }) && now == before.stamp;
+    if now >= before.now || is_rewound {
         return Ok(());
     }
-    Err(Violation::new("time is monotonic", format!("time went from {} back to {}", before.0, now.0)))
+    Err(Violation::new("time is monotonic", format!("time went from {} back to {}", before.now.0, now.0)))
 }

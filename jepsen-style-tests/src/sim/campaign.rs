@@ -9,13 +9,13 @@ use tollgate_ratelimit::fault::{self, PlantedFault};
 
 use super::minimise::minimise;
 use super::plan::{Cluster, Plan};
-use super::{Tracing, run};
+use super::{Tracing, churn, run};
 use crate::seeds::{FailedSeed, parse_fault, parse_number, parse_range, parse_seed, run_all};
 use crate::world::observation::RunStats;
 
 /// The usage text.
-pub const USAGE: &str = "sim [--seeds A..B] [--events N] [--fault NAME] [--threads N] [--combined]\n\
-                         sim --seed S [--trace] [--events N] [--fault NAME] [--combined]      (or SEED=S)";
+pub const USAGE: &str = "sim [--seeds A..B] [--events N] [--fault NAME] [--threads N] [--combined] [--churn]\n\
+                         sim --seed S [--trace] [--events N] [--fault NAME] [--combined] [--churn]      (or SEED=S)";
 
 /// The number of final trace lines to print. Earlier lines rarely show the cause.
 const TRACE_LINES: usize = 400;
@@ -32,8 +32,14 @@ pub struct Options {
 impl Options {
     /// Parses the command-line arguments. `seed` is the value of the `SEED` environment variable.
     pub fn parse(args: &[String], seed: Option<&str>) -> Result<Self, String> {
-        let mut campaign =
-            Campaign { cluster: Cluster::OneRegion, seeds: 0..500, events: 10_000, fault: None, threads: 2 };
+        let mut campaign = Campaign {
+            cluster: Cluster::OneRegion,
+            churn: Churn::Off,
+            seeds: 0..500,
+            events: 10_000,
+            fault: None,
+            threads: 2,
+        };
         let mut tracing = Tracing::Off;
         if let Some(seed) = seed {
             campaign.seeds = parse_seed(seed)?;
@@ -48,6 +54,7 @@ impl Options {
                 "--threads" => campaign.threads = parse_number(value()?)?.max(1),
                 "--fault" => campaign.fault = Some(parse_fault(value()?, &fault::ALL)?),
                 "--combined" => campaign.cluster = Cluster::Combined,
+                "--churn" => campaign.churn = Churn::On,
                 "--trace" => tracing = Tracing::On,
                 other => return Err(format!("unknown option `{other}`")),
             }
@@ -56,11 +63,22 @@ impl Options {
     }
 }
 
+/// Whether each run also has a machine that is absent for long, or is replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Churn {
+    /// No node is removed for its absence.
+    Off,
+    /// One node is.
+    On,
+}
+
 /// A set of simulator runs.
 #[derive(Clone, Debug)]
 pub struct Campaign {
     /// The kind of cluster.
     pub cluster: Cluster,
+    /// Whether machines come and go.
+    pub churn: Churn,
     /// The seeds to run.
     pub seeds: Range<u64>,
     /// The number of events per run before the faults end.
@@ -87,7 +105,11 @@ pub struct CampaignResult {
 impl Campaign {
     /// The plan for a seed.
     pub fn plan(&self, seed: u64) -> Plan {
-        Plan::new(self.cluster, seed, self.events)
+        let mut plan = Plan::new(self.cluster, seed, self.events);
+        if self.churn == Churn::On {
+            churn::add(&mut plan);
+        }
+        plan
     }
 
     /// Runs all seeds, stopping early after `max_failures` failures.

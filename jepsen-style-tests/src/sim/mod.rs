@@ -10,6 +10,7 @@
 //! ```
 
 pub mod campaign;
+mod churn;
 mod combined;
 mod faults;
 pub mod minimise;
@@ -81,13 +82,16 @@ pub fn run(plan: &Plan, planted: Option<PlantedFault>, tracing: Tracing) -> Repo
     }
 }
 
-/// Runs three phases: load with faults, a quiet time without either, and shutdown. Then checks the final properties.
+/// Runs the load with its faults, and then ends the run.
 fn drive(world: &mut World, plan: &Plan) -> Result<(), Violation> {
-    let advance = |world: &mut World, by_ms: u64| world.run_until(world.now_ms + by_ms, |_, _| Ok(()));
     while world.events_handled < plan.max_events && world.now_ms < plan.length_ms {
         advance(world, PHASE_CHECK_MS)?;
     }
+    finish(world)
+}
 
+/// Ends all faults, runs a quiet time without load, and shuts the cluster down. Then checks the final properties.
+pub(crate) fn finish(world: &mut World) -> Result<(), Violation> {
     world.heal();
     let deadline_ms = world.now_ms + MAX_RECOVERY_MS;
     advance(world, QUIET_MS)?;
@@ -97,4 +101,8 @@ fn drive(world: &mut World, plan: &Plan) -> Result<(), Violation> {
         advance(world, PHASE_CHECK_MS)?;
     }
     properties::after_shutdown(world)
+}
+
+fn advance(world: &mut World, by_ms: u64) -> Result<(), Violation> {
+    world.run_until(world.now_ms + by_ms, |_, _| Ok(()))
 }

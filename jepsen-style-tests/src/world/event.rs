@@ -10,7 +10,7 @@ use tollgate_ratelimit::quota_state::outcome::{BatchResponse, LeaseNotification,
 use super::World;
 use super::account::AccountRun;
 use super::action::Action;
-use super::log::LogId;
+use super::log::{Entry, LogId};
 use super::node::Process;
 use super::observation::Arrival;
 use super::provider::ProviderResponse;
@@ -79,6 +79,8 @@ pub(super) enum AccountEvent {
 pub(super) enum LogEvent {
     /// A command reaches the leader, if there is one. `sender` awaits the response.
     Received { command: Command, sender: Option<AccountRun> },
+    /// A whole log entry reaches the leader, if there is one. Nobody awaits the response.
+    ReceivedEntry(Box<Entry>),
     /// The leader proposes the batches that it has received.
     ProposeBatches,
     /// The proposal with this number is committed.
@@ -205,6 +207,7 @@ impl World {
         }
         match event {
             LogEvent::Received { command, sender } => self.receive_at_leader(log, command, sender),
+            LogEvent::ReceivedEntry(entry) => self.propose_entry(log, *entry, Vec::new()),
             LogEvent::ProposeBatches => self.propose_batches(log),
             LogEvent::Commit(number) => self.commit(log, number)?,
             LogEvent::Elected { skew_ms } => self.elect(log, skew_ms),

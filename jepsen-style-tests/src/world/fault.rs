@@ -33,6 +33,10 @@ pub enum Fault {
     },
     /// The last adjustment is resubmitted with the same id and different amounts.
     RepeatAdjustment,
+    /// An operator returns the forfeited amounts of all budgets.
+    ReturnForfeits,
+    /// An operator sets cluster time back to the global leader's clock.
+    Rewind,
 }
 
 /// A fault of one node.
@@ -54,6 +58,11 @@ pub enum NodeFault {
     Forget,
     /// The node is cut off for this many milliseconds, and the operator forgets it although it is alive.
     ForgetLive(u64),
+    /// The cluster removes the node for its absence, if it is down or unreachable. Its leases are written off once its
+    /// sessions are fenced. It may still return.
+    RemoveAbsent,
+    /// The machine is lost with its disk and removed for its absence, and a new one joins its region.
+    Replace,
 }
 
 /// A fault of a region, or of whichever of its nodes run at the time.

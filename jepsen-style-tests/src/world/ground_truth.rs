@@ -108,6 +108,8 @@ pub struct GroundTruth {
     pub credits: BTreeMap<Bucket, Amount>,
     /// The sum of operator credits and debits.
     pub adjusted: BTreeMap<Bucket, i64>,
+    /// The forfeited amounts that an operator has returned.
+    pub returned: BTreeMap<Bucket, Amount>,
     /// The ids of the applied adjustments.
     pub(super) adjustment_ids: BTreeSet<String>,
     /// The sum of row corrections, with the key's hour set to 0.
@@ -292,6 +294,11 @@ impl GroundTruth {
         spent.leased -= excess.leased;
         spent.overrun -= excess.overrun;
         spent.unproven += excess.leased + excess.overrun;
+    }
+
+    /// The forfeited amount that an operator has returned to a bucket. Its lost holder may have spent it already.
+    pub(crate) fn returned_to(&self, bucket: &Bucket) -> Amount {
+        self.returned.get(bucket).copied().unwrap_or_default()
     }
 
     /// Whether a fenced session may have forfeited leases of this budget, although its journal is intact.

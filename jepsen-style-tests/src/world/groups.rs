@@ -11,8 +11,8 @@ use tollgate_ratelimit::quota_state::regions::{
 
 use super::World;
 use super::config::Version;
-use super::event::Event;
-use super::log::{GLOBAL, Log, LogId};
+use super::event::{Event, LogEvent};
+use super::log::{Entry, GLOBAL, Log, LogId};
 use super::network::Endpoint;
 use super::node::{Life, Node};
 use crate::properties::Violation;
@@ -64,7 +64,7 @@ impl World {
     /// Proposes the commands that give each region the group that it should have.
     fn plan_groups(&mut self) {
         let region_names: Vec<String> = self.nodes.iter().map(|node| node.region.to_string()).collect();
-        let registered = (0..self.nodes.len()).filter(|node| self.nodes[*node].life != Life::Forgotten);
+        let registered = (0..self.nodes.len()).filter(|node| self.nodes[*node].is_registered());
         let facts: Vec<NodeFacts<'_>> = registered
             .map(|node| NodeFacts {
                 id: self.nodes[node].id,
@@ -104,7 +104,7 @@ impl World {
 
         for (id, region) in created {
             let voters = self.running_in(region).take(VOTERS).collect();
-            self.logs.insert(id, Log::new(region, voters, self.config.detail));
+            self.logs.insert(id, Log::new(region, voters, &self.config));
             self.truth.had_groups = true;
             // The first list of notices, although empty, turns the new quota state into a regional one.
             self.apply_now(id, &RegionCommand::ApplyNotices(Notices::none(0)).into())?;
@@ -117,6 +117,7 @@ impl World {
     fn tick_group_leader(&mut self, id: LogId) {
         let Some(now) = self.leader_time(id) else { return };
         self.propose(id, Command::Tick);
+        self.write_off_absent(id);
 
         let quota_state = &self.logs[&id].quota_state;
         let is_forgotten = |node: NodeId| self.node_by_id(node).life == Life::Forgotten;
@@ -237,17 +238,22 @@ impl World {
         let sequence = report.sequence;
         let voters = log.voter_ids();
         let by = voters[0];
-        let mut commands = vec![RegionCommand::Report { group: id, voters, report: report.clone() }];
+        let entry = Entry {
+            preceding: log.quota_state.command_before_report(id, sequence).map(Command::from),
+            command: RegionCommand::Report { group: id, voters, report: report.clone() }.into(),
+        };
         // A closed group also tells the global quota state the last batch that it applied of each session.
-        if group.has_closed() && self.config.version == Version::Current {
-            let sessions = log.quota_state.last_sequences();
-            commands.push(RegionCommand::ListSessions { group: id, by, sessions });
-        }
+        let lists_sessions = group.has_closed() && self.config.version == Version::Current;
+        let sessions = lists_sessions.then(|| log.quota_state.last_sequences());
 
         let relay = &mut self.log_mut(id).relay;
         relay.report_sequence = sequence;
         relay.report_sent_ms = now_ms;
-        for command in commands {
+        self.send(Endpoint::Leader(id), Endpoint::Leader(GLOBAL), Box::new(entry), |entry| {
+            Event::Log(GLOBAL, LogEvent::ReceivedEntry(entry))
+        });
+        if let Some(sessions) = sessions {
+            let command = RegionCommand::ListSessions { group: id, by, sessions };
             self.send_command(Endpoint::Leader(id), GLOBAL, command.into());
         }
     }

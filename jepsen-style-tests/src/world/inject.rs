@@ -32,6 +32,8 @@ impl World {
             Fault::ToggleGroups => self.allows_groups = !self.allows_groups,
             Fault::Correct { user, tokens } => self.correct(user, tokens),
             Fault::RepeatAdjustment => self.repeat_adjustment(),
+            Fault::ReturnForfeits => self.propose(GLOBAL, Command::ReturnForfeits { budget: None }),
+            Fault::Rewind => self.rewind(),
         }
         Ok(())
     }
@@ -49,12 +51,21 @@ impl World {
                 self.nodes[node].cut_off_until = self.now_ms + for_ms;
                 self.forget_if_silent(node);
             }
+            NodeFault::RemoveAbsent => self.remove_if_absent(node),
+            NodeFault::Replace => self.replace_machine(node),
+        }
+    }
+
+    /// Sets cluster time back to the global leader's clock. Without a leader, the command fails and is not retried.
+    fn rewind(&mut self) {
+        if let Some(now) = self.leader_time(GLOBAL) {
+            self.propose(GLOBAL, self.global().rewind_command(now));
         }
     }
 
     /// Tells the global quota state to give up a node's sessions, unless the node is running and reachable.
     fn forget_if_silent(&mut self, node: usize) {
-        if !self.nodes[node].is_up() || self.is_cut_off(node) {
+        if self.is_silent(node) {
             self.propose(GLOBAL, Command::ForgetNode { node: self.nodes[node].id });
         }
     }

@@ -8,7 +8,7 @@ use tollgate_ratelimit::time::Timestamp;
 use super::World;
 use super::account::AccountRun;
 use super::event::{Event, LeaderMessage, LogEvent};
-use super::log::{GLOBAL, Log, LogId, Proposal};
+use super::log::{Entry, GLOBAL, Log, LogId, Proposal};
 use super::observation::Observation;
 use crate::properties::{self, Violation};
 
@@ -35,7 +35,7 @@ impl World {
         self.logs.get_mut(&id).expect("events of a removed log are dropped")
     }
 
-    /// The global leader's periodic work on time, budgets and jobs.
+    /// The global leader's periodic work on time, absent nodes, budgets and jobs.
     pub(super) fn tick_global_leader(&mut self) -> Result<(), Violation> {
         let Some(now) = self.leader_time(GLOBAL) else { return Ok(()) };
         // A tick advances cluster time. Some scenarios skip its commit delay, so that cluster time lags less.
@@ -46,6 +46,7 @@ impl World {
             self.propose(GLOBAL, Command::Tick);
         }
 
+        self.write_off_absent(GLOBAL);
         self.retire_removed_budgets();
         self.extend_calendars();
         self.settle_jobs();
@@ -97,25 +98,30 @@ impl World {
         self.propose_for(id, command, Vec::new());
     }
 
-    /// Proposes a command and schedules its commit. `senders` get the responses.
+    /// Proposes a command. `senders` get the responses.
     fn propose_for(&mut self, id: LogId, command: Command, senders: Vec<AccountRun>) {
+        self.propose_entry(id, Entry { preceding: None, command }, senders);
+    }
+
+    /// Proposes an entry and schedules its commit. `senders` get the responses.
+    pub(super) fn propose_entry(&mut self, id: LogId, entry: Entry, senders: Vec<AccountRun>) {
         let Some(timestamp) = self.leader_time(id) else { return };
         let commit = self.config.commit;
         let quorum_ms = if id == GLOBAL { commit.global_ms } else { commit.group_ms };
         let earliest_ms = self.now_ms + quorum_ms + commit.jitter.draw_ms(&mut self.rng);
 
         let &Proposal { number, commits_at_ms, .. } =
-            self.log_mut(id).propose(command, senders, timestamp, earliest_ms);
+            self.log_mut(id).propose(entry, senders, timestamp, earliest_ms);
         self.events.push(commits_at_ms, Event::Log(id, LogEvent::Commit(number)));
     }
 
     /// Commits and applies a proposal, and sends the responses.
     pub(super) fn commit(&mut self, id: LogId, number: u64) -> Result<(), Violation> {
-        let Some(Proposal { command, timestamp, senders, .. }) = self.log_mut(id).take_committed(number)
-        else {
+        let Some(Proposal { entry, timestamp, senders, .. }) = self.log_mut(id).take_committed(number) else {
             return Ok(());
         };
-        let Applied { outcome, notifications } = self.apply(id, &command, timestamp)?;
+        let Applied { outcome, notifications } = self.apply_entry(id, &entry, timestamp)?;
+        let command = entry.command;
 
         for (sender, response) in senders.into_iter().zip(responses(&command, &outcome)) {
             self.send_to_account(sender, response);
@@ -141,9 +147,23 @@ impl World {
         Ok(())
     }
 
+    /// Applies an entry's commands in order. Returns the outcome of the last, and the notifications of all.
+    fn apply_entry(&mut self, id: LogId, entry: &Entry, timestamp: Timestamp) -> Result<Applied, Violation> {
+        let mut notifications = Vec::new();
+        if let Some(preceding) = &entry.preceding {
+            notifications = self.apply(id, preceding, timestamp)?.notifications;
+        }
+        let applied = self.apply(id, &entry.command, timestamp)?;
+        notifications.extend(applied.notifications);
+        Ok(Applied { outcome: applied.outcome, notifications })
+    }
+
     /// Applies a command to the replicas, updates the ground truth and checks the properties.
     fn apply(&mut self, id: LogId, command: &Command, timestamp: Timestamp) -> Result<Applied, Violation> {
         let before = properties::before_command(&self.logs[&id].quota_state, command, timestamp);
+        if let Command::ReturnForfeits { budget } = command {
+            self.observe_return_of_forfeits(*budget);
+        }
         let applied = self.log_mut(id).apply(command, timestamp);
         self.trace(|| super::trace::applied(id, command, &applied.outcome));
         self.observe(id, command, &applied.outcome);
@@ -160,7 +180,7 @@ impl World {
         self.trace(|| format!("no leader for {gap_ms} ms; {} proposals survive", surviving.len()));
 
         for proposal in surviving {
-            self.apply(id, &proposal.command, proposal.timestamp)?;
+            self.apply_entry(id, &proposal.entry, proposal.timestamp)?;
         }
         // Half of the time, the follower's replica becomes the leader's.
         if self.rng.chance(1, 2) {

@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use tollgate_ratelimit::QuotaState;
+use tollgate_ratelimit::quota_state::TimeAhead;
 use tollgate_ratelimit::quota_state::command::{Batch, Command, NodeId, SessionId};
 use tollgate_ratelimit::quota_state::outcome::Applied;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::wire::snapshot::Reader;
 
 use super::account::AccountRun;
-use super::config::Detail;
+use super::config::{Config, Detail};
 use super::groups::RelayProgress;
 use super::rng::Rng;
 use crate::fixtures::snapshot;
@@ -37,6 +38,8 @@ pub struct Log {
     follower: Option<Follower>,
     /// Each node's region. Snapshots do not store this, so a restored replica has to be told again.
     node_regions: BTreeMap<NodeId, String>,
+    /// Snapshots do not store this setting either.
+    time_ahead: TimeAhead,
     /// Whether the last leader has failed and the next one is not elected yet.
     pub(super) is_electing: bool,
     /// The offset of the leader's clock.
@@ -59,11 +62,19 @@ struct Follower {
     backlog: VecDeque<(Command, Timestamp)>,
 }
 
-/// A command that is proposed but not committed yet.
+/// The commands of one log entry. They are committed together, or not at all.
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    /// A command that is applied first, and gets no response.
+    pub(super) preceding: Option<Command>,
+    pub(super) command: Command,
+}
+
+/// An entry that is proposed but not committed yet.
 #[derive(Debug)]
 pub(super) struct Proposal {
     pub(super) number: u64,
-    pub(super) command: Command,
+    pub(super) entry: Entry,
     /// The leader's clock when it was proposed.
     pub(super) timestamp: Timestamp,
     /// The accounts that await a response, one per batch.
@@ -74,19 +85,25 @@ pub(super) struct Proposal {
 
 impl Log {
     /// An empty log that has a leader.
-    pub(super) fn new(region: usize, voters: Vec<usize>, detail: Detail) -> Self {
+    pub(super) fn new(region: usize, voters: Vec<usize>, config: &Config) -> Self {
         // The argument of `QuotaState::new` only seeds a hash index. The replicas must agree although it differs.
-        let follower = match detail {
-            Detail::Full => Some(Follower { quota_state: QuotaState::new(2), backlog: VecDeque::new() }),
+        let replica = |seed| {
+            let mut quota_state = QuotaState::new(seed);
+            quota_state.set_time_ahead(config.time_ahead);
+            quota_state
+        };
+        let follower = match config.detail {
+            Detail::Full => Some(Follower { quota_state: replica(2), backlog: VecDeque::new() }),
             Detail::Light => None,
         };
         Self {
-            quota_state: QuotaState::new(1),
+            quota_state: replica(1),
             region,
             voters,
             applied: 0,
             follower,
             node_regions: BTreeMap::new(),
+            time_ahead: config.time_ahead,
             is_electing: false,
             skew_ms: 0,
             inbox: Vec::new(),
@@ -105,7 +122,7 @@ impl Log {
     /// Appends a proposal. It commits at `earliest_ms`, but never before an earlier proposal.
     pub(super) fn propose(
         &mut self,
-        command: Command,
+        entry: Entry,
         senders: Vec<AccountRun>,
         timestamp: Timestamp,
         earliest_ms: u64,
@@ -115,7 +132,7 @@ impl Log {
         let commits_at_ms = earliest_ms.max(previous_ms);
         self.pending.push_back(Proposal {
             number: self.last_proposal,
-            command,
+            entry,
             timestamp,
             senders,
             commits_at_ms,
@@ -172,6 +189,7 @@ impl Log {
         let Some(follower) = &mut self.follower else { return Ok(()) };
         follower.quota_state = restore(&snapshot(&follower.quota_state))?;
         follower.quota_state.set_node_regions(self.node_regions.clone());
+        follower.quota_state.set_time_ahead(self.time_ahead);
         Ok(())
     }
 

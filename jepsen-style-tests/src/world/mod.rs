@@ -9,12 +9,13 @@
 //!     └─ Observation ◀─────┴──▶ GroundTruth ──▶ properties
 //! ```
 //!
-//! A scenario (`sim`, `region_sim`, `capacity_sim` or `efficiency`) chooses a [`Config`], schedules requests and
-//! faults, and watches the [`Observation`]s. Any fault can be scheduled in any configuration.
+//! A scenario (such as `sim` or `region_sim`) chooses a [`Config`], schedules requests and faults, and
+//! watches the [`Observation`]s. Any fault can be scheduled in any configuration.
 //!
 //! A `Log` is a simulated Raft log with its quota state. An `Account` is a node's wallet and journal for one log. Most
 //! modules here add methods to `World`, whose `node` and `account` arguments are indexes into its lists.
 
+mod absence;
 pub mod account;
 pub mod action;
 mod adjustments;
@@ -62,7 +63,7 @@ use self::config::{Config, Detail, Version};
 use self::event::Event;
 use self::ground_truth::GroundTruth;
 use self::log::{GLOBAL, Log, LogId};
-use self::node::Node;
+use self::node::{Life, Node};
 use self::observation::{Observation, RunStats};
 use self::provider::Provider;
 use self::queue::Queue;
@@ -119,7 +120,7 @@ impl World {
     /// # Panics
     /// If creating the budgets violates a property.
     pub fn new(config: Config) -> Self {
-        let global = Log::new(config.leader_region, Vec::new(), config.detail);
+        let global = Log::new(config.leader_region, Vec::new(), &config);
         let mut world = Self {
             now_ms: 0,
             logs: BTreeMap::from([(GLOBAL, global)]),
@@ -215,12 +216,14 @@ impl World {
     }
 
     /// Whether all nodes have stopped and all their sessions are closed. A regional group also has a session with the
-    /// global quota state, which may remain if the group was lost.
+    /// global quota state, which may remain if the group was lost. So may the session of a machine that was lost.
     pub fn is_settled(&self) -> bool {
         let global = self.global();
         let is_lost_group =
             |session| global.groups().contains_key(&session) && global.is_group_ended(session);
-        let all_closed = global.sessions().all(|(session, ..)| is_lost_group(session));
+        let is_lost_node = |id| self.nodes.iter().any(|node| node.id == id && node.life == Life::Lost);
+        let all_closed =
+            global.sessions().all(|(session, node, ..)| is_lost_group(session) || is_lost_node(node));
         all_closed && !self.nodes.iter().any(Node::is_up)
     }
 

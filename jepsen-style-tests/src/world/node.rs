@@ -40,6 +40,8 @@ pub struct Node {
     run: u64,
     /// Whether the node's graceful stop is for good.
     pub(super) is_leaving: bool,
+    /// Whether the cluster has removed the node for its absence, and the node has not joined again.
+    pub(super) is_absent: bool,
     /// The number of times the machine has lost power.
     power_losses: u64,
     /// The error of the monotonic clock's rate, in parts per million. Positive means fast.
@@ -82,6 +84,8 @@ pub enum Life {
     },
     /// The node is no longer part of the cluster, and never returns.
     Forgotten,
+    /// The machine is gone with its disk, and never returns. No operator has forgotten it.
+    Lost,
 }
 
 /// Identifies one run of a node's process.
@@ -95,6 +99,11 @@ impl Node {
     /// Whether a process is running or stopping.
     pub const fn is_up(&self) -> bool {
         matches!(self.life, Life::Running | Life::Stopping { .. })
+    }
+
+    /// Whether the node is in the cluster's list of nodes.
+    pub(super) fn is_registered(&self) -> bool {
+        self.life != Life::Forgotten && !self.is_absent
     }
 
     /// The id of the machine's current boot. It differs between nodes, and changes with each power loss.
@@ -143,6 +152,11 @@ impl World {
     /// Whether a node responds to the other nodes of its region.
     pub(super) fn is_available(&self, node: usize) -> bool {
         self.nodes[node].is_up() && self.nodes[node].suspended_until <= self.now_ms && !self.is_cut_off(node)
+    }
+
+    /// Whether a node is down or unreachable.
+    pub(super) fn is_silent(&self, node: usize) -> bool {
+        !self.nodes[node].is_up() || self.is_cut_off(node)
     }
 
     pub(super) fn reaches_global(&self, node: usize) -> bool {

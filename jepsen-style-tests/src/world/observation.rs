@@ -113,6 +113,10 @@ pub struct RunStats {
     pub deaths_with_queue: u64,
     /// Nodes that booted with a wrong clock while their region had a group.
     pub wrong_clocks_in_groups: u64,
+    /// Commands that wrote off an absent node.
+    pub write_offs: u64,
+    /// Buckets to which an operator returned a forfeited amount.
+    pub returned_forfeits: u64,
 }
 
 impl RunStats {
@@ -135,5 +139,7 @@ impl RunStats {
         self.draws_from_groups += other.draws_from_groups;
         self.deaths_with_queue += other.deaths_with_queue;
         self.wrong_clocks_in_groups += other.wrong_clocks_in_groups;
+        self.write_offs += other.write_offs;
+        self.returned_forfeits += other.returned_forfeits;
     }
 }

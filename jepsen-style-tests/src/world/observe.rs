@@ -35,6 +35,7 @@ impl World {
                 self.log_mut(log).holders.insert(*session, account.expect("only accounts open sessions"));
             }
             (Command::ForgetNode { node }, Outcome::Done) => self.observe_forgotten(log, *node),
+            (Command::WriteOff { .. }, Outcome::Done) => self.stats.write_offs += 1,
             (_, Outcome::BudgetSet { budget }) => self.observe_budget(*budget),
             (Command::DeleteBudget { .. }, Outcome::Done) => {
                 let kept: BTreeSet<BudgetId> = self.global().budgets().map(|(id, _)| id).collect();
@@ -115,7 +116,20 @@ impl World {
         }
     }
 
-    fn observe_forgotten(&mut self, log: LogId, node: NodeId) {
+    /// Records the amounts that an operator is about to return: the forfeits of one budget, or of all.
+    pub(super) fn observe_return_of_forfeits(&mut self, budget: Option<BudgetId>) {
+        for view in self.logs[&GLOBAL].quota_state.buckets() {
+            let is_selected = budget.is_none_or(|budget| budget == view.name.budget);
+            if is_selected && view.forfeited > 0 {
+                let bucket = Bucket { name: view.name, start: view.window.start };
+                *self.truth.returned.entry(bucket).or_default() += view.forfeited;
+                self.stats.returned_forfeits += 1;
+            }
+        }
+    }
+
+    /// Records that a node's sessions with a log will never report again.
+    pub(super) fn observe_forgotten(&mut self, log: LogId, node: NodeId) {
         for (&id, &account) in &self.logs[&log].holders {
             if self.nodes[self.accounts[account].node].id == node {
                 self.truth.forget(Session { log, id });

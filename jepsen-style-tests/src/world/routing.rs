@@ -66,6 +66,8 @@ impl World {
             });
             let group = self.open_group(self.nodes[node].region);
 
+            // A node that was removed for its absence joins again by itself.
+            self.nodes[node].is_absent = false;
             let view = &mut self.nodes[node].view;
             view.budgets = budgets;
             view.bypasses_groups = bypasses_groups;
@@ -88,7 +90,7 @@ impl World {
         let Some(serving) = self.accounts[account].serving() else { return };
         if self.config.uses_shares {
             let node = self.accounts[account].node;
-            let registered = self.nodes.iter().filter(|node| node.life != Life::Forgotten);
+            let registered = self.nodes.iter().filter(|node| node.is_registered());
             serving.wallet.use_shares(Some(self.cluster_time(node)), self.clock(node));
             serving.wallet.set_node_count(registered.count());
         }

@@ -95,6 +95,18 @@ impl World {
         running.stream = Some(stream);
     }
 
+    /// The tokens that a node's running requests have reserved, plus those that its streams expect to need soon.
+    pub(crate) fn tokens_in_use(&self, node: usize) -> u64 {
+        let mut tokens = 0;
+        for account in &self.nodes[node].accounts {
+            for running in self.accounts[*account].running.values() {
+                tokens += running.reserved;
+                tokens += running.stream.as_ref().map_or(0, |stream| leased_ahead_tokens(stream.rate));
+            }
+        }
+        tokens
+    }
+
     /// Receives the next chunk, or all chunks that arrived while the node was suspended.
     pub(super) fn receive_chunk(&mut self, account: usize, number: u64) {
         let now_ms = self.now_ms;

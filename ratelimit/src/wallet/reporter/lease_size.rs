@@ -10,6 +10,7 @@
 //!   `spend` measures the rate at which they spend.
 
 use super::local_bucket_state::{LocalBucketState, MINOR_DIVISOR};
+use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
 use crate::wallet::demand::Sizing;
@@ -89,6 +90,10 @@ impl LocalBucketState {
     /// The smallest target: what `REQUESTS_IN_ADVANCE` requests cost, or one reservation if that is more. It is never
     /// more than a negligible part of the limit.
     pub(super) fn min_target_balance(&self) -> Amount {
+        // The simulator plants this bug to prove that it detects it. It is never planted in production.
+        if fault::planted(PlantedFault::LeaseSizedByLimit) {
+            return self.local_bucket.limit() / MINOR_DIVISOR;
+        }
         let handle = &self.current().handle;
         let reservation = handle.balance.typical();
         let last_cost = handle.usage.last_cost();
