@@ -1,9 +1,15 @@
-//! What the request log and the content log share: their directories, and the room that they leave on the disk.
+//! What the logs share: their directories, and the room that they leave on the disk.
 
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+
+pub(crate) const REQUESTS: &str = "requests";
+pub(crate) const INCIDENTS: &str = "incidents";
+pub(crate) const CONTENT: &str = "content";
+/// The directories of the logs, within a node's data directory.
+pub(crate) const LOGS: [&str; 3] = [REQUESTS, INCIDENTS, CONTENT];
 
 /// A log never takes the last of the disk, which the Raft log and the journal need.
 const RESERVED_BYTES: u64 = 256 << 20;

@@ -8,6 +8,7 @@
 //! replaced only if it is the person's: an end user's request through someone else's consumer keeps that consumer.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,17 @@ pub struct Person {
     /// Exact values of the columns `user`, `end_user`, `consumer` and `key`.
     pub names: BTreeSet<String>,
     /// The pseudonyms of the person's consumers. An incident has no user column, so it is matched by its consumer.
+    pub consumers: BTreeSet<String>,
+}
+
+/// A [`Person`] without any name in plain text. It can be stored for the nodes that have yet to change their logs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HashedPerson {
+    /// The keyed hashes of [`Person::names`].
+    pub names: BTreeSet<String>,
+    /// The keyed hashes of the last part of each name, which may be the name of a key.
+    pub key_names: BTreeSet<String>,
+    /// The same as [`Person::consumers`].
     pub consumers: BTreeSet<String>,
 }
 
@@ -55,6 +67,10 @@ pub struct Pseudonymizer {
     pub found_consumers: BTreeSet<String>,
     /// The pseudonyms of `person.names`. They identify the user in a row that an earlier run has changed.
     aliases: BTreeSet<String>,
+    /// The names that are known only by their hashes.
+    hashed: HashedPerson,
+    /// The records of the logs from these times stay as they are.
+    spared_ms: Range<u64>,
 }
 
 impl Pseudonymizer {
@@ -62,9 +78,32 @@ impl Pseudonymizer {
     pub fn new(secret: &[u8], person: Person) -> Self {
         let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"tollgate pseudonyms");
         let key = hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref());
-        let mut new = Self { key, person, found_consumers: BTreeSet::new(), aliases: BTreeSet::new() };
+        let mut new = Self {
+            key,
+            person,
+            found_consumers: BTreeSet::new(),
+            aliases: BTreeSet::new(),
+            hashed: HashedPerson::default(),
+            spared_ms: 0..0,
+        };
         new.aliases = new.person.names.iter().map(|name| new.pseudonym(name)).collect();
         new
+    }
+
+    /// Repeats an earlier run on a node's logs. Records from `spared_ms` are newer than that run, and stay as they are.
+    pub fn from_hashes(secret: &[u8], hashed: HashedPerson, spared_ms: Range<u64>) -> Self {
+        let person = Person { names: BTreeSet::new(), consumers: hashed.consumers.clone() };
+        Self { hashed, spared_ms, ..Self::new(secret, person) }
+    }
+
+    /// The person, for [`Self::from_hashes`].
+    pub fn hashed_person(&self) -> HashedPerson {
+        let Person { names, consumers } = &self.person;
+        HashedPerson {
+            names: names.iter().map(|name| self.hash(name)).collect(),
+            key_names: names.iter().map(|name| self.hash(last_part(name))).collect(),
+            consumers: consumers.clone(),
+        }
     }
 
     /// The pseudonym of a name. Placeholders and pseudonyms stay as they are.
@@ -73,7 +112,25 @@ impl Pseudonymizer {
         if name.is_empty() || name == Rows::OTHER || is_pseudonym(name) {
             return name.to_owned();
         }
+        self.hash(name)
+    }
+
+    fn hash(&self, name: &str) -> String {
         format!("{PREFIX}{}", hex::encode(&hmac::sign(&self.key, name.as_bytes()).as_ref()[..HASH_BYTES]))
+    }
+
+    /// Whether this is one of the person's names.
+    fn has_name(&self, name: &str) -> bool {
+        self.person.names.contains(name) || self.has_hash_in(&self.hashed.names, name)
+    }
+
+    fn has_hash_in(&self, hashes: &BTreeSet<String>, name: &str) -> bool {
+        !hashes.is_empty() && !name.is_empty() && hashes.contains(&self.hash(name))
+    }
+
+    /// Whether a record of the logs from this time must stay as it is.
+    pub(crate) fn spares(&self, time_ms: u64) -> bool {
+        self.spared_ms.contains(&time_ms)
     }
 
     /// Whether a consumer is the person's, judging by its name and its `user`. If so, it is added to
@@ -114,16 +171,18 @@ impl Pseudonymizer {
     /// It has false positives, because the last part of a name such as `namespace/consumer/key` matches too.
     pub(crate) fn may_be_named_by(&self, value: &str) -> bool {
         self.owns(value)
-            || self.person.names.iter().any(|name| name == value || name.rsplit('/').next() == Some(value))
+            || self.has_name(value)
+            || self.person.names.iter().any(|name| last_part(name) == value)
+            || self.has_hash_in(&self.hashed.key_names, value)
     }
 
     /// The person's roles in a request with these names.
     pub(crate) fn roles(&self, [consumer, key, user, end_user]: [&str; 4]) -> Roles {
-        let is_consumer = self.person.names.contains(user) || self.owns(consumer);
+        let is_consumer = self.has_name(user) || self.owns(consumer);
         Roles {
             is_consumer,
             owns_key: is_consumer || self.is_named_key(consumer, key),
-            is_end_user: self.person.names.contains(end_user),
+            is_end_user: self.has_name(end_user),
         }
     }
 
@@ -160,21 +219,24 @@ impl Pseudonymizer {
     /// Whether the operator has listed this consumer in `person.names`. The default namespace may be omitted there.
     fn is_named(&self, consumer: &str) -> bool {
         match consumer.split_once('/') {
-            Some((DEFAULT_NAMESPACE, name)) if self.person.names.contains(name) => true,
-            Some(_) => self.person.names.contains(consumer),
+            Some((DEFAULT_NAMESPACE, name)) if self.has_name(name) => true,
+            Some(_) => self.has_name(consumer),
             None => false, // Anonymous requests, and overflow rows.
         }
     }
 
     /// Whether one of the person's names is this key, with or without its consumer.
     pub(crate) fn is_named_key(&self, consumer: &str, key: &str) -> bool {
-        let is_full_name = |name: &String| {
-            let owner = name.strip_suffix(key).and_then(|rest| rest.strip_suffix('/'));
-            owner.is_some_and(|owner| {
-                owner == consumer || consumer.split_once('/') == Some((DEFAULT_NAMESPACE, owner))
-            })
-        };
-        !key.is_empty() && self.person.names.iter().any(|name| name == key || is_full_name(name))
+        // Nearly all keys fail this test, which spares building their full names.
+        let may_be_named = self.person.names.iter().any(|name| name.ends_with(key))
+            || self.has_hash_in(&self.hashed.key_names, last_part(key));
+        if key.is_empty() || !may_be_named {
+            return false;
+        }
+        let is_owner = |owner: &str| self.has_name(&format!("{owner}/{key}"));
+        self.has_name(key)
+            || is_owner(consumer)
+            || matches!(consumer.split_once('/'), Some((DEFAULT_NAMESPACE, name)) if is_owner(name))
     }
 
     /// The pseudonym of a consumer. It keeps the namespace, so that totals by tenant do not change.
@@ -186,6 +248,10 @@ impl Pseudonymizer {
             Some(_) | None => consumer.to_owned(),
         }
     }
+}
+
+fn last_part(name: &str) -> &str {
+    name.rsplit_once('/').map_or(name, |(_, last)| last)
 }
 
 fn is_pseudonym(name: &str) -> bool {
@@ -227,6 +293,34 @@ mod tests {
                 .map(|((old, new), mark)| if old == new { '-' } else { mark });
             assert_eq!(changed.collect::<String>(), want, "{why}");
             assert_eq!(names.row(new.each_ref().map(String::as_str)), None, "{why}");
+        }
+    }
+
+    #[test]
+    fn hashes_identify_the_same_records_as_names_except_newer_ones() {
+        let mut plain = of(&["ann", "ci/k1"]);
+        plain.claim_consumer("default/a1", "ann");
+        let person = plain.hashed_person();
+        assert!(!format!("{person:?}").contains("ann") && !format!("{person:?}").contains("k1"));
+        let hashed = Pseudonymizer::from_hashes(b"secret", person, 10..20);
+        #[rustfmt::skip]
+        let rows = [
+            (["default/a1", "pc", "", ""],     true),
+            (["default/a2", "pc", "ann", ""],  true),
+            (["default/ann", "pc", "", ""],    true),
+            (["default/app", "pc", "", "ann"], true),
+            (["default/app", "ann", "", ""],   true),
+            (["default/ci", "k1", "", ""],     true),
+            (["default/app", "k1", "", ""],    false),
+            (["other/ann", "pc", "joann", ""], false),
+        ];
+        for (names, is_named) in rows {
+            assert_eq!([plain.roles(names).any(), hashed.roles(names).any()], [is_named; 2], "{names:?}");
+            assert!(!is_named || names.iter().any(|name| hashed.may_be_named_by(name)), "{names:?}");
+        }
+        for (time_ms, is_changed) in [(9, true), (10, false), (20, true)] {
+            let mut incident = Incident { time_ms, consumer: "default/a1".to_owned(), ..Incident::default() };
+            assert_eq!(hashed.incident(&mut incident), is_changed, "at {time_ms}");
         }
     }
 

@@ -1,9 +1,11 @@
 //! Copies the entries of the ContentLogs with `export` to a directory or to S3, as gzipped JSON Lines.
 //!
 //! The export reads the node's own files, so neither a restart nor an outage of the destination loses entries. An
-//! exported file is named after its first entry, so a repeated upload replaces the earlier one.
+//! exported file is named after its first entry, and after the node that served it. So a repeated upload replaces the
+//! earlier one, even if it comes from a node that has inherited the entries.
 
 use std::io::{self, Write as _};
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -52,20 +54,25 @@ impl ContentExport {
     /// Uploads the entries of a log file that have not been exported yet.
     pub(super) fn copy(&self, log_file: &LogFile, content: &ContentStore) -> io::Result<()> {
         while let Some(first) = log_file.first_unexported() {
+            if content.is_export_stopped.load(Ordering::SeqCst) {
+                break;
+            }
             let Batch { gzipped, entry_count } = read_batch(log_file, first, content.cipher())?;
             let name = self.file_name(log_file, first);
             // The store asks for the file part by part, by index.
             self.store.write(&name, gzipped.len() as u64, |index| Ok(part_of(&gzipped, index)))?;
             log_file.set_exported(first + entry_count)?;
+            content.uploads.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }
 
     fn file_name(&self, log_file: &LogFile, first_entry: usize) -> String {
-        let LogFile { policy, start_ms, .. } = log_file;
+        let LogFile { policy, start_ms, origin, .. } = log_file;
+        let node = origin.as_ref().map_or(self.node, |origin| origin.node);
         let start = i64::try_from(*start_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let day = start.unwrap_or_default().strftime("%Y-%m-%d");
-        format!("{policy}/{day}/{start_ms}-{}-{first_entry}.jsonl.gz", self.node)
+        format!("{policy}/{day}/{start_ms}-{node}-{first_entry}.jsonl.gz")
     }
 }
 

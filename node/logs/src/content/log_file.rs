@@ -13,12 +13,16 @@ use ring::digest::{SHA256, digest};
 use tollgate_crds::ContentLog;
 use tollgate_ratelimit::time::HOUR_MS;
 
+use crate::bundle::Origin;
 use crate::disk;
 
 // The extensions of the three parts.
 const ENTRIES: &str = "entries";
 const INDEX: &str = "index";
 const EXPORTED: &str = "exported";
+/// The entries come last, because `list` finds a log file by them. An interrupted deletion can then be repeated, and an
+/// inherited file is not found before its other parts are there.
+const PARTS: [&str; 3] = [INDEX, EXPORTED, ENTRIES];
 
 /// The size of a slot in the index: the hash of the request ID, the offset and the length.
 const SLOT_BYTES: usize = 8 + 8 + 4;
@@ -35,6 +39,8 @@ pub(super) struct LogFile {
     pub(super) is_required: bool,
     /// Whether the ContentLog had `export`.
     pub(super) is_exported: bool,
+    /// The node that wrote the file, if it is inherited.
+    pub(super) origin: Option<Origin>,
     directory: PathBuf,
 }
 
@@ -65,6 +71,7 @@ impl LogFile {
             retention_ms: retention.map_or(0, millis),
             is_required: *is_required,
             is_exported: *is_exported,
+            origin: None,
             directory: root.join(&**name),
         }
     }
@@ -89,7 +96,8 @@ impl LogFile {
 
     /// Parses the name of a file of entries. Returns `None` for any other file.
     fn parse(directory: &Path, policy: &str, file_name: &str) -> Option<Self> {
-        let mut parts = file_name.strip_suffix(ENTRIES)?.strip_suffix('.')?.split('-');
+        let (start, origin) = Origin::split(file_name.strip_suffix(ENTRIES)?.strip_suffix('.')?)?;
+        let mut parts = start.split('-');
         let start_ms = parts.next()?.parse().ok()?;
         let retention_ms = parts.next()?.parse().ok()?;
         let flags = parts.next()?;
@@ -99,14 +107,36 @@ impl LogFile {
             retention_ms,
             is_required: flags.contains('r'),
             is_exported: flags.contains('e'),
+            origin,
             directory: directory.to_owned(),
         })
+    }
+
+    /// Parses what [`Self::relative_name`] returns. The result is always within `root`.
+    pub(super) fn from_relative_name(root: &Path, relative_name: &str) -> Option<Self> {
+        let (policy, file_name) = relative_name.rsplit_once('/')?;
+        let (namespace, name) = policy.split_once('/')?;
+        let is_directory_name = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('/');
+        if !is_directory_name(namespace) || !is_directory_name(name) {
+            return None;
+        }
+        Self::parse(&root.join(policy), policy, file_name)
+    }
+
+    /// The path of the entries, relative to the store's directory.
+    pub(super) fn relative_name(&self) -> String {
+        format!("{}/{}", self.policy, self.file_name(ENTRIES))
+    }
+
+    /// The paths of all parts.
+    pub(super) fn paths(&self) -> Vec<PathBuf> {
+        PARTS.iter().map(|part| self.path(part)).collect()
     }
 
     /// The time from which no more entries are added. A file is deleted as a whole, so it covers at most a quarter of
     /// its retention, which bounds how long its first entry stays on disk after it expires.
     pub(super) fn end_ms(&self) -> u64 {
-        self.start_ms + HOUR_MS.min(self.retention_ms / 4)
+        self.start_ms.saturating_add(HOUR_MS.min(self.retention_ms / 4))
     }
 
     pub(super) fn create(self) -> io::Result<Appender> {
@@ -117,8 +147,7 @@ impl LogFile {
     }
 
     pub(super) fn delete(&self) -> io::Result<()> {
-        // The entries go last, because `list` finds a log file by them. An interrupted deletion can then be repeated.
-        for part in [INDEX, EXPORTED, ENTRIES] {
+        for part in PARTS {
             disk::unless_deleted(fs::remove_file(self.path(part)))?;
         }
         Ok(())
@@ -134,6 +163,11 @@ impl LogFile {
     /// Opens the entries, for reading or erasing them.
     pub(super) fn open(&self) -> io::Result<File> {
         File::options().read(true).write(true).open(self.path(ENTRIES))
+    }
+
+    /// Whether the file's ContentLog wants an export, and some entries have not been exported yet.
+    pub(super) fn awaits_export(&self) -> bool {
+        self.is_exported && self.first_unexported().is_some()
     }
 
     /// The index of the first entry that has not been exported, if there is one.
@@ -154,9 +188,14 @@ impl LogFile {
     }
 
     fn path(&self, part: &str) -> PathBuf {
+        self.directory.join(self.file_name(part))
+    }
+
+    fn file_name(&self, part: &str) -> String {
         let required = if self.is_required { "r" } else { "" };
         let exported = if self.is_exported { "e" } else { "" };
-        self.directory.join(format!("{}-{}-{required}{exported}.{part}", self.start_ms, self.retention_ms))
+        let origin = self.origin.as_ref().map(Origin::suffix).unwrap_or_default();
+        format!("{}-{}-{required}{exported}{origin}.{part}", self.start_ms, self.retention_ms)
     }
 }
 

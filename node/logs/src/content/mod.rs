@@ -13,6 +13,7 @@
 
 mod entry;
 mod export;
+mod handover;
 mod log_file;
 mod queue;
 mod writer;
@@ -28,13 +29,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tollgate_crds::ContentLog;
-use tollgate_runtime::{clock, threads};
+use tollgate_runtime::threads;
 
 pub use self::entry::{Cipher, Direction, Extent, Header, split};
 pub use self::export::ContentExport;
 use self::log_file::{LogFile, Slot};
 pub use self::queue::{Allowance, Share};
 use self::writer::Writer;
+use crate::clock::{self, LogClock};
 use crate::disk;
 use crate::pseudonym::Pseudonymizer;
 
@@ -42,7 +44,6 @@ const QUEUE_BYTES: usize = 128 << 20;
 /// What an entry takes in the queue besides its body.
 const ENTRY_BYTES: usize = 512;
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
-const EXPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// More than any encrypted header.
 const MAX_HEADER_BYTES: usize = 8 << 10;
 
@@ -58,6 +59,8 @@ pub struct Setup {
     pub policies: Box<dyn Fn() -> Arc<[Arc<ContentLog>]> + Send + Sync>,
     /// Where exported content goes.
     pub export: Option<ContentExport>,
+    /// Decides when expired files are deleted.
+    pub clock: LogClock,
 }
 
 /// The prompts and responses that this node has stored.
@@ -71,6 +74,10 @@ pub struct ContentStore {
     /// Whether an entry that must not be lost exceeds the limit, or waits for a working disk.
     is_stalled: AtomicBool,
     dropped: AtomicU64,
+    /// Locked during an export, so that two never upload the same entries.
+    exporting: Mutex<()>,
+    is_export_stopped: AtomicBool,
+    uploads: AtomicU64,
 }
 
 /// An entry that waits for the writer.
@@ -93,6 +100,11 @@ impl Setup {
         current.map_or(u64::MAX, log_file::millis).min(log_file.retention_ms)
     }
 
+    /// Whether all entries of the log file have expired at this time.
+    fn is_hidden(&self, log_file: &LogFile, now_ms: u64) -> bool {
+        log_file.end_ms().saturating_add(self.retention_ms(log_file)) <= now_ms
+    }
+
     /// Whether the log file was written with `onFull: Refuse`, and its ContentLog has not been changed to `Drop`.
     fn is_required(&self, log_file: &LogFile) -> bool {
         log_file.is_required && self.policy_of(log_file).is_none_or(|policy| policy.is_required)
@@ -110,19 +122,19 @@ impl ContentStore {
             writer: Mutex::default(),
             is_stalled: AtomicBool::new(false),
             dropped: AtomicU64::new(0),
+            exporting: Mutex::default(),
+            is_export_stopped: AtomicBool::new(false),
+            uploads: AtomicU64::new(0),
         }
     }
 
-    /// Starts the threads that write and export.
+    /// Starts the thread that writes. The caller decides when to [export](Self::export).
     pub fn start(self) -> Result<Arc<Self>, threads::SpawnError> {
         let store = Arc::new(self);
         let writing = Arc::clone(&store);
-        let exporting = Arc::clone(&store);
-        let text = |error: io::Error| error.to_string();
         threads::spawn_periodic("content log", WRITE_INTERVAL, move || {
-            writing.write(clock::unix_ms()).map_err(text)
+            writing.write(clock::now_ms()).map_err(|error| error.to_string())
         })?;
-        threads::spawn_periodic("content export", EXPORT_INTERVAL, move || exporting.export().map_err(text))?;
         Ok(store)
     }
 
@@ -205,11 +217,8 @@ impl ContentStore {
 
     /// Uploads what has not been exported yet.
     pub fn export(&self) -> io::Result<()> {
-        for (log_file, _) in LogFile::list(&self.setup.directory) {
-            // `is_exported` means that the file's ContentLog wants an export, not that it has happened.
-            if !log_file.is_exported || log_file.first_unexported().is_none() {
-                continue;
-            }
+        let _only_export = lock(&self.exporting);
+        for log_file in self.unexported() {
             let Some(export) = &self.setup.export else {
                 let policy = &log_file.policy;
                 let message =
@@ -219,6 +228,28 @@ impl ContentStore {
             disk::unless_deleted(export.copy(&log_file, self))?;
         }
         Ok(())
+    }
+
+    /// Whether [`Self::export`] has anything to do.
+    pub fn has_unexported(&self) -> bool {
+        !self.unexported().is_empty()
+    }
+
+    /// The number of files that were uploaded since the start.
+    pub fn uploads(&self) -> u64 {
+        self.uploads.load(Ordering::Relaxed)
+    }
+
+    /// Starts no more uploads, so that another node can continue the export where this one ends.
+    pub fn stop_export(&self) {
+        self.is_export_stopped.store(true, Ordering::SeqCst);
+    }
+
+    /// The log files that await an export and have not expired, oldest first.
+    fn unexported(&self) -> Vec<LogFile> {
+        let now_ms = clock::now_ms();
+        let all = LogFile::list(&self.setup.directory).into_iter().map(|(log_file, _)| log_file);
+        all.filter(|log_file| log_file.awaits_export() && !self.setup.is_hidden(log_file, now_ms)).collect()
     }
 
     /// Reads up to `max_bytes` of a request's encrypted entries, starting at `offset`. If several ContentLogs have
@@ -270,8 +301,8 @@ impl ContentStore {
     /// Overwrites the entries of the person whom `names` identifies with zeros, and drops those in the queue. Returns
     /// their number.
     pub fn erase(&self, names: &Pseudonymizer) -> io::Result<u64> {
-        let is_named = |Header { consumer, key, user, end_user, .. }: &Header| {
-            names.roles([consumer, key, user, end_user]).any()
+        let is_named = |Header { time_ms, consumer, key, user, end_user, .. }: &Header| {
+            !names.spares(*time_ms) && names.roles([consumer, key, user, end_user]).any()
         };
         let mut count = {
             // The writer's lock ensures that no entry is between the queue and a file.

@@ -14,6 +14,8 @@ use crate::disk;
 /// The oldest entries are deleted in steps of at most this size, and of at most an eighth of the limit.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 const PRUNE_INTERVAL_MS: u64 = 2_000;
+/// Entries wait in the queue, so they can be a little older than their file. Beyond this, the clock was set back.
+const MAX_DISORDER_MS: u64 = 60_000;
 
 /// The only writer of the log files.
 #[derive(Default)]
@@ -53,9 +55,11 @@ impl Writer {
         }
         self.room = self.room.saturating_sub(bytes);
 
+        let is_ahead = |start_ms: u64| start_ms > now_ms + MAX_DISORDER_MS;
         // The open file is reused if its ContentLog's settings are unchanged, and it is neither too old nor too large.
         let is_current = |Appender { log_file, bytes, .. }: &Appender| {
             *log_file == LogFile::new(&setup.directory, policy, log_file.start_ms)
+                && !is_ahead(log_file.start_ms)
                 && now_ms < log_file.end_ms()
                 && *bytes < MAX_FILE_BYTES.min(setup.max_bytes / 8)
         };
@@ -65,7 +69,8 @@ impl Writer {
                 if let Some(previous) = &previous {
                     previous.sync()?;
                 }
-                self.started_ms = now_ms.max(self.started_ms + 1);
+                self.started_ms =
+                    if is_ahead(self.started_ms) { now_ms } else { now_ms.max(self.started_ms + 1) };
                 LogFile::new(&setup.directory, policy, self.started_ms).create()?
             }
         };
@@ -94,15 +99,24 @@ impl Writer {
         self.pruned_ms = now_ms;
         let mut all = LogFile::list(&setup.directory);
         let mut used: u64 = all.iter().map(|(_, bytes)| bytes).sum();
-        let allowed = disk::allowance(&setup.directory, used, setup.max_bytes);
+        let expiry = setup.clock.expiry(now_ms);
+        let has_expired = |log_file: &LogFile| expiry.is_due(log_file.end_ms(), setup.retention_ms(log_file));
 
-        let has_expired =
-            |log_file: &LogFile| log_file.end_ms().saturating_add(setup.retention_ms(log_file)) <= now_ms;
+        // Required files do not count towards the size limit if they are inherited, or hidden and not deleted yet.
+        // Otherwise another node's departure, or a long downtime, would make this node refuse requests.
+        let is_exempt = |log_file: &LogFile| {
+            let is_extra = log_file.origin.is_some() || setup.is_hidden(log_file, expiry.now_ms);
+            is_extra && setup.is_required(log_file) && !has_expired(log_file)
+        };
+        let exempt: u64 =
+            all.iter().filter(|(log_file, _)| is_exempt(log_file)).map(|(_, bytes)| bytes).sum();
+        let allowed = disk::allowance(&setup.directory, used, setup.max_bytes.saturating_add(exempt));
+
         // Expired files come first. The sort is stable, so the others stay oldest first.
         all.sort_by_cached_key(|(log_file, _)| !has_expired(log_file));
         for (log_file, bytes) in all {
             // An entry that exceeds the whole limit can never fit, so nothing is deleted for it.
-            let may_be_lost = !setup.is_required(&log_file) && needed <= allowed;
+            let may_be_lost = !setup.is_required(&log_file) && needed <= allowed.min(setup.max_bytes);
             let lacks_room = used + needed > allowed;
             if has_expired(&log_file) || (lacks_room && may_be_lost) {
                 self.open.retain(|_, open| open.log_file != log_file);

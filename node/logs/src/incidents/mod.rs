@@ -5,6 +5,7 @@
 //! without a quorum still records why it refuses requests.
 
 mod files;
+mod handover;
 mod pseudonymize;
 
 use std::collections::HashMap;
@@ -15,9 +16,12 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::selector::{matches, matches_name};
-use tollgate_runtime::{clock, threads};
+use tollgate_runtime::threads;
 
-use self::files::IncidentFiles;
+use self::files::{IncidentFiles, RETENTION_MS};
+use crate::bundle::Origin;
+use crate::clock::{self, LogClock};
+use crate::disk;
 use crate::pseudonym::Pseudonymizer;
 use crate::requests::Request;
 
@@ -63,6 +67,10 @@ pub struct Incident {
     pub budget: String,
     /// The number of requests that this record represents.
     pub count: u64,
+    /// In one node's search results, the node that recorded the incident, if that is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub origin: Option<Origin>,
 }
 
 /// The criteria of an incident search.
@@ -92,6 +100,7 @@ pub struct SearchResults {
 pub struct Incidents {
     pending: Mutex<Pending>,
     files: IncidentFiles,
+    clock: LogClock,
     /// Locked while records are written to disk. Holds the minute in which old files were last removed.
     writing: Mutex<u64>,
 }
@@ -150,6 +159,7 @@ impl Incident {
             backend: request.backend.to_string(),
             budget: request.budget.to_string(),
             count: 1,
+            origin: None,
         })
     }
 }
@@ -180,18 +190,24 @@ impl Search {
 }
 
 impl Incidents {
-    /// Opens the store in a node's data directory and starts its writer thread.
+    /// Like [`Self::start_with_clock`], but trusts the wall clock.
     pub fn start(data: &Path) -> Result<Arc<Self>, String> {
-        let incidents = Arc::new(Self::new(data));
+        Self::start_with_clock(data, LogClock::default())
+    }
+
+    /// Opens the store in a node's data directory and starts its writer thread.
+    pub fn start_with_clock(data: &Path, clock: LogClock) -> Result<Arc<Self>, String> {
+        let incidents = Arc::new(Self::new(data, clock));
         let shared = Arc::clone(&incidents);
-        threads::spawn_periodic("incidents", WRITE_INTERVAL, move || shared.write(clock::unix_ms()))?;
+        threads::spawn_periodic("incidents", WRITE_INTERVAL, move || shared.write(clock::now_ms()))?;
         Ok(incidents)
     }
 
-    fn new(data: &Path) -> Self {
+    pub(crate) fn new(data: &Path, clock: LogClock) -> Self {
         Self {
             pending: Mutex::default(),
-            files: IncidentFiles { directory: data.join("incidents") },
+            files: IncidentFiles { directory: data.join(disk::INCIDENTS) },
+            clock,
             writing: Mutex::default(),
         }
     }
@@ -232,18 +248,20 @@ impl Incidents {
     /// Writes all pending records. Called at shutdown.
     pub fn flush(&self) {
         // Passing a time in the next minute ends the current one, so that its overflow records are written too.
-        if let Err(error) = self.write(clock::unix_ms() + MINUTE_MS) {
+        if let Err(error) = self.write(clock::now_ms() + MINUTE_MS) {
             tracing::warn!("incidents: {error}");
         }
     }
 
     /// Searches both the files and the pending records.
     pub fn search(&self, search: &Search) -> SearchResults {
-        // There is one file per hour. They are listed under the write lock, so that no record is missed on its way from
-        // the queue to a file.
+        let since_ms = search.since_ms.max(self.clock.hidden_before_ms(RETENTION_MS));
+        let search = &Search { since_ms, ..search.clone() };
+
+        // The files are listed under the write lock, so that no record is missed on its way from the queue to a file.
         let (unwritten, hours) = {
             let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-            let hours = self.files.hours();
+            let hours = self.files.list();
             let pending = self.pending();
             let overflows = pending.similar.values().filter_map(|tally| tally.overflow.as_ref());
             let matching =
@@ -256,11 +274,11 @@ impl Incidents {
     /// Replaces a person's names in all records. Returns the number of records that named them.
     pub fn pseudonymize(&self, names: &Pseudonymizer) -> Result<u64, String> {
         // As in `flush`, a time in the next minute also writes the overflow records.
-        self.write(clock::unix_ms() + MINUTE_MS)?;
+        self.write(clock::now_ms() + MINUTE_MS)?;
         let mut changed = 0;
-        for (hour, _) in self.files.hours() {
+        for (name, _) in self.files.list() {
             let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-            let rewritten = self.files.rewrite(hour, |incident| names.incident(incident));
+            let rewritten = self.files.rewrite(&name, |incident| names.incident(incident));
             changed += rewritten.map_err(|error| format!("cannot rewrite an incident file: {error}"))?;
         }
         Ok(changed)
@@ -277,7 +295,7 @@ impl Incidents {
         };
         if *last_pruned_minute != minute {
             *last_pruned_minute = minute;
-            self.files.prune(now_ms);
+            self.files.prune(self.clock.expiry(now_ms));
         }
         self.files.append(&records).map_err(|error| {
             self.pending().dropped += records.iter().map(|incident| incident.count).sum::<u64>();
@@ -313,7 +331,7 @@ mod tests {
     #[test]
     fn floods_are_aggregated_and_incidents_are_kept_for_thirty_days() {
         let data = tempfile::tempdir().unwrap();
-        let incidents = Incidents::new(data.path());
+        let incidents = Incidents::new(data.path(), LogClock::default());
         let found = |name: &str| {
             let search =
                 Search { filters: vec![("consumer".to_owned(), name.to_owned())], ..Search::default() };
@@ -335,7 +353,7 @@ mod tests {
     #[test]
     fn the_nearest_or_the_newest_are_found() {
         let data = tempfile::tempdir().unwrap();
-        let incidents = Incidents::new(data.path());
+        let incidents = Incidents::new(data.path(), LogClock::default());
         (0..600).for_each(|minute| incidents.record(incident("a/b", minute * MINUTE_MS)));
         incidents.write(DAY_MS).unwrap();
         for (near_ms, want) in [(None, 500..600), (Some(3 * HOUR_MS - 1), 130..230)] {

@@ -6,6 +6,9 @@ use crate::pseudonym::{ERASED, Pseudonymizer};
 impl Pseudonymizer {
     /// Changes an incident. Returns whether it named the person.
     pub(crate) fn incident(&self, incident: &mut Incident) -> bool {
+        if self.spares(incident.time_ms) {
+            return false;
+        }
         let old = incident.clone();
         let is_consumer = self.owns(&old.consumer);
         let owns_key = is_consumer || self.is_named_key(&old.consumer, &old.key);

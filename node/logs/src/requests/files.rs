@@ -10,6 +10,7 @@ use tollgate_ratelimit::time::HOUR_MS;
 use super::Limits;
 use super::record::{self, FORMAT};
 use super::sealed::{self, Name};
+use crate::clock::Expiry;
 use crate::disk;
 
 const OPEN_EXTENSION: &str = ".open";
@@ -64,7 +65,7 @@ impl Files {
     }
 
     /// Seals the open file if it is large or old enough, and deletes what is beyond the limits.
-    pub(super) fn maintain(&mut self, now_ms: u64) -> io::Result<()> {
+    pub(super) fn maintain(&mut self, now_ms: u64, expiry: Expiry) -> io::Result<()> {
         let Limits { retention_ms, max_bytes } = self.limits;
         let max_open_bytes = MAX_OPEN_BYTES.min(max_bytes / STEPS);
         let max_open_ms = HOUR_MS.min(retention_ms / STEPS);
@@ -84,7 +85,7 @@ impl Files {
         // Leave room for the open file to grow.
         let allowed = disk::allowance(&self.directory, used, max_bytes - max_open_bytes);
         for (name, bytes) in sealed_files(&self.directory).into_iter().rev() {
-            if used > allowed || name.last_ms < now_ms.saturating_sub(retention_ms) {
+            if used > allowed || expiry.is_due(name.end_ms(), name.retention_ms(retention_ms)) {
                 disk::unless_deleted(fs::remove_file(name.within(&self.directory)))?;
                 used -= bytes.min(used);
             }
@@ -97,7 +98,7 @@ impl Files {
     pub(super) fn seal(&mut self) -> io::Result<()> {
         self.open = None;
         for (number, path) in open_files(&self.directory) {
-            sealed::write(&self.directory, number, rows(&fs::read(&path)?))?;
+            sealed::write(&self.directory, number, None, rows(&fs::read(&path)?))?;
             fs::remove_file(path)?;
         }
         Ok(())

@@ -10,6 +10,7 @@
 //! indexed. A *row* is an encoded record.
 
 mod files;
+mod handover;
 mod pseudonymize;
 mod record;
 mod sealed;
@@ -22,13 +23,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tollgate_runtime::{clock, threads, workers};
+use tollgate_runtime::{threads, workers};
 
 use self::files::Files;
 pub use self::record::{COLUMNS, FailedAttempt, GuardrailResult, Request, Tokens};
 use self::sealed::{Name, SealedFile};
-use self::search::Page;
 pub use self::search::{Found, MAX_RESULTS, Position, Search};
+use self::search::{Page, Source};
+use crate::clock::{self, LogClock};
 use crate::disk;
 use crate::pseudonym::Pseudonymizer;
 
@@ -44,7 +46,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
 /// The bounds of one node's log.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Older records are not found.
+    /// Older records are not found. Inherited records keep the retention of the node that served them.
     pub retention_ms: u64,
     /// The size limit for all files together.
     pub max_bytes: u64,
@@ -54,6 +56,8 @@ pub struct Limits {
 pub struct RequestLog {
     /// If false, nothing is recorded. Earlier records can still be found and pseudonymized, and expire.
     pub is_on: bool,
+    /// Decides when expired files are deleted.
+    pub clock: LogClock,
     directory: PathBuf,
     limits: Limits,
     /// The buffered rows. Workers use different shards, so that they rarely wait for each other.
@@ -72,10 +76,11 @@ struct Writer {
 impl RequestLog {
     /// Opens the log in a node's data directory.
     pub fn new(data: &Path, limits: Limits) -> Self {
-        let directory = data.join("requests");
+        let directory = data.join(disk::REQUESTS);
         let writer = Mutex::new(Writer { files: Files::new(directory.clone(), limits), spare: Vec::new() });
         Self {
             is_on: true,
+            clock: LogClock::default(),
             directory,
             limits,
             shards: Default::default(),
@@ -88,7 +93,7 @@ impl RequestLog {
     pub fn start(self) -> Result<Arc<Self>, threads::SpawnError> {
         let log = Arc::new(self);
         let shared = Arc::clone(&log);
-        let write = move || shared.write(clock::unix_ms()).map_err(|error| error.to_string());
+        let write = move || shared.write(clock::now_ms()).map_err(|error| error.to_string());
         threads::spawn_periodic("request log", WRITE_INTERVAL, write)?;
         Ok(log)
     }
@@ -123,13 +128,19 @@ impl RequestLog {
             spare.clear();
             spare.shrink_to(MAX_SPARE_BYTES);
         }
-        result.and(files.maintain(now_ms))
+        result.and(files.maintain(now_ms, self.clock.expiry(now_ms)))
+    }
+
+    /// Puts all records into sealed files. Those on disk are sealed even if the buffered ones cannot be written.
+    pub(crate) fn seal(&self) -> io::Result<()> {
+        let written = self.write(clock::now_ms());
+        let sealed = lock(&self.writer).files.seal();
+        written.and(sealed)
     }
 
     /// Finds the newest matches, including requests that have just ended.
     pub fn search(&self, search: &Search, now_ms: u64) -> Found {
-        let since_ms = search.since_ms.max(now_ms.saturating_sub(self.limits.retention_ms));
-        let search = Search { since_ms, limit: search.limit.min(MAX_RESULTS), ..search.clone() };
+        let search = Search { limit: search.limit.min(MAX_RESULTS), ..search.clone() };
         let mut page = Page::new(&search);
         let started = Instant::now();
         let mut incomplete = self.write(now_ms).err().map(|error| format!("cannot write the log: {error}"));
@@ -147,6 +158,7 @@ impl RequestLog {
                 incomplete = Some(format!("cannot read a file of the log: {error}"));
             }
         };
+        page.source.kept_since_ms = now_ms.saturating_sub(self.limits.retention_ms);
         for file in open {
             note(file.and_then(|file| search_open(file, &mut page)));
         }
@@ -154,6 +166,10 @@ impl RequestLog {
             if started.elapsed() > SEARCH_TIMEOUT {
                 return page.finish(Some("the search timed out: use a shorter time range".to_owned()));
             }
+            page.source = Source {
+                kept_since_ms: now_ms.saturating_sub(name.retention_ms(self.limits.retention_ms)),
+                origin: name.inherited.as_ref().map(|inherited| inherited.origin.clone()),
+            };
             if page.wants(name.first_ms, name.last_ms) {
                 let file = SealedFile::open(&name.within(&self.directory));
                 note(file.and_then(|file| file.search(&mut page)));
@@ -168,13 +184,12 @@ impl RequestLog {
 
     /// Replaces a person's names. Returns the number of records that named them.
     pub fn pseudonymize(&self, names: &Pseudonymizer) -> io::Result<u64> {
-        self.write(clock::unix_ms())?;
         // Only sealed files can be rewritten, so seal everything first.
-        lock(&self.writer).files.seal()?;
+        self.seal()?;
         let mut changed = 0;
         for (name, _) in files::sealed_files(&self.directory) {
             let _nothing_is_deleted = lock(&self.writer);
-            match self.rewrite(name, names) {
+            match self.rewrite(&name, names) {
                 // A damaged file is deleted, because it is unknown whom it names.
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
@@ -188,7 +203,7 @@ impl RequestLog {
     }
 
     /// Rewrites a sealed file if it may name the person. Returns the number of changed records.
-    fn rewrite(&self, name: Name, names: &Pseudonymizer) -> io::Result<u64> {
+    fn rewrite(&self, name: &Name, names: &Pseudonymizer) -> io::Result<u64> {
         let sealed_file = SealedFile::open(&name.within(&self.directory))?;
         let mut is_named = false;
         for column in ["consumer", "key", "user", "end_user"] {
@@ -205,7 +220,7 @@ impl RequestLog {
             changed += u64::from(names.request(&mut request));
             request.write(&mut rows);
         }
-        sealed::write(&self.directory, name.number, record::split(&rows))?;
+        sealed::write(&self.directory, name.number, name.inherited.clone(), record::split(&rows))?;
         Ok(changed)
     }
 }

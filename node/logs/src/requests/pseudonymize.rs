@@ -7,7 +7,7 @@ impl Pseudonymizer {
     /// Changes a record of the request log. Returns whether it named the person.
     pub(crate) fn request(&self, request: &mut Request<'_>) -> bool {
         let roles = self.roles([&request.consumer, &request.key, &request.user, &request.end_user]);
-        if !roles.any() {
+        if !roles.any() || self.spares(request.time_ms) {
             return false;
         }
         let old = request.clone();

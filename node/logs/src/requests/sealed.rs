@@ -21,6 +21,7 @@ use zstd::bulk::Compressor;
 
 use super::record::{self, COLUMNS, FORMAT, Keys, damaged};
 use super::search::Page;
+use crate::bundle::Origin;
 
 pub(super) const EXTENSION: &str = "segment";
 const BLOCK_ROWS: usize = 256;
@@ -30,12 +31,20 @@ const MAX_SECTION_BYTES: usize = 256 << 20;
 const TRAILER_BYTES: u64 = 5;
 
 /// The parts of a sealed file's name. Names are ordered by their newest row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     pub(super) last_ms: u64,
     pub(super) first_ms: u64,
     /// The number of the open file that the rows came from.
     pub(super) number: u64,
+    pub(super) inherited: Option<Inherited>,
+}
+
+/// What a file from another node keeps of that node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Inherited {
+    pub(super) origin: Origin,
+    pub(super) retention_ms: u64,
 }
 
 /// A range of bytes in the file.
@@ -84,13 +93,36 @@ pub(super) struct SealedFile {
 
 impl Name {
     pub(super) fn parse(file: &str) -> Option<Self> {
-        let mut numbers = file.strip_suffix(EXTENSION)?.strip_suffix('.')?.split('-').map(str::parse);
+        let (start, origin) = Origin::split(file.strip_suffix(EXTENSION)?.strip_suffix('.')?)?;
+        let mut numbers = start.split('-').map(str::parse::<u64>);
         let mut next = || numbers.next()?.ok();
-        Some(Self { first_ms: next()?, last_ms: next()?, number: next()? })
+        let mut name = Self { first_ms: next()?, last_ms: next()?, number: next()?, inherited: None };
+        if let Some(origin) = origin {
+            name.inherited = Some(Inherited { origin, retention_ms: next()? });
+        }
+        Some(name)
     }
 
-    pub(super) fn within(self, directory: &Path) -> PathBuf {
-        directory.join(format!("{}-{}-{}.{EXTENSION}", self.first_ms, self.last_ms, self.number))
+    pub(super) fn file_name(&self) -> String {
+        let suffix = match &self.inherited {
+            Some(Inherited { origin, retention_ms }) => format!("-{retention_ms}{}", origin.suffix()),
+            None => String::new(),
+        };
+        format!("{}-{}-{}{suffix}.{EXTENSION}", self.first_ms, self.last_ms, self.number)
+    }
+
+    pub(super) fn within(&self, directory: &Path) -> PathBuf {
+        directory.join(self.file_name())
+    }
+
+    /// The time just after the newest row.
+    pub(super) const fn end_ms(&self) -> u64 {
+        self.last_ms.saturating_add(1)
+    }
+
+    /// The retention of the node that served the requests. `own_ms` is that of this node.
+    pub(super) fn retention_ms(&self, own_ms: u64) -> u64 {
+        self.inherited.as_ref().map_or(own_ms, |inherited| inherited.retention_ms)
     }
 }
 
@@ -98,13 +130,14 @@ impl Name {
 pub(super) fn write<'r>(
     directory: &Path,
     number: u64,
+    inherited: Option<Inherited>,
     rows: impl Iterator<Item = &'r [u8]>,
 ) -> io::Result<()> {
     let rows = rows.map(|bytes| Ok(Row { keys: Keys::read(bytes)?, bytes }));
     let mut rows = rows.collect::<io::Result<Vec<_>>>()?;
     rows.sort_by(|one, other| one.keys.position().cmp(&other.keys.position()));
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return Ok(()) };
-    let name = Name { first_ms: first.keys.time_ms, last_ms: last.keys.time_ms, number };
+    let name = Name { first_ms: first.keys.time_ms, last_ms: last.keys.time_ms, number, inherited };
     let bytes = encode_file(&rows)?;
 
     let partial = directory.join("partial");

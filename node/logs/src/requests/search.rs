@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::selector::{matches, matches_name};
 
 use super::record::{COLUMNS, Keys, Request};
+use crate::bundle::Origin;
 
 /// The max size of a page.
 pub const MAX_RESULTS: usize = 1_000;
@@ -38,6 +39,9 @@ pub struct Search {
 pub struct Found {
     /// The matches, newest first.
     pub requests: Vec<Request<'static>>,
+    /// For each match, the node that served it, unless that is the responding node. Release 0.2.0 sends no list.
+    #[serde(default)]
+    pub origins: Vec<Option<Origin>>,
     /// Whether older requests match too.
     pub more: bool,
     /// Why some matches may be missing.
@@ -47,7 +51,18 @@ pub struct Found {
 /// The newest matches so far. It keeps one more than the limit, which shows whether there is another page.
 pub(super) struct Page<'s> {
     pub(super) search: &'s Search,
-    requests: BTreeMap<Position, Request<'static>>,
+    /// The file whose rows are being offered.
+    pub(super) source: Source,
+    requests: BTreeMap<Position, (Request<'static>, Option<Origin>)>,
+}
+
+/// What applies to all rows of a file.
+#[derive(Default)]
+pub(super) struct Source {
+    /// Earlier rows have expired.
+    pub(super) kept_since_ms: u64,
+    /// The node that the file is inherited from.
+    pub(super) origin: Option<Origin>,
 }
 
 impl Search {
@@ -84,8 +99,8 @@ impl Search {
 }
 
 impl<'s> Page<'s> {
-    pub(super) const fn new(search: &'s Search) -> Self {
-        Self { search, requests: BTreeMap::new() }
+    pub(super) fn new(search: &'s Search) -> Self {
+        Self { search, source: Source::default(), requests: BTreeMap::new() }
     }
 
     /// Whether a request between these times could get onto the page.
@@ -95,14 +110,16 @@ impl<'s> Page<'s> {
             Some((oldest_ms, _)) if is_full => *oldest_ms,
             _ => self.search.since_ms,
         };
-        last_ms >= earliest_ms && self.search.before.as_ref().is_none_or(|(time_ms, _)| first_ms <= *time_ms)
+        last_ms >= earliest_ms.max(self.source.kept_since_ms)
+            && self.search.before.as_ref().is_none_or(|(time_ms, _)| first_ms <= *time_ms)
     }
 
     /// Adds a row if it matches.
     pub(super) fn offer(&mut self, row: &[u8]) -> io::Result<()> {
         let keys = Keys::read(row)?;
         if self.wants(keys.time_ms, keys.time_ms) && self.search.matches(&keys) {
-            self.requests.insert((keys.time_ms, keys.request_id.to_owned()), Request::read(row)?);
+            let found = (Request::read(row)?, self.source.origin.clone());
+            self.requests.insert((keys.time_ms, keys.request_id.to_owned()), found);
             if self.requests.len() > self.search.limit + 1 {
                 self.requests.pop_first();
             }
@@ -114,12 +131,12 @@ impl<'s> Page<'s> {
     pub(super) fn finish(self, incomplete: Option<String>) -> Found {
         let count = self.requests.len();
         let mut bytes = 0;
-        let fits = |request: &Request<'_>| {
-            bytes += serde_json::to_vec(request).map_or(0, |json| json.len());
+        let fits = |found: &(Request<'_>, Option<Origin>)| {
+            bytes += serde_json::to_vec(found).map_or(0, |json| json.len());
             bytes <= MAX_JSON_BYTES
         };
-        let requests: Vec<_> =
-            self.requests.into_values().rev().take(self.search.limit).take_while(fits).collect();
-        Found { more: requests.len() < count, requests, incomplete }
+        let (requests, origins): (Vec<_>, Vec<_>) =
+            self.requests.into_values().rev().take(self.search.limit).take_while(fits).unzip();
+        Found { more: requests.len() < count, requests, origins, incomplete }
     }
 }

@@ -1,0 +1,55 @@
+//! The content store's part in a handover: the log files that it passes on, and the place of those that it inherits.
+
+use std::path::Path;
+
+use super::ContentStore;
+use super::log_file::{LogFile, Slot};
+use crate::bundle::{Bundle, Destination, Log, Origin};
+
+impl ContentStore {
+    /// Whether an inherited file has entries of this request. Other nodes may then have inherited more of them.
+    pub fn has_inherited(&self, request_id: &str) -> bool {
+        let hash = Slot::hash_of(request_id);
+        LogFile::list(&self.setup.directory).iter().any(|(log_file, _)| {
+            log_file.origin.is_some()
+                && log_file.slots(0).is_ok_and(|mut slots| slots.any(|slot| slot.hash == hash))
+        })
+    }
+
+    /// All log files, newest first. `own` is this node.
+    pub(crate) fn bundles(&self, own: &Origin) -> Vec<Bundle> {
+        let bundle_of = |(mut log_file, _): (LogFile, u64)| {
+            let paths = log_file.paths();
+            let is_required = self.setup.is_required(&log_file);
+            let needs_export = self.has_export() && log_file.awaits_export();
+            log_file.origin.get_or_insert_with(|| own.clone());
+            Bundle { log: Log::Content, name: log_file.relative_name(), paths, is_required, needs_export }
+        };
+        LogFile::list(&self.setup.directory).into_iter().rev().map(bundle_of).collect()
+    }
+
+    /// Where an inherited file of this size belongs. Returns `None` if `name` is not the name of one.
+    pub(crate) fn destination(&self, name: &str, bytes: u64) -> Option<Destination> {
+        let log_file = LogFile::from_relative_name(&self.setup.directory, name)?;
+        log_file.origin.as_ref()?;
+
+        // Required content is never deleted to make room, so it must not take the disk space that this node needs for
+        // its own. It leaves as much free as it takes in total, up to the store's size limit.
+        let mut headroom_bytes = 0;
+        if self.setup.is_required(&log_file) {
+            let mut inherited = LogFile::list(&self.setup.directory);
+            inherited.retain(|(other, _)| other.origin.is_some() && self.setup.is_required(other));
+            let inherited_bytes: u64 = inherited.iter().map(|(_, size)| size).sum();
+            headroom_bytes = inherited_bytes.saturating_add(bytes).min(self.setup.max_bytes);
+        }
+        Some(Destination { paths: log_file.paths(), end_ms: log_file.end_ms(), headroom_bytes })
+    }
+
+    pub(crate) const fn has_export(&self) -> bool {
+        self.setup.export.is_some()
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.setup.directory
+    }
+}

@@ -1,0 +1,30 @@
+//! The incidents' part in a handover: the files that they pass on, and the place of those that they inherit.
+
+use std::path::Path;
+
+use super::Incidents;
+use super::files::{Inherited, Name};
+use crate::bundle::{Bundle, Destination, Log, Origin};
+
+impl Incidents {
+    /// All files, newest first. `own` is this node.
+    pub(crate) fn bundles(&self, own: &Origin) -> Vec<Bundle> {
+        let bundle_of = |(mut name, _): (Name, u64)| {
+            let path = self.files.path(&name);
+            name.inherited.get_or_insert_with(|| Inherited { origin: own.clone(), number: rand::random() });
+            Bundle::of_file(Log::Incidents, name.file_name(), path)
+        };
+        self.files.list().into_iter().map(bundle_of).collect()
+    }
+
+    /// Where an inherited file belongs. Returns `None` if `file_name` is not the name of one.
+    pub(crate) fn destination(&self, file_name: &str) -> Option<Destination> {
+        let name = Name::parse(file_name)?;
+        name.inherited.as_ref()?;
+        Some(Destination { paths: vec![self.files.path(&name)], end_ms: name.end_ms(), headroom_bytes: 0 })
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.files.directory
+    }
+}
