@@ -1,6 +1,8 @@
 //! Reads the prompts and responses that ContentLogs have stored. That needs a permission of its own, and is audited
 //! before anything is returned.
 
+use std::collections::HashSet;
+
 use tollgate_admin_types::content::{Content, Entry, Message, Part};
 use tollgate_admin_types::error::ApiError;
 use tollgate_api::endpoint::Endpoint;
@@ -30,8 +32,10 @@ const MAX_PAGE_BYTES: usize = 16 << 20;
 struct Fetched {
     /// The encrypted entries. Empty if no node has any.
     bytes: Vec<u8>,
-    /// If nothing was found, a message for each node that did not respond.
+    /// A message for each node that did not respond.
     unanswered: Vec<String>,
+    /// The names of the nodes that were not asked, because they have stopped cleanly.
+    stopped: Vec<String>,
 }
 
 /// Handles `/v1/requests/{id}/content`.
@@ -48,7 +52,7 @@ pub(super) async fn read(
 
     let history = &admin.gateway.history;
     let id = params::pattern("id", path[0].trim()).map_err(ApiError::bad_request)?;
-    let Fetched { bytes: fetched, unanswered } = fetch(history, &id)?;
+    let Fetched { bytes: fetched, unanswered, stopped } = fetch(history, &id)?;
 
     let cipher = history.content.cipher();
     // Decrypt only each entry's header for now. Bodies are decrypted after the access is audited.
@@ -57,9 +61,17 @@ pub(super) async fn read(
     all.retain(|(header, _)| {
         header.request_id == id && principal.sees(Some(&header.team), Some(&header.user))
     });
+    // Two nodes have the same file while it is handed over, or if the confirmation of that was lost.
+    let mut seen = HashSet::new();
+    all.retain(|(_, entry)| seen.insert(*entry));
     if all.is_empty() && unanswered.is_empty() {
+        let elsewhere = if stopped.is_empty() {
+            String::new()
+        } else {
+            format!(", or it is on a stopped node ({})", stopped.join(", "))
+        };
         return Err(ApiError::not_found(format!(
-            "there is no content of {id} within your role: no ContentLog has stored it, or it has expired or was erased"
+            "there is no content of {id} within your role: no ContentLog has stored it, or it has expired or was erased{elsewhere}"
         )));
     } else if all.is_empty() {
         return Err(ApiError::unavailable(format!(
@@ -99,26 +111,29 @@ pub(super) async fn read(
     Ok(Json(Content { entries, next, is_incomplete: fetched.len() >= MAX_FETCHED_BYTES }))
 }
 
-/// Fetches a request's encrypted entries from this node, or else from the first other node that has them.
+/// Fetches a request's encrypted entries from the node that served it, or from those that have inherited them.
 fn fetch(history: &History, id: &str) -> Result<Fetched, ApiError> {
-    let local = gather(|offset| history.content_chunk(id, offset).map_err(ApiError::unavailable))?;
-    if !local.is_empty() {
-        return Ok(Fetched { bytes: local, ..Fetched::default() });
+    let mut bytes = gather(|offset| history.content_chunk(id, offset).map_err(ApiError::unavailable))?;
+    // The files of a node that has left can be on several nodes.
+    if !bytes.is_empty() && !history.content.has_inherited(id) {
+        return Ok(Fetched { bytes, ..Fetched::default() });
     }
 
     let mut unanswered = Vec::new();
-    let others = history.cluster.broadcast::<Result<bool, String>>(&LedgerRequest::HasContent(id.to_owned()));
-    for PeerResponse { node, name, response } in others.map_err(ApiError::unavailable)? {
+    let others = history.query_logs::<Result<bool, String>>(&LedgerRequest::HasContent(id.to_owned()));
+    let others = others.map_err(ApiError::unavailable)?;
+    for PeerResponse { node, name, response } in others.running {
         // `Ok` says whether the node has content of this request.
         match response.flatten() {
-            Ok(true) => {
-                return Ok(Fetched { bytes: fetch_from(history, node, &name, id)?, ..Fetched::default() });
+            Ok(true) if bytes.len() < MAX_FETCHED_BYTES => {
+                bytes.extend(fetch_from(history, node, &name, id)?)
             }
-            Ok(false) => {}
+            Ok(_) => {}
             Err(why) => unanswered.push(format!("node {name} did not respond: {why}")),
         }
     }
-    Ok(Fetched { unanswered, ..Fetched::default() })
+    let stopped = others.stopped.into_iter().map(|stopped| stopped.name).collect();
+    Ok(Fetched { bytes, unanswered, stopped })
 }
 
 fn fetch_from(history: &History, node: u64, name: &str, id: &str) -> Result<Vec<u8>, ApiError> {

@@ -7,6 +7,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::incidents::{IncidentList, NodeIncident, SearchResult, UnansweredNode};
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::query::{Field, Filter};
+use tollgate_logs::bundle::Origin;
 use tollgate_logs::incidents::{MAX_RESULTS, Search, SearchResults};
 use tollgate_pipeline::state::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
@@ -107,23 +108,28 @@ fn ledger_filters(search: &Search) -> impl Iterator<Item = Filter> {
 /// Searches the incidents of every node. Blocks.
 fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, ApiError> {
     let others = history
-        .cluster
-        .broadcast(&LedgerRequest::Incidents(search.clone()))
+        .query_logs::<SearchResults>(&LedgerRequest::Incidents(search.clone()))
         .map_err(ApiError::unavailable)?;
     let node = history.cluster.node();
     let local = PeerResponse {
         node: node.id(),
         name: node.member().name.clone(),
-        response: Ok(history.incidents.search(search)),
+        response: Ok(history.search_incidents(search)),
     };
 
     let mut result = SearchResult::default();
-    for PeerResponse { node, name, response } in others.into_iter().chain([local]) {
+    // Two nodes have the same file while it is handed over, or if the confirmation of that was lost.
+    let mut seen = BTreeSet::new();
+    for PeerResponse { node, name, response } in others.into_all().into_iter().chain([local]) {
         let SearchResults { incidents, incomplete } = response
             .unwrap_or_else(|reason| SearchResults { incomplete: Some(reason), ..SearchResults::default() });
         result.unanswered.extend(incomplete.map(|why| UnansweredNode { node, name: name.clone(), why }));
-        let with_node = |incident| NodeIncident { incident, node, node_name: name.clone() };
-        result.incidents.extend(incidents.into_iter().map(with_node));
+        for mut incident in incidents {
+            let origin = incident.origin.take().unwrap_or_else(|| Origin { node, name: name.clone() });
+            if seen.insert((origin.node, incident.time_ms, incident.request_id.clone())) {
+                result.incidents.push(NodeIncident { incident, node: origin.node, node_name: origin.name });
+            }
+        }
     }
     Ok(best_matches(result, search))
 }

@@ -1,7 +1,8 @@
 //! Pseudonymizes a person in the ledger and in the logs of all nodes. The names are in the request body, and are
-//! written neither to the audit log nor to the Raft log.
+//! written neither to the audit log nor to the Raft log. Those get keyed hashes, by which a node that was away changes
+//! its logs when it returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use tollgate_admin_types::error::ApiError;
@@ -34,6 +35,14 @@ const OUT_OF_SCOPE: [&str; 10] = [
     "the Raft log, snapshots and journals, until the nodes replace them",
     "other ledger columns, such as team and tags",
 ];
+
+/// What the operation has not changed.
+struct Missed {
+    /// The places that may still name the person, because they could not be read or reached.
+    unreached: Vec<String>,
+    /// The names of the nodes that have stopped cleanly.
+    stopped: BTreeSet<String>,
+}
 
 /// Handles `/v1/ledger/pseudonymize`.
 pub(super) async fn pseudonymize(
@@ -76,17 +85,19 @@ pub(super) async fn pseudonymize(
     }
     .map_err(|reason| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation")))?;
 
-    // The places that may still name the person, because they could not be read or reached.
     let mut unreached: Vec<_> =
         unreadable.iter().map(|(digest, why)| format!("segment {digest}: {why}")).collect();
     unreached
         .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
 
+    let mut missed = Missed { unreached, stopped: BTreeSet::new() };
     let mut incidents = None;
     let mut logs = None;
     if confirm {
-        incidents = Some(change_files(history, &person, &mut unreached)?);
-        logs = Some(change_logs(history, &person, &mut unreached)?);
+        let asked_ms = tollgate_logs::clock::now_ms();
+        incidents = Some(change_files(history, &person, &mut missed)?);
+        logs = Some(change_logs(history, &person, &mut missed)?);
+        store_erasure(history, &person, asked_ms, &mut missed);
     }
 
     Ok(Json(PseudonymizeReport {
@@ -98,7 +109,8 @@ pub(super) async fn pseudonymize(
         incidents,
         requests: logs.map(|logs| logs.requests),
         content: logs.map(|logs| logs.content),
-        unreached,
+        unreached: missed.unreached,
+        stopped: missed.stopped.into_iter().collect(),
         configured,
         out_of_scope: OUT_OF_SCOPE.map(str::to_owned).into(),
     }))
@@ -121,15 +133,23 @@ fn audit(history: &History, operator: String, pseudonyms: &BTreeMap<String, Stri
     history.cluster.record(Record::Audit(entry)).map_err(ApiError::unavailable)
 }
 
+/// Stores the erasure for the nodes that are stopped, unreachable or removed. If that is not possible, the operation
+/// must be repeated for them.
+fn store_erasure(history: &History, person: &Pseudonymizer, asked_ms: u64, missed: &mut Missed) {
+    if history.can_store_erasures() {
+        let Err(error) = history.store_erasure(person, asked_ms) else { return };
+        missed.unreached.push(format!("the logs of nodes that return later: {error}"));
+    }
+    for name in std::mem::take(&mut missed.stopped) {
+        missed.unreached.push(format!("the logs of node {name}: it is stopped"));
+    }
+}
+
 /// Has every node change its own files. Returns the number of changed incidents.
-fn change_files(
-    history: &History,
-    person: &Pseudonymizer,
-    unreached: &mut Vec<String>,
-) -> Result<u64, ApiError> {
+fn change_files(history: &History, person: &Pseudonymizer, missed: &mut Missed) -> Result<u64, ApiError> {
     let request = LedgerRequest::Pseudonymize(person.person.clone());
     let local = history.pseudonymize_files(person);
-    Ok(on_all_nodes(history, (&request, local), "the incidents and segment files", unreached)?.iter().sum())
+    Ok(on_all_nodes(history, (&request, local), "the incidents and segment files", missed)?.iter().sum())
 }
 
 /// What was changed in the logs of all nodes.
@@ -145,11 +165,11 @@ struct LogChanges {
 fn change_logs(
     history: &History,
     person: &Pseudonymizer,
-    unreached: &mut Vec<String>,
+    missed: &mut Missed,
 ) -> Result<LogChanges, ApiError> {
     let request = LedgerRequest::PseudonymizeLogs(person.person.clone());
     let local = history.pseudonymize_logs(person);
-    let all = on_all_nodes(history, (&request, local), "the request log and the content", unreached)?;
+    let all = on_all_nodes(history, (&request, local), "the request log and the content", missed)?;
 
     let mut changes = LogChanges::default();
     for [requests, content] in all {
@@ -164,17 +184,19 @@ fn on_all_nodes<T: DeserializeOwned>(
     history: &History,
     (request, local): (&LedgerRequest, Result<T, HistoryError>),
     what: &str,
-    unreached: &mut Vec<String>,
+    missed: &mut Missed,
 ) -> Result<Vec<T>, ApiError> {
-    let others = history.cluster.broadcast::<Result<T, String>>(request).map_err(ApiError::unavailable)?;
-    let others = others.into_iter().map(|PeerResponse { name, response, .. }| (name, response.flatten()));
+    let others = history.query_logs::<Result<T, String>>(request).map_err(ApiError::unavailable)?;
+    missed.stopped.extend(others.stopped.into_iter().map(|stopped| stopped.name));
+    let others =
+        others.running.into_iter().map(|PeerResponse { name, response, .. }| (name, response.flatten()));
     let local = (history.cluster.node().member().name.clone(), local.map_err(|error| error.to_string()));
 
     let mut results = Vec::new();
     for (name, response) in others.chain([local]) {
         match response {
             Ok(result) => results.push(result),
-            Err(why) => unreached.push(format!("{what} of node {name}: {why}")),
+            Err(why) => missed.unreached.push(format!("{what} of node {name}: {why}")),
         }
     }
     Ok(results)

@@ -9,7 +9,6 @@ use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::query::Filter;
 use tollgate_logs::requests::{COLUMNS, Found, MAX_RESULTS, Position, Request, Search};
 use tollgate_pipeline::state::history::History;
-use tollgate_runtime::clock;
 
 use super::admin_request::AdminRequest;
 use super::incidents::KINDS;
@@ -56,11 +55,11 @@ pub(super) async fn list(
 /// Searches this node's log while the other nodes search theirs. Blocks.
 fn search_cluster(history: &History, search: &Search) -> Result<Vec<PeerResponse<Found>>, ApiError> {
     std::thread::scope(|scope| {
-        let local = scope.spawn(|| history.requests.search(search, clock::unix_ms()));
-        let others = history.cluster.broadcast(&LedgerRequest::Requests(search.clone()));
+        let local = scope.spawn(|| history.search_requests(search));
+        let others = history.query_logs::<Found>(&LedgerRequest::Requests(search.clone()));
         let local = local.join().expect("a search does not panic");
 
-        let mut all = others.map_err(ApiError::unavailable)?;
+        let mut all = others.map_err(ApiError::unavailable)?.into_all();
         let node = history.cluster.node();
         all.push(PeerResponse { node: node.id(), name: node.member().name.clone(), response: Ok(local) });
         Ok(all)
@@ -84,13 +83,17 @@ fn merge(responses: Vec<PeerResponse<Found>>, limit: usize) -> RequestList {
         if let Some(why) = found.incomplete {
             list.unanswered.push(UnansweredNode { node, name: name.clone(), why });
         }
+        let mut origins = found.origins.into_iter();
         for request in found.requests {
-            list.requests.push(NodeRequest { request, node_name: name.clone() });
+            let node_name = origins.next().flatten().map_or_else(|| name.clone(), |origin| origin.name);
+            list.requests.push(NodeRequest { request, node_name });
         }
     }
+    list.requests.sort_by_cached_key(|found| Reverse(position(&found.request)));
+    // Two nodes have the same file while it is handed over, or if the confirmation of that was lost.
+    list.requests.dedup_by_key(|found| position(&found.request));
     let has_more = !cutoffs.is_empty() || list.requests.len() > limit;
 
-    list.requests.sort_by_cached_key(|found| Reverse(position(&found.request)));
     if let Some(cutoff) = cutoffs.into_iter().max() {
         list.requests.retain(|found| position(&found.request) >= cutoff);
     }
@@ -186,7 +189,7 @@ mod tests {
             PeerResponse {
                 node: 1,
                 name: String::new(),
-                response: Ok(Found { requests, more, incomplete: None }),
+                response: Ok(Found { requests, more, ..Found::default() }),
             }
         };
         #[rustfmt::skip]
@@ -194,6 +197,7 @@ mod tests {
             ([node(&[9, 7], true),  node(&[8, 2], false)], 4, vec![9, 8, 7],    Some("7-")),
             ([node(&[9, 7], false), node(&[8, 2], false)], 4, vec![9, 8, 7, 2], None),
             ([node(&[9, 7], false), node(&[8, 2], false)], 2, vec![9, 8],       Some("8-")),
+            ([node(&[9, 7], false), node(&[9, 7], false)], 2, vec![9, 7],       None),
         ];
         for (nodes, limit, times, next) in rows {
             let list = merge(nodes.into(), limit);

@@ -60,6 +60,7 @@ fn format_report(report: &PseudonymizeReport) -> Vec<String> {
     let sections = [
         ("The person's consumers:", &consumers),
         ("Still configured, so new requests are recorded under the real names:", &report.configured),
+        ("Stopped nodes, which change their logs when they start again:", &report.stopped),
         ("Not reached:", &report.unreached),
         ("Never changed by this command:", &report.out_of_scope),
     ];

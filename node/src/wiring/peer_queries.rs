@@ -31,6 +31,8 @@ pub(super) fn peer_handler(
         Ok(PeerRequest::Refusals(consumer)) => {
             admin::refusals::for_older_peer(&history.incidents, consumer.as_deref())
         }
+        Ok(PeerRequest::Handover(request)) => history.inherit(&request),
+        Ok(PeerRequest::HandoverChunk(query)) => history.handover_chunk(query),
         Ok(PeerRequest::Revocation(request)) => admin::revocation::peers::respond(&config, request),
         Ok(PeerRequest::Capacity(ids)) => capacity::reports::respond(&gateway.queues, &ids),
         Ok(PeerRequest::Queues) => {

@@ -48,8 +48,9 @@ async fn a_person_is_pseudonymized_on_all_nodes_and_the_totals_stay() {
     let directories =
         |index| ["ledger/volumes", "incidents"].map(|name| company.cluster.data(index).join(name));
     let directories = [0, 1, 2].map(directories);
-    until("the first segment", async || names_bob(&directories[down][0]).then_some(())).await;
-    company.cluster.stop(down).await;
+    let down_names_bob = || directories[down].each_ref().map(|directory| names_bob(directory));
+    until("the first segment and the incident", async || (down_names_bob() == [true; 2]).then_some(())).await;
+    company.cluster.kill(down);
     let (code, text) = eventually(company.node(other), "pseudonymize bob --confirm", "Changed").await;
     for words in
         ["2 ledger rows in 2 segments, and 2 incidents", &format!("files of node node-{down}"), "backups"]
@@ -61,8 +62,9 @@ async fn a_person_is_pseudonymized_on_all_nodes_and_the_totals_stay() {
     );
 
     company.cluster.restart(down).await;
+    until("the node to catch up by itself", async || (down_names_bob() == [false; 2]).then_some(())).await;
     let (code, text) = eventually(company.node(leader), "pseudonymize bob --confirm", "Changed").await;
-    assert!(code == 0 && text.contains("0 ledger rows in 0 segments, and 1 incidents"), "{text}");
+    assert!(code == 0 && text.contains("0 ledger rows in 0 segments, and 0 incidents"), "{text}");
     for (node, directories) in company.cluster.running().zip(&directories) {
         assert!(!directories.iter().any(|directory| names_bob(directory)));
         eventually(node, TOTALS, &totals).await;

@@ -29,7 +29,7 @@ pub(crate) async fn read_content(gateway: &Gateway, id: &str) -> TestResponse {
 }
 
 /// Repeats the prompt. The model selects a fault.
-fn provider(request: &Request<Bytes>) -> Script {
+pub(crate) fn provider(request: &Request<Bytes>) -> Script {
     let body: Value = serde_json::from_slice(request.body()).unwrap();
     let prompt = &body["messages"][0]["content"];
     let chunk = |choice: Value| {
@@ -55,7 +55,7 @@ fn provider(request: &Request<Bytes>) -> Script {
 }
 
 /// Routes to a [`provider`], and the consumers `ann` of the team `search` and `bob` of `ads`.
-fn manifest(mock: &Mock) -> String {
+pub(crate) fn manifest(mock: &Mock) -> String {
     let address = mock.address.to_string();
     let rules = ["good", "invalid", "cut"].map(|model| rule(model, "{name: one}", "")).concat()
         + &rule("backed", "{name: two, modelNameOverride: broken}, {name: one, priority: 1}", "");
@@ -74,17 +74,17 @@ fn manifest(mock: &Mock) -> String {
     .concat()
 }
 
-fn chat(caller: &str, model: &str, prompt: &str) -> TestRequest {
+pub(crate) fn chat(caller: &str, model: &str, prompt: &str) -> TestRequest {
     let body = json!({"model": model, "messages": [{"role": "user", "content": prompt}]});
     signed(caller, post("/v1/chat/completions", &body))
 }
 
 /// Returns the request's ID.
-async fn send(gateway: &Gateway, request: &TestRequest, status: u16) -> String {
+pub(crate) async fn send(gateway: &Gateway, request: &TestRequest, status: u16) -> String {
     gateway.send(request).await.expect(status).header("x-tollgate-request-id").unwrap().to_owned()
 }
 
-async fn record(gateway: &Gateway, id: &str) -> Value {
+pub(crate) async fn record(gateway: &Gateway, id: &str) -> Value {
     until("the request's record", async || {
         let found = gateway.admin_json(&format!("/v1/requests?id={id}")).await["requests"][0].take();
         found.is_object().then_some(found)
@@ -93,7 +93,7 @@ async fn record(gateway: &Gateway, id: &str) -> Value {
 }
 
 /// Runs a command against the node's admin API, and returns its exit code and output.
-async fn run(gateway: &Gateway, command: &str, token: &str) -> (i32, String) {
+pub(crate) async fn run(gateway: &Gateway, command: &str, token: &str) -> (i32, String) {
     let admin = gateway.admin.address.to_string();
     let arguments: Vec<&str> = command.split(' ').chain(["--admin", &admin]).collect();
     Process::run(&arguments, &[("TOLLGATE_ADMIN_TOKEN", token)][..usize::from(!token.is_empty())]).await

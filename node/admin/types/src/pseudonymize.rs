@@ -39,6 +39,8 @@ pub struct PseudonymizeReport {
     pub content: Option<u64>,
     /// The nodes, regions and volumes for which the operation must be repeated.
     pub unreached: Vec<String>,
+    /// The nodes that have stopped cleanly. Each changes its logs when it starts, before it shows any of them.
+    pub stopped: Vec<String>,
     /// The person's Consumer resources. Their next requests are recorded under the real names.
     pub configured: Vec<String>,
     /// The places that the operation never changes.

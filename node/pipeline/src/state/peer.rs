@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tollgate_config::revocation::RevocationRequest;
 use tollgate_ledger::cluster::{LedgerRequest, PREFIX};
+use tollgate_logs::handover::{Chunk, Offer};
 
 /// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,6 +47,49 @@ pub enum PeerRequest {
     /// Asks for the agent run that a subagent belongs to.
     #[serde(rename = "session")]
     Session(String),
+    /// Asks the receiving node for one step in taking over a log file of a node that leaves.
+    #[serde(rename = "handover")]
+    Handover(HandoverRequest),
+    /// Fetches a chunk of that file. The response is its bytes, or empty after an error.
+    #[serde(rename = "handover_chunk")]
+    HandoverChunk(ChunkQuery),
+}
+
+/// One step in passing a log file to another node. The response is a [`HandoverReply`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct HandoverRequest {
+    /// The node that leaves.
+    pub(crate) from: u64,
+    /// The number of erasures that it has applied to the file.
+    pub(crate) erasures: u64,
+    pub(crate) offer: Offer,
+    pub(crate) step: HandoverStep,
+}
+
+/// The steps of a handover, in their order.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum HandoverStep {
+    Begin,
+    Fetch(Chunk),
+    Install,
+}
+
+/// The outcome of a [`HandoverRequest`]. The texts say why the step was not taken.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum HandoverReply {
+    Done,
+    /// The step can be repeated soon.
+    Busy(String),
+    /// The node cannot take this file, but may take others.
+    Declined(String),
+    Failed(String),
+}
+
+/// Asks a node that leaves for a chunk of the file that it has offered.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ChunkQuery {
+    pub(crate) transfer: u64,
+    pub(crate) chunk: Chunk,
 }
 
 /// Asks a node for some of its items. The result is a JSON object that maps IDs to items, and the reply is one page of
@@ -83,6 +127,8 @@ impl PeerRequest {
             | Self::Capacity(_)
             | Self::Queues
             | Self::Session(_)
+            | Self::Handover(_)
+            | Self::HandoverChunk(_)
             | Self::Refusals(_)
             | Self::Revocation(_)
             | Self::KubernetesDifference

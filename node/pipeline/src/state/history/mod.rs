@@ -4,12 +4,22 @@
 //! the *content store* has the prompts and responses that ContentLog policies record. To *pseudonymize* a person is to
 //! replace their names in these records.
 
-use std::sync::Arc;
+mod eraser;
+mod inherit;
+mod leave;
+mod queries;
+
+use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use serde_json::json;
 use tollgate_cluster::member::Member;
 use tollgate_cluster::state::State;
+use tollgate_cluster::state::erasures::Erasure;
+use tollgate_cluster::state::history::Record;
 use tollgate_config::Config;
 use tollgate_finance::reconcile::daily::{self, Checks};
 use tollgate_ledger::archiver::{Archiver, ArchiverSetup};
@@ -21,15 +31,26 @@ use tollgate_ledger::segment::Consumers;
 use tollgate_ledger::spikes::{self, SpikeRule};
 use tollgate_ledger::warn;
 use tollgate_ledger::webhook::Webhook;
+use tollgate_logs::clock::{LogClock, now_ms};
 use tollgate_logs::content::{self, ContentExport, ContentStore};
-use tollgate_logs::incidents::Incidents;
-use tollgate_logs::pseudonym::{Person, Pseudonymizer};
+use tollgate_logs::handover::{Logs, OpenBundle};
+use tollgate_logs::incidents::{self, Incidents};
+use tollgate_logs::pseudonym::{HashedPerson, Person, Pseudonymizer};
 use tollgate_logs::requests::{self, RequestLog};
 use tollgate_logs::session_spend::SessionSpend;
-use tollgate_runtime::clock;
+use tollgate_runtime::threads::{SpawnError, spawn_periodic};
+
+use self::eraser::{Eraser, Scope};
+pub use self::queries::{LogResponses, StoppedNode};
 
 /// The size of a chunk of content. It fits into one response between nodes.
 pub const CONTENT_CHUNK_BYTES: usize = 1 << 20;
+const EXPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How often the remains of failed handovers are deleted.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
+/// Why a node withholds records.
+const NOT_CURRENT: &str =
+    "older records are withheld until the node has reached a leader and applied any erasures that it missed";
 
 /// This node's ledger archive, and its records of requests.
 pub struct History {
@@ -49,6 +70,11 @@ pub struct History {
     /// Caches whether the cluster's data format allows all ledger columns, so that requests need not read the
     /// replicated state.
     is_detailed: Arc<AtomicBool>,
+    member: Arc<Member>,
+    logs: Arc<Logs>,
+    eraser: Arc<Eraser>,
+    /// The file that this node is passing to another, while it leaves.
+    outgoing: Mutex<Option<Arc<OpenBundle>>>,
 }
 
 /// Where the ledger is stored and exported, and where budget alerts go.
@@ -88,9 +114,11 @@ pub enum HistoryError {
 impl History {
     pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, HistoryError> {
         let HistorySetup { data, export, webhook, spike_rule, is_learner, logs } = setup;
-        let (requests, content) = logs.start(&data, member, config.clone())?;
+        let logs = Arc::new(logs.start(&data, member, config.clone())?);
         let webhook = webhook.map(Arc::new);
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
+        let eraser = Arc::new(Eraser::new(&data, cluster.clone(), Arc::clone(&logs)));
+        start_log_tasks(&logs, &eraser)?;
         let checks_config = config.clone();
         let archiver = Archiver::start(ArchiverSetup {
             cluster: cluster.clone(),
@@ -116,7 +144,6 @@ impl History {
             Some(export) => Some(export.start(Arc::clone(&archiver)).map_err(HistoryError::Export)?),
             None => None,
         };
-        let incidents = Incidents::start(&data).map_err(HistoryError::Incidents)?;
         let latest_snapshot = move || checks_config.latest().snapshot.clone();
         let checks = daily::start(Arc::clone(&archiver), webhook.clone(), latest_snapshot)
             .map_err(HistoryError::Warnings)?;
@@ -125,14 +152,18 @@ impl History {
         Ok(Self {
             cluster,
             archiver,
-            requests,
-            incidents,
-            content,
+            requests: Arc::clone(&logs.requests),
+            incidents: Arc::clone(&logs.incidents),
+            content: Arc::clone(&logs.content),
             checks,
             sessions,
             exhausted,
             exported,
             is_detailed,
+            member: Arc::clone(member),
+            logs,
+            eraser,
+            outgoing: Mutex::default(),
         })
     }
 
@@ -149,25 +180,63 @@ impl History {
     /// Pseudonymizes the person in this node's incidents, and returns how many changed. The ledger's segments must have
     /// been replaced with pseudonymized ones before. This waits until the old ones are deleted.
     pub fn pseudonymize_files(&self, names: &Pseudonymizer) -> Result<u64, HistoryError> {
-        let changed = self.incidents.pseudonymize(names).map_err(HistoryError::Incidents)?;
+        let changed = self.eraser.erase(Scope::Incidents, names);
+        let changed = changed.map_err(|error| HistoryError::Incidents(error.to_string()))?;
         self.archiver.wait_for_deletion().map_err(HistoryError::Archive)?;
-        Ok(changed)
+        Ok(changed.incidents)
     }
 
     /// Pseudonymizes the person in this node's request log, and erases their content. Returns the number of request
     /// records and the number of content records, in that order.
     pub fn pseudonymize_logs(&self, names: &Pseudonymizer) -> Result<[u64; 2], HistoryError> {
-        // Both are attempted, even if one fails.
-        let content = self.content.erase(names);
-        let requests = self.requests.pseudonymize(names);
-        requests
-            .and_then(|requests| Ok([requests, content?]))
-            .map_err(|error| HistoryError::Logs(error.to_string()))
+        let changed = self.eraser.erase(Scope::RequestsAndContent, names);
+        let changed = changed.map_err(|error| HistoryError::Logs(error.to_string()))?;
+        Ok([changed.requests, changed.content])
+    }
+
+    /// Whether the cluster's data format allows [`Self::store_erasure`].
+    pub fn can_store_erasures(&self) -> bool {
+        eraser::can_store_erasures(&self.cluster)
+    }
+
+    /// Adds the person to the replicated state, as hashes, so that the nodes that were not reached change their logs
+    /// later. `asked_ms` is the time at which the nodes were asked.
+    pub fn store_erasure(&self, person: &Pseudonymizer, asked_ms: u64) -> Result<(), HistoryError> {
+        let HashedPerson { names, key_names, consumers } = person.hashed_person();
+        let erasure = Erasure { at_ms: asked_ms, names, key_names, consumers };
+        self.cluster.record(Record::Erasure(erasure)).map_err(HistoryError::Logs)
+    }
+
+    /// Searches this node's request log. Blocks.
+    pub fn search_requests(&self, search: &requests::Search) -> requests::Found {
+        let Some(withheld_ms) = self.eraser.withheld_before_ms() else {
+            return self.requests.search(search, now_ms());
+        };
+        let search = requests::Search { since_ms: search.since_ms.max(withheld_ms), ..search.clone() };
+        requests::Found {
+            incomplete: Some(NOT_CURRENT.to_owned()),
+            ..self.requests.search(&search, now_ms())
+        }
+    }
+
+    /// Searches this node's incidents. Blocks.
+    pub fn search_incidents(&self, search: &incidents::Search) -> incidents::SearchResults {
+        let Some(withheld_ms) = self.eraser.withheld_before_ms() else {
+            return self.incidents.search(search);
+        };
+        let search = incidents::Search { since_ms: search.since_ms.max(withheld_ms), ..search.clone() };
+        incidents::SearchResults {
+            incomplete: Some(NOT_CURRENT.to_owned()),
+            ..self.incidents.search(&search)
+        }
     }
 
     /// A chunk of a request's encrypted content. A chunk shorter than [`CONTENT_CHUNK_BYTES`] is the last.
-    pub fn content_chunk(&self, request_id: &str, offset: usize) -> std::io::Result<Vec<u8>> {
-        self.content.read(request_id, (offset, CONTENT_CHUNK_BYTES), clock::unix_ms())
+    pub fn content_chunk(&self, request_id: &str, offset: usize) -> io::Result<Vec<u8>> {
+        if !self.eraser.wait_until_current() {
+            return Err(io::Error::other(NOT_CURRENT));
+        }
+        self.content.read(request_id, (offset, CONTENT_CHUNK_BYTES), now_ms())
     }
 
     /// Responds to another node's ledger query.
@@ -180,7 +249,7 @@ impl History {
                 let has_content = self.content_chunk(&id, 0).map(|chunk| !chunk.is_empty());
                 json!(has_content.map_err(|error| error.to_string()))
             }
-            LedgerRequest::Requests(search) => json!(self.requests.search(&search, clock::unix_ms())),
+            LedgerRequest::Requests(search) => json!(self.search_requests(&search)),
             LedgerRequest::Checks => json!(self.checks.summaries()),
             LedgerRequest::PseudonymizeLogs(person) => {
                 json!(self.pseudonymize_logs(&self.pseudonymizer(person)).map_err(|error| error.to_string()))
@@ -192,7 +261,7 @@ impl History {
                 json!(self.sessions.as_ref().map(|table| table.set_alerted(subject)))
             }
             LedgerRequest::Holds => json!(self.archiver.local_segment_count()),
-            LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
+            LedgerRequest::Incidents(search) => json!(self.search_incidents(&search)),
             LedgerRequest::Pseudonymize(person) => {
                 json!(self.pseudonymize_files(&self.pseudonymizer(person)).map_err(|error| error.to_string()))
             }
@@ -202,14 +271,11 @@ impl History {
 }
 
 impl LogSetup {
-    fn start(
-        self,
-        data: &std::path::Path,
-        member: &Arc<Member>,
-        config: Config,
-    ) -> Result<(Arc<RequestLog>, Arc<ContentStore>), HistoryError> {
+    fn start(self, data: &Path, member: &Arc<Member>, config: Config) -> Result<Logs, HistoryError> {
+        let clock = LogClock::open(data, confirmed_time_ms);
         let mut requests = RequestLog::new(data, self.request_limits);
         requests.is_on = self.records_requests;
+        requests.clock = clock.clone();
         let export = self
             .content_export
             .map(|destination| ContentExport::open(&destination, member.node.id()))
@@ -221,9 +287,48 @@ impl LogSetup {
             secret: Box::new(move || member.node.object_key()),
             policies: Box::new(move || Arc::clone(&config.latest().snapshot.content_logs)),
             export: export.map_err(|error| HistoryError::Logs(format!("--content-export: {error}")))?,
+            clock: clock.clone(),
         });
-        let both = requests.start().and_then(|requests| Ok((requests, content.start()?)));
-        both.map_err(|error| HistoryError::Logs(error.to_string()))
+        let incidents = Incidents::start_with_clock(data, clock).map_err(HistoryError::Incidents)?;
+        Ok(Logs::new(requests.start()?, incidents, content.start()?))
+    }
+}
+
+impl From<SpawnError> for HistoryError {
+    fn from(error: SpawnError) -> Self {
+        Self::Logs(error.to_string())
+    }
+}
+
+/// The time, if other nodes have confirmed it.
+fn confirmed_time_ms() -> Option<u64> {
+    tollgate_cluster::clock::is_confirmed_by_peers().then(|| tollgate_cluster::clock::stamp().0)
+}
+
+/// Starts the threads that apply missed erasures, export content, and clean up after failed handovers.
+fn start_log_tasks(logs: &Arc<Logs>, eraser: &Arc<Eraser>) -> Result<(), SpawnError> {
+    let text = |error: io::Error| error.to_string();
+    let erasing = Arc::clone(eraser);
+    spawn_periodic("erasures", eraser::POLL_INTERVAL, move || erasing.apply_missed().map_err(text))?;
+
+    let eraser = Arc::clone(eraser);
+    let content = Arc::clone(&logs.content);
+    spawn_periodic("content export", EXPORT_INTERVAL, move || {
+        export_content(&content, &eraser).map_err(text)
+    })?;
+
+    let logs = Arc::clone(logs);
+    spawn_periodic("log handover", CLEANUP_INTERVAL, move || logs.delete_abandoned().map_err(text))
+}
+
+/// Uploads the content that has not been exported yet, unless some of it may have to be erased first. Blocks.
+fn export_content(content: &ContentStore, eraser: &Eraser) -> io::Result<()> {
+    if !content.has_unexported() {
+        Ok(())
+    } else if eraser.wait_until_current() {
+        content.export()
+    } else {
+        Err(io::Error::other(NOT_CURRENT))
     }
 }
 

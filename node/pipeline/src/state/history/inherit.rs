@@ -1,0 +1,57 @@
+//! Takes over the logs of a node that leaves, one step for each of its requests.
+
+use std::io;
+use std::time::Duration;
+
+use tollgate_logs::handover::{Chunk, Offer};
+
+use super::History;
+use super::eraser::InheritError;
+use crate::state::peer::{ChunkQuery, HandoverReply, HandoverRequest, HandoverStep, PeerRequest};
+
+/// The timeout for one chunk. It is shorter than that of the node that waits for the step.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
+
+impl History {
+    /// Takes one step of a handover, and returns the encoded reply. Blocks.
+    pub fn inherit(&self, request: &HandoverRequest) -> Vec<u8> {
+        let reply = match self.take_step(request) {
+            Ok(reply) => reply,
+            Err(error @ InheritError::Busy) => HandoverReply::Busy(error.to_string()),
+            Err(error @ (InheritError::Closed | InheritError::Outdated | InheritError::Io(_))) => {
+                HandoverReply::Failed(error.to_string())
+            }
+        };
+        serde_json::to_vec(&reply).unwrap_or_default()
+    }
+
+    fn take_step(&self, request: &HandoverRequest) -> Result<HandoverReply, InheritError> {
+        let HandoverRequest { from, erasures, offer, step } = request;
+        // Gossip may not have told the sender yet.
+        if self.member.is_leaving() {
+            return Err(InheritError::Closed);
+        }
+        match step {
+            HandoverStep::Begin => {
+                if let Some(why) = self.logs.reason_to_decline(offer) {
+                    return Ok(HandoverReply::Declined(why.to_owned()));
+                }
+                self.logs.begin(offer)?;
+            }
+            HandoverStep::Fetch(chunk) => self.fetch_chunk(*from, offer, *chunk)?,
+            HandoverStep::Install => self.eraser.inherit(*erasures, || self.logs.install(offer))?,
+        }
+        Ok(HandoverReply::Done)
+    }
+
+    fn fetch_chunk(&self, from: u64, offer: &Offer, chunk: Chunk) -> io::Result<()> {
+        let address = self.cluster.with_state(|state| Some(state.nodes().node(from)?.member.address.clone()));
+        let address = address.ok_or_else(|| io::Error::other("it does not know the sender as a member"))?;
+
+        let peer_query = self.member.node.peer_query().clone();
+        let query = PeerRequest::HandoverChunk(ChunkQuery { transfer: offer.transfer, chunk }).encode();
+        let fetched =
+            self.block_on(async move { peer_query.fetch((from, address), query, FETCH_TIMEOUT).await })?;
+        self.logs.write(offer, chunk, &fetched.map_err(io::Error::other)?)
+    }
+}
