@@ -126,7 +126,7 @@ fn fetch(history: &History, id: &str) -> Result<Fetched, ApiError> {
         // `Ok` says whether the node has content of this request.
         match response.flatten() {
             Ok(true) if bytes.len() < MAX_FETCHED_BYTES => {
-                bytes.extend(fetch_from(history, node, &name, id)?)
+                bytes.extend(fetch_from(history, node, &name, id)?);
             }
             Ok(_) => {}
             Err(why) => unanswered.push(format!("node {name} did not respond: {why}")),
