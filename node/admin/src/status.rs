@@ -91,10 +91,10 @@ pub(super) async fn metrics(AdminRequest { admin, .. }: AdminRequest) -> Metrics
     admin.gauges.in_flight.set(admin.gateway.slots.used() as f64);
     let member = &admin.gateway.member;
     cluster_metrics::observe(&member.node, &member.wallet);
-    Metrics(
-        admin.metric_names.apply(&admin.prometheus.render())
-            + &super::budget_metrics::render(&admin.gateway.history),
-    )
+    let recorded = admin.prometheus.render() + &cluster_metrics::render_followers(&member.node);
+    let budgets = super::budget_metrics::render(&admin.gateway.history);
+    let machine = super::machine_metrics::render(&admin);
+    Metrics(admin.metric_names.apply(&recorded) + &budgets + &machine)
 }
 
 pub(super) async fn status(AdminRequest { admin, .. }: AdminRequest) -> Json<Status> {

@@ -1,6 +1,7 @@
 //! Cluster metrics of a node. Gauges and totals are read at scrape time. Other metrics are recorded where the event
 //! happens, and are only described here.
 
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use metrics::{counter, gauge};
@@ -27,6 +28,7 @@ const APPLIED: &str = "tollgate.raft.applied_entry";
 const SNAPSHOT: &str = "tollgate.raft.snapshot_entry";
 const LAG: &str = "tollgate.raft.lag_entries";
 const FOLLOWER_LAG: &str = "tollgate.raft.follower_lag_entries";
+const FOLLOWER_LAG_HELP: &str = "Log entries not yet replicated to a follower (leader only).";
 const QUORUM_AGE: &str = "tollgate.raft.quorum_age";
 const PROPOSED: &str = "tollgate.batches.entries";
 const CARRIED: &str = "tollgate.batches.carried";
@@ -65,7 +67,7 @@ pub const DESCRIPTIONS: [(&str, &str); 43] = [
     (APPLIED, "Index of the last applied entry."),
     (SNAPSHOT, "Index of the last entry in the newest snapshot."),
     (LAG, "Log entries not yet applied."),
-    (FOLLOWER_LAG, "Log entries not yet replicated to a follower (leader only)."),
+    (FOLLOWER_LAG, FOLLOWER_LAG_HELP),
     (QUORUM_AGE, "Seconds since the last contact with a quorum (leader only)."),
     (PROPOSED, "Raft entries that this node proposed for batches as leader."),
     (CARRIED, "Batches in the Raft entries that this node proposed."),
@@ -112,11 +114,6 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     set(APPLIED, applied);
     set(SNAPSHOT, raft.snapshot.as_ref().map_or(0, |at| at.index));
     set(LAG, last.saturating_sub(applied));
-    // Only the leader has replication metrics. `matched` is the last entry that a follower is known to have.
-    for (follower, matched) in raft.replication.iter().flatten() {
-        let matched_index = matched.as_ref().map_or(0, |at| at.index);
-        gauge!(FOLLOWER_LAG, "node" => follower.to_string()).set(last.saturating_sub(matched_index) as f64);
-    }
     if let Some(at) = raft.last_quorum_acked {
         gauge!(QUORUM_AGE).set(at.elapsed().as_secs_f64());
     }
@@ -154,6 +151,22 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     counter!(FLUSHES).absolute(journal_flushes);
     set(REGIONAL, u64::from(wallets.is_regional()));
     set(FAILS, u64::from(wallets.failure().is_some()));
+}
+
+/// Renders each follower's lag in the Prometheus text format. A gauge would keep the series of every node that was ever
+/// a follower.
+pub fn render_followers(node: &Node) -> String {
+    let raft = node.metrics();
+    // Only the leader has replication metrics.
+    let Some(followers) = &raft.replication else { return String::new() };
+    let name = FOLLOWER_LAG.replace('.', "_");
+    let mut text = format!("# HELP {name} {FOLLOWER_LAG_HELP}\n# TYPE {name} gauge\n");
+    for (follower, matched) in followers.iter().filter(|(follower, _)| !node.is_stopped_learner(**follower)) {
+        // `matched` is the last entry that the follower is known to have.
+        let lag = raft.last_log_index.unwrap_or(0).saturating_sub(matched.as_ref().map_or(0, |at| at.index));
+        let _infallible = writeln!(text, "{name}{{node=\"{follower}\"}} {lag}");
+    }
+    text + "\n"
 }
 
 /// The number of members that gossip does not see. A learner that has stopped cleanly is not missed.

@@ -158,6 +158,7 @@ pub(super) async fn track_addresses(
     peers: Peers,
 ) {
     let local_id = peers.local_id();
+    let mut known_before = BTreeSet::new();
     loop {
         changes.mark_unchanged();
         let mut known: BTreeMap<u64, String> = replica.with_state(|state| {
@@ -167,6 +168,11 @@ pub(super) async fn track_addresses(
             view.borrow_and_update().iter().map(|(id, peer)| (*id, peer.info.member.address.clone())),
         );
         known.remove(&local_id);
+        let known_now: BTreeSet<u64> = known.keys().copied().collect();
+        for removed in known_before.difference(&known_now) {
+            peers.forget(*removed);
+        }
+        known_before = known_now;
         // Nodes that gossip does not see are dialed less often after repeated failures.
         peers.set_missing(known.keys().copied().filter(|node| !view.borrow().contains_key(node)).collect());
         peers.set_addresses(known);

@@ -194,6 +194,7 @@ impl Batcher {
             // The first batch on a new stream means that the wallet has connected or reconnected.
             let previous = lock(&self.0.wallets).insert(session, replies.clone());
             if previous.is_none_or(|previous| !previous.same_channel(&replies)) {
+                lock(&self.0.wallets).retain(|_, replies| !replies.is_closed());
                 self.resend_recalls(session, &replies);
             }
             if self.0.queue.send(Queued { batch, reply_to: replies.clone() }).await.is_err() {
