@@ -18,6 +18,7 @@
 //! handling.
 
 pub mod backup;
+mod claim;
 pub mod clock;
 pub mod cluster_metrics;
 mod consensus;

@@ -13,6 +13,7 @@ use crate::gossip::view::ServingState;
 use crate::run::{Node, Reference, Wallets};
 use crate::state::Proposal;
 use crate::state::nodes::NodeRemoval;
+use crate::state::presence::{self, PresenceChange};
 use crate::wallet::clock;
 
 /// The cluster node, its wallet and the runtime that runs them.
@@ -29,7 +30,7 @@ pub struct Member {
 
 /// The node cannot leave, because the cluster would have no voter.
 #[derive(Debug, thiserror::Error)]
-#[error("this node is the only voter: promote another node before it leaves")]
+#[error("this node is the only voter: add a node without --learner before it leaves")]
 pub struct OnlyVoter;
 
 impl AsRef<Node> for Member {
@@ -57,7 +58,7 @@ impl Member {
 
     /// The failure that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
-        self.wallet.failure().or_else(|| self.node.failure())
+        self.wallet.failure().or_else(|| self.node.failure()).or_else(|| self.node.claim.lost())
     }
 
     /// Says that this node's replica has stopped following the others, if it has. Its configuration may be out of date.
@@ -106,11 +107,12 @@ impl Member {
             .with_state(|state| state.cluster().is_some_and(|cluster| cluster.format >= SINCE_FORMAT))
     }
 
-    /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter.
+    /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter, and no other node can
+    /// take its vote.
     pub fn request_leave(&self) -> Result<(), OnlyVoter> {
         let metrics = self.node.metrics();
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
-        if voters == [self.node.id()] {
+        if voters == [self.node.id()] && self.node.possible_voters(None).is_empty() {
             return Err(OnlyVoter);
         }
         self.leave_requested.send_replace(true); // A node that is still starting reads this later.
@@ -140,10 +142,20 @@ impl Member {
         }
     }
 
+    /// Waits until another process has started with a copy of this node's data directory. This process must then stop.
+    /// Returns the message for the operator.
+    pub async fn wait_for_duplicate(&self) -> String {
+        self.node.claim.wait_until_lost().await
+    }
+
+    /// Whether the node has been asked to leave the cluster permanently.
+    pub fn is_leaving(&self) -> bool {
+        *self.leave_requested.borrow()
+    }
+
     /// Announces through gossip that this node accepts no more requests.
     pub fn announce_draining(&self) {
-        let state =
-            if *self.leave_requested.borrow() { ServingState::Leaving } else { ServingState::Draining };
+        let state = if self.is_leaving() { ServingState::Leaving } else { ServingState::Draining };
         self.node.gossip().announce_serving_state(state);
     }
 
@@ -151,20 +163,49 @@ impl Member {
     /// valid, but their cluster calls are no longer served.
     pub fn stop(&self, timeout: Duration) {
         self.runtime.block_on(async {
-            if self.node.failure().is_some() {
+            if self.node.claim.lost().is_some() {
+                // Whatever this process told the cluster now would be taken for the word of the other one.
+                self.wallet.abandon().await;
+            } else if self.node.failure().is_some() {
                 self.wallet.abandon().await; // A failed node reports its usage at the next start.
-            } else if !self.wallet.drain(timeout).await {
-                tracing::warn!(
-                    "some usage was not reported to the cluster; it will be reported when this node restarts"
-                );
-            }
-            if *self.leave_requested.borrow() {
-                self.leave().await;
-            } else if self.node.failure().is_none() {
-                self.node.hand_over_votes().await;
+                if self.is_leaving() {
+                    self.leave().await;
+                }
+            } else {
+                self.stop_cleanly(timeout).await;
             }
             self.node.stop().await;
         });
+    }
+
+    /// Reports the remaining usage, and then leaves the cluster or gives up this node's votes.
+    async fn stop_cleanly(&self, timeout: Duration) {
+        let is_reported = self.wallet.drain(timeout).await;
+        if !is_reported {
+            tracing::warn!(
+                "some usage was not reported to the cluster; it will be reported when this node restarts"
+            );
+        }
+        if self.is_leaving() {
+            return self.leave().await;
+        }
+        if is_reported {
+            self.record_stop().await;
+        }
+        self.node.hand_over_votes().await;
+    }
+
+    /// Tells the cluster that this node stops with nothing left to report, so that its absence raises no alert.
+    async fn record_stop(&self) {
+        let Some(run) = self.node.claim.run() else { return };
+        let has_format = self.node.replica().with_state(|state| state.has_format(presence::SINCE_FORMAT));
+        if !has_format || self.node.quorum_problem().is_some() {
+            return;
+        }
+        let proposal = Proposal::Presence(PresenceChange::Stopped(run));
+        if let Err(error) = self.node.forward().write_idempotent(proposal, RECORD_STOP_TIMEOUT).await {
+            tracing::info!("cannot tell the cluster that this node stops: {error}");
+        }
     }
 
     /// Announces through gossip that this node is leaving, which makes the leader take it out of the voters. Waits for
@@ -213,6 +254,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const LEADER_TIMEOUT_ROUND_TRIPS: u32 = 5;
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Covers a leader election, but does not hold up the stop of a whole cluster for long.
+const RECORD_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for each step of leaving: losing the vote, and being removed.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a leaving node checks whether it is still a voter.

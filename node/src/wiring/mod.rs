@@ -61,17 +61,18 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
         let exit_reason = tokio::select! {
             () = stop => {
                 leave_if_scaled_down(settings, &member).await;
-                ExitReason::Stopped
+                Ok(ExitReason::Stopped)
             }
-            () = member.wait_for_leave() => ExitReason::Stopped,
+            () = member.wait_for_leave() => Ok(ExitReason::Stopped),
+            reason = member.wait_for_duplicate() => Err(reason),
             failure = member.wait_for_restart() => {
                 tracing::error!("restarting to recover from a failure: {failure}");
-                ExitReason::Restart
+                Ok(ExitReason::Restart)
             }
         };
         member.announce_draining();
         node.drain(settings.drain_timeout).await;
-        Ok(exit_reason)
+        exit_reason
     });
 
     runtime.shutdown_background();

@@ -2,7 +2,7 @@
 //! also its regional group if there is one.
 
 pub(crate) mod clock_check;
-mod duplicate;
+pub(crate) mod duplicate;
 mod events;
 pub(crate) mod seed;
 
@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 pub use self::events::{Changes, Events};
+use crate::claim::Claim;
 use crate::critical::watched;
 use crate::engine::log::Log;
 use crate::engine::sled::{OpenError, Owner, SledEngine};
@@ -38,7 +39,7 @@ use crate::snapshots::SnapshotStore;
 use crate::snapshots::directory::Disk;
 use crate::state::State;
 use crate::transport::{Handlers, Lane, Peers, Target, rtt};
-use crate::wallet::{Batcher, ClusterHandles, NodeWallet};
+use crate::wallet::{Batcher, ClusterHandles};
 
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
@@ -131,10 +132,14 @@ impl Consensus {
             let members = StorageHelper::new(&mut store, &mut machine).get_membership().await;
             let members = members.map_err(|error| failed(&error))?;
             let members = members.effective().membership();
-            if let Some(address) = duplicate::find_running(&peers, member, members).await {
+            // Both must be done before this node can become a leader.
+            let (running_at, ()) = tokio::join!(
+                duplicate::find_running(&peers, member, members),
+                clock_check::before_start(&peers, members)
+            );
+            if let Some(address) = running_at {
                 return Err(ConsensusError::DuplicateNode { node: name.node, address });
             }
-            clock_check::before_start(&peers, members).await; // Before this node can become a leader.
         }
         let config = Arc::new(config().map_err(|error| failed(&error))?);
         let raft = Raft::new(name.node, config, Network::new(peers.clone()), store, machine)
@@ -179,17 +184,12 @@ impl Consensus {
         })
     }
 
-    /// Opens a wallet that leases from this group's quota state, with its journal in `directory`.
-    pub(crate) fn open_wallet(
-        &self,
-        identity: Arc<Mutex<NodeIdentity>>,
-        directory: &Path,
-    ) -> impl Future<Output = io::Result<NodeWallet>> + use<> {
+    /// The handles with which a wallet leases from this group's quota state.
+    pub(crate) fn wallet_handles(&self, identity: Arc<Mutex<NodeIdentity>>, claim: Claim) -> ClusterHandles {
         let forward = self.forward.clone();
         let peers = self.peers.clone();
         let batcher = self.batcher.clone();
-        let directory = directory.to_owned();
-        async move { NodeWallet::open(ClusterHandles { forward, peers, batcher, identity }, &directory).await }
+        ClusterHandles { forward, peers, batcher, identity, claim }
     }
 
     pub(crate) fn metrics(&self) -> Metrics {

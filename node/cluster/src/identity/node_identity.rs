@@ -141,7 +141,12 @@ impl NodeIdentity {
 
     /// Starts a new incarnation without a restart, after the session was lost. It is persisted before use.
     pub fn next_incarnation(&mut self) -> Result<u64, DirectoryError> {
-        self.stored.incarnation += 1;
+        self.skip_incarnations(self.stored.incarnation)
+    }
+
+    /// Starts a new incarnation that is greater than `used`. It is persisted before use.
+    pub fn skip_incarnations(&mut self, used: u64) -> Result<u64, DirectoryError> {
+        self.stored.incarnation = self.stored.incarnation.max(used) + 1;
         FILE.replace(&self.directory, &self.stored)?;
         Ok(self.stored.incarnation)
     }

@@ -34,6 +34,7 @@ use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 use tollgate_ratelimit::quota_state::regions::{Group, GroupState, Phase, RegionCommand, VOTERS};
 
+use crate::claim::Claim;
 use crate::clock::stamp;
 use crate::consensus::{Consensus, ConsensusError};
 use crate::critical::watched;
@@ -66,6 +67,7 @@ pub(crate) struct Setup {
     /// The node's data directory.
     pub(crate) data: PathBuf,
     pub(crate) identity: Arc<Mutex<NodeIdentity>>,
+    pub(crate) claim: Claim,
     pub(crate) member: Member,
     pub(crate) peers: Peers,
     /// The RPC handlers of the running groups, by group number.
@@ -277,7 +279,9 @@ impl LocalGroup {
         }
         let directory = self.setup.directory(self.id);
         loop {
-            match self.consensus.open_wallet(Arc::clone(&self.setup.identity), &directory).await {
+            let handles =
+                self.consensus.wallet_handles(Arc::clone(&self.setup.identity), self.setup.claim.clone());
+            match NodeWallet::open(handles, &directory).await {
                 Ok(wallet) => {
                     let _set_only_here = self.wallet.set(wallet);
                     return;

@@ -52,6 +52,7 @@ use self::format_upgrade::FormatUpgrade;
 use self::gossip_setup::{start_gossip, track_key_rotation};
 use self::maintenance::Controller;
 use self::start::Started;
+use crate::claim::Claim;
 use crate::consensus::{Consensus, clock_check};
 use crate::critical;
 use crate::gossip::Gossip;
@@ -65,10 +66,9 @@ use crate::raft::types::{Member, Types};
 use crate::regional::{self, Groups};
 use crate::state::Proposal;
 use crate::state::cluster::{Change, Setting};
-use crate::state::nodes::NodeStart;
 use crate::sync::lock;
 use crate::transport::{Peers, Server};
-use crate::wallet::{Batcher, NodeWallet};
+use crate::wallet::{Batcher, ClusterHandles, NodeWallet};
 
 /// Timeout of one attempt to write a startup proposal.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,6 +78,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A running node.
 pub struct Node {
     identity: Arc<Mutex<NodeIdentity>>,
+    pub(crate) claim: Claim,
     member: Member,
     /// Sends queries to other nodes, and serves theirs.
     peer_query: PeerQuery,
@@ -112,7 +113,9 @@ impl Node {
         let Started { identity, member, keys, global, peer_query, group_handlers, server } = started;
         let Consensus { peers, raft, forward, replica, events, .. } = &global;
 
+        let claim = Claim::new(&global, Arc::clone(&identity), member.clone());
         let groups = Groups::new(regional::Setup {
+            claim: claim.clone(),
             data: settings.data.clone(),
             identity: Arc::clone(&identity),
             member: member.clone(),
@@ -145,6 +148,7 @@ impl Node {
         let mut tasks = vec![
             critical::spawn("format upgrade", upgrade.run()),
             critical::spawn("membership", controller.run()),
+            critical::spawn("claim", claim.clone().keep()),
             critical::spawn("node expiry", expiry.run()),
             critical::spawn("clock check", clock_check::run(peers.clone(), replica.clone())),
             critical::spawn("regional groups", Groups::run(Arc::downgrade(&groups))),
@@ -186,14 +190,12 @@ impl Node {
                 ),
             ),
         ];
-        let incarnation = lock(&identity).incarnation();
-        let node_start = NodeStart { node: peers.local_id(), incarnation, member: member.clone() };
-        tasks.push(tokio::spawn(register_start(forward.clone(), node_start)));
         if let Some(voters) = settings.voters {
             tasks.push(tokio::spawn(set_desired_voters(forward.clone(), replica.clone(), voters)));
         }
         Ok(Self {
             identity,
+            claim,
             member,
             peer_query,
             gossip,
@@ -208,7 +210,11 @@ impl Node {
 
     /// Opens a wallet that leases from the cluster's quota state, with its journal in `data`.
     pub async fn open_wallet(&self, data: &Path) -> io::Result<NodeWallet> {
-        self.global.open_wallet(Arc::clone(&self.identity), data).await
+        NodeWallet::open(self.wallet_handles(), data).await
+    }
+
+    fn wallet_handles(&self) -> ClusterHandles {
+        self.global.wallet_handles(Arc::clone(&self.identity), self.claim.clone())
     }
 
     /// Sets the rules of regional quota for the whole cluster, in the background.
@@ -368,21 +374,6 @@ impl Node {
     /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.
     pub async fn transfer_leadership(&self) {
         self.global.transfer_leadership().await;
-    }
-}
-
-/// Records this node's start and current address in the cluster. Retries until a leader accepts it.
-async fn register_start(forward: Forward, node_start: NodeStart) {
-    loop {
-        let proposal = Proposal::RecordStart(Box::new(node_start.clone()));
-        match forward.write_idempotent(proposal, WRITE_TIMEOUT).await {
-            Ok(written) => {
-                tracing::debug!("registered this node's start: {:?}", written.applied);
-                return;
-            }
-            Err(error) => tracing::info!("cannot register this node's start yet: {error}"),
-        }
-        sleep(RETRY_DELAY).await;
     }
 }
 

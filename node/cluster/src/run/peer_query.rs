@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 
-use crate::consensus::clock_check;
+use crate::consensus::{clock_check, duplicate};
 use crate::raft::replica::Replica;
 use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
@@ -59,11 +59,15 @@ impl PeerQuery {
         Self { peers, replica, handler: Arc::default(), relay_handler: Arc::default() }
     }
 
-    /// Registers the RPCs for queries and for relayed requests. Queries for this node's clock and for its data format
-    /// are answered here, and all others by the handler. `format` is the newest data format that this node accepts.
+    /// Registers the RPCs for queries and for relayed requests. Queries that concern the cluster layer are answered
+    /// here, and all others by the handler. `format` is the newest data format that this node accepts.
     pub fn serve(&self, handlers: &mut Handlers, format: u32) {
         let handler = Arc::clone(&self.handler);
-        handlers.unary_with(Method::QueryPeer, handler, move |handler, _caller, query| async move {
+        let state = (handler, self.replica.clone());
+        handlers.unary_with(Method::QueryPeer, state, move |(handler, replica), caller, query| async move {
+            if query == duplicate::ADDRESS_QUERY {
+                return Ok(duplicate::address_response(&replica, caller.node));
+            }
             if query == clock_check::QUERY {
                 return Ok(clock_check::response());
             }

@@ -78,7 +78,9 @@ impl Wallets {
     async fn open(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
         let global = Arc::new(OnceLock::new());
         let groups = Arc::clone(&node.groups);
-        let open = node.global.open_wallet(Arc::clone(&node.identity), data);
+        let handles = node.wallet_handles();
+        let directory = data.to_owned();
+        let open = async move { NodeWallet::open(handles, &directory).await };
         let opened = Arc::clone(&global);
         let mut opening = tokio::spawn(async move { drop(opened.set(open.await)) });
 

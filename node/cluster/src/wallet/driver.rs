@@ -16,45 +16,35 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{future, io};
 
-use futures_util::{StreamExt, stream};
 use metrics::{counter, histogram};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::journal::{BootId, LastBatch, Opened, Record};
-use tollgate_ratelimit::quota_state::command::{Batch, NodeId, SessionId, Target as BatchTarget};
+use tollgate_ratelimit::quota_state::command::{Batch, SessionId, Target as BatchTarget};
 use tollgate_ratelimit::quota_state::outcome::{
-    BatchResponse, BatchVerdict, ItemResponse, NotificationReason, Outcome, Rejected, UnfinishedSession,
-    Verdict,
+    BatchResponse, BatchVerdict, ItemResponse, NotificationReason, UnfinishedSession, Verdict,
 };
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
-use super::batcher::Batcher;
+use super::handles::ClusterHandles;
 use super::journal::{Flush, Journal, JournalFailed, PendingWrite, PreviousJournals};
-use super::link::{Link, OpenLink};
+use super::link::Link;
 use super::maintenance::maintain;
 use super::metric_names;
 use super::recover::{recover, write_until_applied};
 use super::{Shared, WalletCounters, clock};
-use crate::identity::node_identity::NodeIdentity;
-use crate::raft::forward::Forward;
 use crate::sync::lock;
-use crate::transport::refusal::Leader;
-use crate::transport::wallet::{self, ADDRESSED_GROUP, LeaderMessage, WalletMessage};
-use crate::transport::{Lane, Peers, Target};
+use crate::transport::wallet::{ADDRESSED_GROUP, LeaderMessage, WalletMessage};
 
 /// The poll interval, which bounds how late a deadline is noticed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Timeout for opening the stream to the leader.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum time between two attempts to open a new session.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between two attempts to connect to the leader.
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
-/// Maximum number of messages queued for a remote leader. One batch is in flight, so any others are resends.
-const MAX_QUEUED_REQUESTS: usize = 4;
 
 /// The state of the task that drives one wallet.
 pub(super) struct Driver {
@@ -88,15 +78,6 @@ pub(super) struct Driver {
 
 /// A task that opens a session and also returns the node's unfinished earlier sessions.
 type Reopening = JoinHandle<io::Result<(Opened, Vec<UnfinishedSession>)>>;
-
-/// The handles that a wallet needs to reach the leader and open sessions.
-#[derive(Clone)]
-pub(crate) struct ClusterHandles {
-    pub(crate) forward: Forward,
-    pub(crate) peers: Peers,
-    pub(crate) batcher: Batcher,
-    pub(crate) identity: Arc<Mutex<NodeIdentity>>,
-}
 
 impl Driver {
     /// Opens a session and its journal.
@@ -394,63 +375,6 @@ impl Driver {
             write_until_applied(&self.cluster.forward, Command::CloseSession { session: self.session }).await;
             self.shared.journal.remove();
         }
-    }
-}
-
-impl ClusterHandles {
-    /// Opens a session for the incarnation stored in the data directory. Also returns this node's earlier sessions that
-    /// are still open.
-    async fn open_session(&self) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
-        let (node, mut incarnation, boot) = {
-            let identity = lock(&self.identity);
-            (NodeId(identity.name().node), identity.incarnation(), BootId(identity.boot_id()))
-        };
-        loop {
-            match write_until_applied(&self.forward, Command::OpenSession { node, incarnation }).await {
-                Outcome::SessionOpened { session, earlier } => {
-                    return Ok((Opened { session, incarnation, node, boot }, earlier));
-                }
-                Outcome::Rejected(Rejected::OldIncarnation { newest }) => {
-                    // The leader has already seen this incarnation or a later one, which means that the data directory
-                    // was restored from an older copy.
-                    tracing::warn!(
-                        incarnation,
-                        newest,
-                        "this incarnation number was already used; skipping ahead"
-                    );
-                    while incarnation <= newest {
-                        incarnation = lock(&self.identity).next_incarnation().map_err(io::Error::other)?;
-                    }
-                }
-                Outcome::Rejected(Rejected::UnknownNode) => {
-                    return Err(io::Error::other(
-                        "this node was forgotten by its cluster: start with an empty data folder, as a new node",
-                    ));
-                }
-                other @ (Outcome::Done
-                | Outcome::BudgetSet { .. }
-                | Outcome::Answers(_)
-                | Outcome::Rejected(_)) => {
-                    return Err(io::Error::other(format!("cannot open a session: {other:?}")));
-                }
-            }
-        }
-    }
-
-    /// Opens the stream to the leader. If this node is the leader, the stream is a channel to its own batcher.
-    async fn connect(self, Leader { node: leader, member }: Leader) -> Option<OpenLink> {
-        if leader == self.peers.local_id() {
-            let (requests, mut from_batcher) = self.batcher.attach(leader).ok()?;
-            let replies = stream::poll_fn(move |cx| from_batcher.poll_recv(cx)).map(Ok);
-            return Some(OpenLink { leader, requests, replies: replies.boxed() });
-        }
-        let target = Target { node: leader, address: member.address, lane: Lane::Control };
-        let (requests, mut sent) = mpsc::channel::<WalletMessage>(MAX_QUEUED_REQUESTS);
-        let sent = stream::poll_fn(move |cx| sent.poll_recv(cx));
-        let replies = wallet::open(&self.peers, &target, sent, CONNECT_TIMEOUT).await;
-        let replies =
-            replies.inspect_err(|error| tracing::debug!("cannot connect to the leader: {error}")).ok()?;
-        Some(OpenLink { leader, requests, replies })
     }
 }
 

@@ -13,6 +13,7 @@
 
 mod batcher;
 mod driver;
+mod handles;
 mod journal;
 mod link;
 mod maintenance;
@@ -46,8 +47,8 @@ pub use self::journal::{JournalFailed, PendingWrite};
 pub use self::reservation::Reservation;
 pub use crate::clock;
 
-pub(crate) use self::driver::ClusterHandles;
 use self::driver::Driver;
+pub(crate) use self::handles::ClusterHandles;
 use self::journal::Journal;
 pub(crate) use self::recover::{unreported_rows, write_until_applied};
 
