@@ -230,10 +230,11 @@ impl Store {
         let _reported_by_readiness = self.runtime().block_on(sync);
     }
 
-    /// Whether this node serves from its regional group and cannot reach the cluster leader.
+    /// Whether this node serves although it cannot reach the cluster leader: from its regional group, or after a
+    /// restart without a quorum.
     pub fn is_partitioned(&self) -> bool {
         let wallets = &self.member.wallet;
-        wallets.is_regional() && (!wallets.has_reached_leader() || self.member.partition_reason().is_some())
+        !wallets.has_reached_leader() || (wallets.is_regional() && self.member.partition_reason().is_some())
     }
 
     /// Waits until this node's replica has applied all earlier writes.

@@ -14,12 +14,15 @@ use super::Node;
 use crate::clock;
 use crate::gossip::view::View;
 use crate::gossip::{self, Gossip};
+use crate::member::REMOVED_MARKER;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::sync::lock;
 
 /// A replica is stuck if another node has applied entries this long after it applied its last one.
 const STUCK_AFTER_MS: u64 = 20_000;
+/// A cluster with a quorum applies an entry every second, and elects a leader in less than this time.
+const OUTAGE_AFTER: Duration = Duration::from_secs(5);
 
 /// When the applied index last grew on this node, in its region, and anywhere.
 #[derive(Debug, Default)]
@@ -91,7 +94,7 @@ impl Progress {
     }
 
     /// The time since any node was last seen to apply an entry.
-    pub(super) fn cluster_idle_for(&self, now: NodeTime) -> Duration {
+    fn cluster_idle_for(&self, now: NodeTime) -> Duration {
         Duration::from_millis(now.since(self.own.at.max(self.anywhere.at)))
     }
 }
@@ -125,6 +128,31 @@ fn sample(view: &View, node: u64, own: u64) -> Sample {
 }
 
 impl Node {
+    /// Completes once the cluster has evidently no quorum: no node that this one sees has applied an entry for a while.
+    /// It never completes on a node that has no stored configuration, or that was removed.
+    ///
+    /// As long as the cluster advances, a starting node waits for it, so that it does not serve with keys that were
+    /// revoked while it was down.
+    pub(super) fn wait_for_outage(&self) -> impl Future<Output = ()> + use<> {
+        let progress = Arc::clone(&self.progress);
+        let replica = self.replica().clone();
+        let claim = self.claim.clone();
+        let node = self.id();
+        let was_removed = self.identity().directory().path().join(REMOVED_MARKER).exists();
+        async move {
+            tokio::time::sleep(OUTAGE_AFTER).await;
+            loop {
+                let has_run_before = replica
+                    .with_state(|state| state.nodes().node(node).is_some_and(|node| node.incarnation > 0));
+                let is_member = has_run_before && !was_removed && !claim.is_forgotten();
+                if is_member && lock(&progress).cluster_idle_for(clock::now()) >= OUTAGE_AFTER {
+                    return;
+                }
+                tokio::time::sleep(gossip::Config::INTERVAL).await;
+            }
+        }
+    }
+
     /// Says that this node's replica is stuck, if it is.
     pub(crate) fn stuck_replica(&self, reference: Reference) -> Option<String> {
         let stuck_s = lock(&self.progress).stuck_for(reference)?.as_secs();

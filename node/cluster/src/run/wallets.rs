@@ -70,7 +70,8 @@ struct LogProgress {
 
 impl Wallets {
     /// Opens the global wallet. Returns once the global leader has opened a session or, if it does not respond, once
-    /// the regional group has. The future is boxed for the same reason as that of [`Node::start`].
+    /// the regional group has. If the whole cluster stands still, a node that was a member before returns without a
+    /// session. The future is boxed for the same reason as that of [`Node::start`].
     pub fn start<'a>(node: &'a Node, data: &'a Path) -> BoxFuture<'a, io::Result<Arc<Self>>> {
         Box::pin(Self::open(node, data))
     }
@@ -80,7 +81,8 @@ impl Wallets {
         let groups = Arc::clone(&node.groups);
         let handles = node.wallet_handles();
         let directory = data.to_owned();
-        let open = async move { NodeWallet::open(handles, &directory).await };
+        let give_up = node.wait_for_outage();
+        let open = async move { NodeWallet::open_unless(handles, &directory, give_up).await };
         let opened = Arc::clone(&global);
         let mut opening = tokio::spawn(async move { drop(opened.set(open.await)) });
 
@@ -88,7 +90,14 @@ impl Wallets {
         let first = loop {
             let is_finished = timeout(POLL_INTERVAL, &mut opening).await.is_ok();
             match global.get() {
-                Some(Ok(wallet)) => break wallet.clone(),
+                Some(Ok(wallet)) => {
+                    if !wallet.has_session() {
+                        tracing::warn!(
+                            "the cluster has no quorum: serving what needs no lease, from the stored configuration"
+                        );
+                    }
+                    break wallet.clone();
+                }
                 Some(Err(error)) => return Err(io::Error::new(error.kind(), error.to_string())),
                 // The task has ended without a result, so it has panicked.
                 None if is_finished => {
@@ -156,12 +165,14 @@ impl Wallets {
     /// this also requires a recent entry in the global log.
     pub fn responsive_global(&self) -> Option<NodeWallet> {
         let is_advancing = lock(&self.global_progress).seen_at.elapsed() < GLOBAL_LOG_TIMEOUT;
-        self.global().filter(|global| is_advancing && global.pending_for() < FAILOVER_AFTER).cloned()
+        let global = self.global()?;
+        let is_responsive = is_advancing && global.has_session() && global.pending_for() < FAILOVER_AFTER;
+        is_responsive.then(|| global.clone())
     }
 
     /// Whether the global leader has responded since this node started.
     pub fn has_reached_leader(&self) -> bool {
-        self.global.get().is_some()
+        self.global().is_some_and(NodeWallet::has_session)
     }
 
     /// How long this node has been waiting for a leader. A regional group writes to the global log every second, so its
@@ -215,7 +226,7 @@ impl Wallets {
         local_groups.filter_map(|local_group| local_group.wallet.get().cloned()).chain(self.global().cloned())
     }
 
-    /// The wallet that leases from the global quota state, once this node has reached it.
+    /// The wallet that leases from the global quota state, once this node has reached it or has stopped waiting.
     pub fn global(&self) -> Option<&NodeWallet> {
         self.global.get()?.as_ref().ok()
     }

@@ -6,12 +6,13 @@
 //! sequence numbers, by which the leader recognizes a resend.
 //!
 //! A node session is identified to the leader by the node and an *incarnation*, a counter in the data directory that
-//! increases for each new session. If the quota state drops the session, the driver opens another.
+//! increases for each new session. If the quota state drops the session, the driver opens another. A node that restarts
+//! without a quorum has no session at first, and journals its usage under a pending one.
 
 use std::borrow::Cow;
 use std::path::Path;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{future, io};
@@ -22,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::journal::{BootId, LastBatch, Opened, Record};
+use tollgate_ratelimit::journal::{LastBatch, Opened, Record};
 use tollgate_ratelimit::quota_state::command::{Batch, SessionId, Target as BatchTarget};
 use tollgate_ratelimit::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, NotificationReason, UnfinishedSession, Verdict,
@@ -51,6 +52,8 @@ pub(super) struct Driver {
     pub(super) shared: Arc<Shared>,
     cluster: ClusterHandles,
     session: SessionId,
+    /// The journals of earlier runs, until this run has its first session.
+    previous_runs: Option<PreviousJournals>,
     /// The batch that awaits a response.
     in_flight: Option<Batch>,
     /// How many times `in_flight` was sent.
@@ -80,33 +83,64 @@ pub(super) struct Driver {
 type Reopening = JoinHandle<io::Result<(Opened, Vec<UnfinishedSession>)>>;
 
 impl Driver {
-    /// Opens a session and its journal.
-    pub(super) async fn start(cluster: ClusterHandles, directory: &Path) -> io::Result<Self> {
-        let boot = lock(&cluster.identity).boot_id();
+    /// Opens a session and its journal. If `give_up` completes first, the wallet starts without a session, and gets one
+    /// as soon as a leader responds.
+    pub(super) async fn start(
+        cluster: ClusterHandles,
+        directory: &Path,
+        give_up: impl Future<Output = ()>,
+    ) -> io::Result<Self> {
+        let pending = cluster.pending_session();
         let journal_directory = directory.to_owned();
-        let previous_runs = spawn_blocking(move || PreviousJournals::read(&journal_directory, BootId(boot)))
+        let previous_runs = spawn_blocking(move || PreviousJournals::read(&journal_directory, pending.boot))
             .await
             .map_err(io::Error::other)??;
-        let (opened, earlier) = cluster.open_session().await?;
+        let mut opening = Box::pin(cluster.clone().open_first_session(previous_runs.pending_incarnations()));
+        let first_session = tokio::select! {
+            opened = &mut opening => Some(opened?),
+            () = give_up => None,
+        };
+
+        let opened = first_session.as_ref().map_or(pending, |(opened, _earlier)| *opened);
         let directory = directory.to_owned();
         let number = previous_runs.next_number();
         let runtime = Handle::current();
         let create = move || Journal::create(&directory, number, opened, runtime).map(Arc::new);
         let journal = spawn_blocking(create).await.map_err(io::Error::other)??;
-        // Settle the sessions that earlier runs left open, from their journals.
-        tokio::spawn(recover(cluster.forward.clone(), earlier, previous_runs));
+
+        let mut driver = Self::new(cluster, opened.session, journal);
+        driver.previous_runs = Some(previous_runs);
+        if let Some((_opened, earlier)) = first_session {
+            driver.settle_earlier_sessions(earlier);
+        } else {
+            driver.reopening = Some(tokio::spawn(opening));
+            // The wait for a session counts like the wait for the response to a batch.
+            driver.shared.counters.pending_since.store(clock::now().0, Ordering::Relaxed);
+        }
+        Ok(driver)
+    }
+
+    fn new(cluster: ClusterHandles, session: SessionId, journal: Arc<Journal>) -> Self {
+        let has_session = session != SessionId::PENDING;
+        let settings = Settings::default();
         let shared = Arc::new(Shared {
-            wallet: Wallet::new(opened.session, Settings::default()),
+            wallet: if has_session {
+                Wallet::new(session, settings)
+            } else {
+                Wallet::without_session(settings)
+            },
+            has_session: AtomicBool::new(has_session),
             journal,
             waiting: Mutex::default(),
             wake: tokio::sync::Notify::new(),
             counters: WalletCounters::default(),
         });
         let now = Instant::now();
-        Ok(Self {
+        Self {
             shared,
             cluster,
-            session: opened.session,
+            session,
+            previous_runs: None,
             in_flight: None,
             send_count: 0,
             journaled_sequence: 0,
@@ -118,7 +152,20 @@ impl Driver {
             flush: None,
             flushed_sequence: 0,
             last_latency_ms: 0,
-        })
+        }
+    }
+
+    /// Ends the node's sessions that were still open when the current one was opened.
+    fn settle_earlier_sessions(&mut self, earlier: Vec<UnfinishedSession>) {
+        // This is the run's first session, so the others belong to earlier runs, whose journals have their usage.
+        if let Some(previous_runs) = self.previous_runs.take() {
+            tokio::spawn(recover(self.cluster.forward.clone(), earlier, previous_runs));
+            return;
+        }
+        for unfinished in earlier {
+            // Closing a session counts its leases as spent. Its unreported rows have moved to the new session.
+            self.spawn_close(unfinished.session);
+        }
     }
 
     /// Runs until `stopped` completes.
@@ -175,7 +222,7 @@ impl Driver {
     ///
     /// If the disk recovers while this process runs, the usage rows are reported under a new session.
     fn forfeit(&mut self) {
-        if self.forfeited != Some(self.session) {
+        if self.session != SessionId::PENDING && self.forfeited != Some(self.session) {
             self.forfeited = Some(self.session);
             tracing::error!("the journal may have lost records: this node's leases count as spent");
             self.spawn_close(self.session);
@@ -344,10 +391,8 @@ impl Driver {
         self.flushed_sequence = 0;
         self.shared.counters.pending_since.store(0, Ordering::Relaxed);
         self.shared.wallet.resume(opened.session, clock::now());
-        for unfinished in earlier {
-            // Closing a session counts its leases as spent. Its unreported rows have moved to the new session.
-            self.spawn_close(unfinished.session);
-        }
+        self.shared.has_session.store(true, Ordering::Relaxed);
+        self.settle_earlier_sessions(earlier);
     }
 
     /// Reconnects if the stream is closed or the leader has changed.
@@ -372,7 +417,10 @@ impl Driver {
             && journal.append(&mut journal.lock(), Record::Clean).is_ok();
         let flushed = spawn_blocking(move || journal.flush(Flush::BeforeBatch)).await;
         if is_clean && matches!(flushed, Ok(Ok(()))) {
-            write_until_applied(&self.cluster.forward, Command::CloseSession { session: self.session }).await;
+            if self.session != SessionId::PENDING {
+                write_until_applied(&self.cluster.forward, Command::CloseSession { session: self.session })
+                    .await;
+            }
             self.shared.journal.remove();
         }
     }

@@ -41,6 +41,21 @@ pub(crate) struct ClusterHandles {
 }
 
 impl ClusterHandles {
+    /// Like `open_session`, for the first session of this run. `pending` are the incarnations of earlier runs that never
+    /// reached a leader, in ascending order. Each of them first gets a session, through which its usage is reported.
+    pub(super) async fn open_first_session(
+        self,
+        pending: Vec<u64>,
+    ) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
+        let node = self.pending_session().node;
+        for incarnation in pending {
+            self.confirm_claim().await?;
+            // This is rejected if the session was opened before. It is then among the unfinished ones, or was settled.
+            write_until_applied(&self.forward, Command::OpenSession { node, incarnation }).await;
+        }
+        self.open_session().await
+    }
+
     /// Opens a session for the incarnation stored in the data directory. Also returns this node's earlier sessions that
     /// are still open.
     pub(super) async fn open_session(&self) -> io::Result<(Opened, Vec<UnfinishedSession>)> {

@@ -25,7 +25,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -89,6 +89,8 @@ type ReserveResult = Result<WalletReservation, Refused>;
 /// The state that requests and the driver share.
 pub(super) struct Shared {
     wallet: Arc<Wallet>,
+    /// Whether a leader has opened a session for this run.
+    has_session: AtomicBool,
     journal: Arc<Journal>,
     /// The requests that wait for a lease.
     waiting: Mutex<HashMap<Ticket, oneshot::Sender<ReserveResult>>>,
@@ -142,7 +144,17 @@ impl NodeWallet {
     /// Opens a session for this run of the node and starts the driver. Sessions of earlier runs are settled in the
     /// background.
     pub(crate) async fn open(cluster: ClusterHandles, directory: &Path) -> io::Result<Self> {
-        let driver = Driver::start(cluster, &directory.join(JOURNAL)).await?;
+        Self::open_unless(cluster, directory, std::future::pending()).await
+    }
+
+    /// Like `open`, but returns a wallet without a session if `give_up` completes before a leader responds. That wallet
+    /// admits only what needs no lease, until it gets its session.
+    pub(crate) async fn open_unless(
+        cluster: ClusterHandles,
+        directory: &Path,
+        give_up: impl Future<Output = ()>,
+    ) -> io::Result<Self> {
+        let driver = Driver::start(cluster, &directory.join(JOURNAL), give_up).await?;
         let shared = Arc::clone(&driver.shared);
         let (stop, stopped) = oneshot::channel();
         let task = critical::spawn("wallet", driver.run(stopped));
@@ -255,6 +267,11 @@ impl NodeWallet {
         }
     }
 
+    /// Whether a leader has opened a session for this run of the node.
+    pub(crate) fn has_session(&self) -> bool {
+        self.shared.has_session.load(Ordering::Relaxed)
+    }
+
     /// Whether both handles refer to the same wallet.
     pub fn ptr_eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
@@ -276,7 +293,7 @@ impl NodeWallet {
     pub async fn drain(&self, within: Duration) -> bool {
         let deadline = Instant::now() + within;
         self.start_drain();
-        while !self.shared.wallet.drained() && Instant::now() < deadline {
+        while !self.shared.wallet.drained() && self.has_session() && Instant::now() < deadline {
             sleep(DRAIN_POLL_INTERVAL).await;
         }
         let running = lock(&self.driver).take();

@@ -32,6 +32,7 @@ pub(super) async fn recover(
     earlier: Vec<UnfinishedSession>,
     mut journals: PreviousJournals,
 ) {
+    journals.assign_pending(&earlier);
     for unfinished in &earlier {
         let session = unfinished.session;
         let replayed = journals.replayed(session);

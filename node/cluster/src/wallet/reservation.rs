@@ -324,7 +324,7 @@ mod tests {
             wallet: Wallet::new(opened.session, Settings::default()),
             journal: Arc::new(Journal::create(directory.path(), 1, opened, Handle::current()).unwrap()),
             waiting: Mutex::default(),
-
+            has_session: true.into(),
             wake: Notify::new(),
             counters: WalletCounters::default(),
         });

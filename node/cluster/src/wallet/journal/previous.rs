@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tollgate_ratelimit::journal::{BootId, Replayed, replay};
 use tollgate_ratelimit::quota_state::command::SessionId;
+use tollgate_ratelimit::quota_state::outcome::UnfinishedSession;
 
 use super::file::remove_or_warn;
 
@@ -15,6 +16,8 @@ use super::file::remove_or_warn;
 #[derive(Debug, Default)]
 pub(in crate::wallet) struct PreviousJournals {
     sessions: BTreeMap<SessionId, PreviousJournal>,
+    /// The journals of runs that never reached a leader and so had no session, by incarnation.
+    pending: BTreeMap<u64, PreviousJournal>,
     next_number: u64,
 }
 
@@ -32,7 +35,7 @@ impl PreviousJournals {
     pub(in crate::wallet) fn read(directory: &Path, boot: BootId) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
 
-        let mut found = Self { sessions: BTreeMap::new(), next_number: 1 };
+        let mut found = Self { next_number: 1, ..Self::default() };
         for (number, path) in list_and_remove_drafts(directory)? {
             found.next_number = number + 1;
             // Flush before reporting anything from the file, so that the next run would read the same content.
@@ -59,14 +62,40 @@ impl PreviousJournals {
             let at_byte = truncation.at_byte;
             tracing::warn!("ignoring the journal {path} from byte {at_byte} on: {}", truncation.reason);
         }
-        let session = replayed.opened().session;
-        match self.sessions.get_mut(&session) {
-            Some(known) => {
-                known.replayed = replayed; // Files are read in ascending order, and the later one wins.
-                known.paths.push(path);
-            }
-            None => {
-                self.sessions.insert(session, PreviousJournal { replayed, paths: vec![path] });
+        let opened = replayed.opened();
+        let is_pending = opened.session == SessionId::PENDING;
+        let earlier = if is_pending {
+            self.pending.remove(&opened.incarnation)
+        } else {
+            self.sessions.remove(&opened.session)
+        };
+        // Files are read in ascending order, and the later one wins.
+        let mut paths = earlier.map_or_else(Vec::new, |earlier| earlier.paths);
+        paths.push(path);
+        let journal = PreviousJournal { replayed, paths };
+        if is_pending {
+            self.pending.insert(opened.incarnation, journal);
+        } else {
+            self.sessions.insert(opened.session, journal);
+        }
+    }
+
+    /// The incarnations of the runs that had no session, in ascending order.
+    pub(in crate::wallet) fn pending_incarnations(&self) -> Vec<u64> {
+        self.pending.keys().copied().collect()
+    }
+
+    /// Gives each journal without a session to the session that was opened for its incarnation. The other ones are
+    /// removed: their run has moved their usage to a later journal, or it has been reported.
+    pub(in crate::wallet) fn assign_pending(&mut self, unfinished: &[UnfinishedSession]) {
+        for (incarnation, mut journal) in std::mem::take(&mut self.pending) {
+            let opened = unfinished.iter().find(|unfinished| unfinished.incarnation == incarnation);
+            match opened.map(|opened| opened.session) {
+                Some(session) if !self.sessions.contains_key(&session) => {
+                    journal.replayed.assign_session(session);
+                    self.sessions.insert(session, journal);
+                }
+                Some(_) | None => journal.paths.iter().for_each(|path| remove_or_warn(path)),
             }
         }
     }
