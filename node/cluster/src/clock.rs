@@ -5,12 +5,17 @@
 //! *offset* is a Unix time minus the boot clock, so it stays constant while no clock is set.
 
 use std::sync::Mutex;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 use tollgate_ratelimit::clock_check::{Reading, TOLERANCE_MS};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 
+use crate::state::State;
 use crate::sync::lock;
+
+/// Cluster time that is ahead runs 5 % slowly, so it makes up for this lead within twenty minutes.
+const MAX_HARMLESS_LEAD: Duration = Duration::from_mins(1);
 
 /// Linux stops its monotonic clock during suspend, so leases use the boot-time clock.
 #[cfg(not(target_os = "macos"))]
@@ -31,6 +36,7 @@ static CLOCK: Mutex<ClusterClock> = Mutex::new(ClusterClock {
     filter: JumpFilter { offset_ms: None, pending_jump: None },
     peer_offset_ms: None,
     is_verified: false,
+    responses: 0,
 });
 
 /// The source of this process's cluster time.
@@ -40,12 +46,39 @@ struct ClusterClock {
     peer_offset_ms: Option<i64>,
     /// Whether a comparison with the peers' clocks has confirmed the cluster time.
     is_verified: bool,
+    /// The number of peers that took part in the last comparison.
+    responses: usize,
 }
 
 /// Cluster time in Unix milliseconds: the wall clock without temporary jumps, or the peers' time if they disagree with
 /// it. The leader uses it to timestamp log entries. If it goes backwards, the quota state uses the previous timestamp.
 pub fn stamp() -> Timestamp {
     reading().cluster
+}
+
+/// The same as [`stamp`], for certificates and tokens.
+pub(crate) fn system_time() -> SystemTime {
+    to_system_time(stamp())
+}
+
+pub(crate) fn to_system_time(at: Timestamp) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(at.0)
+}
+
+/// Whether other nodes have confirmed [`stamp`]. A node that is alone has only its own clock.
+pub fn is_confirmed_by_peers() -> bool {
+    let clock = lock(&CLOCK);
+    clock.is_verified && clock.responses > 0
+}
+
+/// How far the time of the replicated state is ahead of [`stamp`].
+pub(crate) fn lead(state: &State) -> Duration {
+    Duration::from_millis(state.quota().now().since(stamp()))
+}
+
+/// Whether the time of the replicated state is too far ahead to wait until the lead disappears by itself.
+pub(crate) fn is_far_ahead(state: &State) -> bool {
+    lead(state) > MAX_HARMLESS_LEAD
 }
 
 /// The amount that is added to the wall clock because it disagrees with the peers' clocks, or 0.
@@ -56,7 +89,7 @@ pub fn correction_ms() -> i64 {
 
 /// Reads this node's wall clock and cluster time.
 pub(crate) fn reading() -> Reading {
-    let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let wall_ms = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
     let uptime_ms = i64::try_from(now().0).unwrap_or(i64::MAX);
     let mut clock = lock(&CLOCK);
@@ -76,12 +109,13 @@ pub(crate) fn is_in_doubt() -> bool {
     !is_verified || wall.0.abs_diff(cluster.0) > TOLERANCE_MS || lock(&CLOCK).peer_offset_ms.is_some()
 }
 
-/// Uses the result of a comparison with the peers' clocks, made at the boot-clock time `at`. The result's `cluster` is
-/// the time to use, and equals `wall` if the wall clock needs no correction.
-pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTime) {
+/// Uses the result of a comparison with the clocks of `responses` peers, made at the boot-clock time `at`. The result's
+/// `cluster` is the time to use, and equals `wall` if the wall clock needs no correction.
+pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTime, responses: usize) {
     let offset_ms = cluster.0.cast_signed() - at.0.cast_signed();
     let mut clock = lock(&CLOCK);
     clock.is_verified = is_verified;
+    clock.responses = responses;
     // The comparison either replaces the wall clock with the peers' time, or ends an earlier replacement.
     if cluster != wall {
         clock.peer_offset_ms = Some(offset_ms);

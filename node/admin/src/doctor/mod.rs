@@ -33,7 +33,8 @@ struct Finding {
 pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Report> {
     let member = &admin.gateway.member;
     let config = admin.gateway.config.latest();
-    let others = peers::others(member);
+    let mut others = peers::others(member);
+    others.retain(|peer| !member.node.is_stopped_learner(peer.id));
     let responses =
         join_all(others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor)))
             .await;
@@ -49,12 +50,13 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
                     silent.push(peer.id);
                 }
                 let problem = format!("the node {} could not be checked: {error}", peer.member.name);
-                let action = "Start or upgrade it. If it is permanently lost, run `tollgate node remove`.";
+                let action = "Start or upgrade it. If it is permanently lost, run `tollgate node remove`, or wait for --remove-after.";
                 findings.push(Finding::new(Check::Nodes, problem, action));
             }
         }
     }
     findings.extend(nodes::quorum(member, &silent));
+    findings.extend(nodes::clock(member));
     findings.extend(configuration::findings(&config));
     findings.sort_by_key(|finding| finding.check);
 

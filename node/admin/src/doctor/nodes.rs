@@ -1,7 +1,8 @@
-//! The checks of `tollgate doctor` that look at a node's flags, and at where the voters are.
+//! The checks of `tollgate doctor` that look at a node's flags, at where the voters are, and at the clock.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde_json::json;
 use tollgate_admin_types::doctor::Check;
@@ -9,6 +10,7 @@ use tollgate_cluster::member::Member;
 use tollgate_config::expiry;
 use tollgate_crds::Protocol;
 use tollgate_pipeline::state::gateway::Gateway;
+use tollgate_runtime::clock::format_duration;
 
 use super::Finding;
 use crate::port::AdminPort;
@@ -106,6 +108,25 @@ pub(super) fn quorum(member: &Member, silent: &[u64]) -> Option<Finding> {
         return Some(Finding::new(Check::Voters, problem, "Start them, or restore the connection to them."));
     }
     check_voters(&zones)
+}
+
+/// Checks that cluster time and this node's clock are right.
+pub(super) fn clock(member: &Member) -> Option<Finding> {
+    if member.node.needs_time_repair() {
+        let ahead = format_duration(Duration::from_secs(member.node.time_ahead().as_secs()));
+        let problem =
+            format!("cluster time is {ahead} ahead of the clock, so budgets use windows of the future");
+        let action = "If the clock is right now, run `tollgate node repair-time`.";
+        return Some(Finding::new(Check::Clock, problem, action));
+    }
+    let correction_ms = tollgate_cluster::clock::correction_ms();
+    if correction_ms == 0 {
+        return None;
+    }
+    let error = format_duration(Duration::from_secs(correction_ms.unsigned_abs() / 1_000));
+    let problem =
+        format!("the clock of the node {} differs from the others by {error}", member.node.member().name);
+    Some(Finding::new(Check::Clock, problem, "Synchronize it, for example with NTP."))
 }
 
 /// Checks the number of voters and their spread. `zones` has the region and zone of each voter.

@@ -17,6 +17,7 @@ pub enum Check {
     Nodes,
     Voters,
     Zones,
+    Clock,
     Configuration,
     Budgets,
     Prices,
@@ -46,7 +47,7 @@ pub struct Finding {
 
 impl Check {
     /// The whole checklist, in the order in which it is reported.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::OpenRoutes,
         Self::ClientTls,
         Self::AdminAuth,
@@ -55,6 +56,7 @@ impl Check {
         Self::Nodes,
         Self::Voters,
         Self::Zones,
+        Self::Clock,
         Self::Configuration,
         Self::Budgets,
         Self::Prices,

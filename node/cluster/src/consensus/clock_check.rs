@@ -126,7 +126,7 @@ fn decide(responses: &[PeerReading], asked: usize) {
         Reading { wall: reading.wall.plus(age_ms), cluster: reading.cluster.plus(age_ms), ..*reading }
     });
     let current: Vec<Reading> = current.collect();
-    clock::adopt(compare(own, &current, asked), now);
+    clock::adopt(compare(own, &current, asked), now, responses.len());
 
     match clock::correction_ms() {
         0 if was_corrected => tracing::info!("this node's clock agrees with its peers' clocks again"),

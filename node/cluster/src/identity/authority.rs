@@ -21,8 +21,6 @@ pub const LEAF_LIFETIME: Duration = Duration::from_hours(365 * DAY_HOURS);
 /// A node certificate is renewed after three fifths of its lifetime, which leaves over four months to notice a problem.
 pub const RENEW_AFTER: Duration = Duration::from_hours(219 * DAY_HOURS);
 const AUTHORITY_LIFETIME: Duration = Duration::from_hours(20 * 365 * DAY_HOURS);
-/// Certificates are backdated, because the verifier's clock may be behind.
-const BACKDATE_BY: Duration = Duration::from_hours(DAY_HOURS);
 
 /// The CA certificate and its private key (ECDSA P-256).
 pub struct Authority {
@@ -154,7 +152,8 @@ fn serial_number() -> SerialNumber {
 fn set_validity(parameters: &mut CertificateParams, now: SystemTime, lifetime: Duration) {
     let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    parameters.not_before = epoch + since_epoch.saturating_sub(BACKDATE_BY);
+    // The issuer's clock may be ahead and the verifier's behind, by any amount. Nothing is gained by a later start.
+    parameters.not_before = epoch;
     parameters.not_after = epoch + since_epoch + lifetime;
 }
 

@@ -7,13 +7,13 @@
 
 use std::fmt;
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rcgen::KeyPair;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 
-use super::authority::{Authority, RENEW_AFTER, new_key};
+use super::authority::{Authority, LEAF_LIFETIME, RENEW_AFTER, new_key};
 use super::directory::{Directory, DirectoryError};
 use super::joining::{Admitted, JoinGrant};
 use super::record::FileFormat;
@@ -26,6 +26,8 @@ use crate::state::cluster::{self, Secrets};
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
 /// The name of the file with the join token.
 const TOKEN: &str = "join-token";
+/// A certificate that was issued later than this from now has a wrong date.
+const MAX_CLOCK_SKEW: Duration = Duration::from_hours(12);
 
 /// The result of opening a data directory.
 #[derive(Debug)]
@@ -205,9 +207,18 @@ impl NodeIdentity {
         Leaf { chain, key: PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(self.stored.key.clone())) }
     }
 
-    /// Whether it is time to call [`renew`](Self::renew).
+    /// Whether it is time to call [`renew`](Self::renew). That is also so if a wrong clock has dated the certificate in
+    /// the future, because older releases made it valid only from that date on.
     pub fn renewal_is_due(&self, now: SystemTime) -> bool {
-        unix_seconds(now).saturating_sub(self.stored.issued_s) >= RENEW_AFTER.as_secs()
+        let now_s = unix_seconds(now);
+        let is_old = now_s.saturating_sub(self.stored.issued_s) >= RENEW_AFTER.as_secs();
+        let is_from_the_future = self.stored.issued_s.saturating_sub(now_s) > MAX_CLOCK_SKEW.as_secs();
+        is_old || is_from_the_future
+    }
+
+    /// When this node's certificate expires, unless it is renewed.
+    pub fn certificate_expires_at(&self) -> SystemTime {
+        UNIX_EPOCH + Duration::from_secs(self.stored.issued_s) + LEAF_LIFETIME
     }
 
     /// Generates a new key and issues a certificate that is valid for another year.

@@ -128,6 +128,7 @@ fn a_certificate_is_renewed_before_two_thirds_of_its_life() {
     let day = Duration::from_hours(24);
     assert!(!identity.renewal_is_due(now()));
     assert!(!identity.renewal_is_due(now() + 200 * day));
+    assert!(identity.renewal_is_due(now() - 40 * day), "a wrong clock has dated it");
     assert!(identity.renewal_is_due(now() + 243 * day), "two thirds of a year have passed");
 
     let encrypted_key = identity.encrypted_authority_key().unwrap().to_vec();

@@ -13,11 +13,11 @@ use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{NodeFacts, NodeState, RegionCommand, Rules};
 
 use super::Setup;
-use crate::clock::stamp;
+use crate::clock::{self, stamp};
 use crate::gossip::view::{Peer, ServingState, View};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
-use crate::state::quota::RULES_FORMAT;
+use crate::state::quota::{REWIND_FORMAT, RULES_FORMAT};
 use crate::state::{Proposal, State};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -85,6 +85,8 @@ fn plan(state: &State, view: &View) -> Vec<RegionCommand> {
         return Vec::new();
     }
 
+    // A group's own clock would disagree with the cluster's windows, and time cannot be set back while a group exists.
+    let is_time_ahead = state.has_format(REWIND_FORMAT) && clock::is_far_ahead(state);
     // A node that gossip does not see is `Away`: it cannot vote now, but may return.
     let nodes = state.nodes().all().map(|(id, node)| {
         let peer = view.get(&id);
@@ -92,7 +94,7 @@ fn plan(state: &State, view: &View) -> Vec<RegionCommand> {
             id: NodeId(id),
             region: &node.member.region,
             state: peer.map_or(NodeState::Away, voting_state),
-            wants_no_group: peer.is_some_and(|peer| peer.info.wants_no_group),
+            wants_no_group: is_time_ahead || peer.is_some_and(|peer| peer.info.wants_no_group),
         }
     });
     state.quota().plan_groups(&nodes.collect::<Vec<_>>())

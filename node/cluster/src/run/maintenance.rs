@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, Raft};
@@ -16,6 +16,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::join_hooks::open_authority;
+use crate::clock;
 use crate::consensus::Changes;
 use crate::gossip::view::View;
 use crate::identity::node_identity::NodeIdentity;
@@ -31,8 +32,8 @@ use crate::transport::{Credentials, Keys, Peers};
 
 /// Time between two runs of the membership controller.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
-/// Time between two checks whether the certificate must be renewed.
-const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_hours(1);
+/// Time between two checks whether the certificate must be renewed. A clock that is set right can make it due at once.
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The membership controller.
 #[derive(Clone)]
@@ -202,7 +203,8 @@ pub(super) async fn renew_certificate(identity: Arc<Mutex<NodeIdentity>>, replic
     let mut ticker = interval(RENEWAL_CHECK_INTERVAL);
     loop {
         ticker.tick().await;
-        let now = SystemTime::now();
+        // A late date only makes a certificate last longer, but an early one could make it expire at once.
+        let now = clock::to_system_time(clock::stamp().max(replica.with_state(|state| state.quota().now())));
         if !lock(&identity).renewal_is_due(now) {
             continue;
         }

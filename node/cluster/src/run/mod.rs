@@ -23,6 +23,7 @@ mod recovery;
 mod refusals;
 mod settings;
 mod start;
+mod time_repair;
 mod wallets;
 
 use std::io;

@@ -267,7 +267,8 @@ impl Wallets {
             let is_distributed = !state.quota().groups().is_empty() || has_other_region();
             // `rules()` is `Some` from data format 4 on, which also introduced shares.
             let supports_shares = state.quota().rules().is_some();
-            (supports_shares && is_distributed, state.nodes().all().count())
+            // The windows of shares follow this node's clock, which must agree with cluster time.
+            (supports_shares && is_distributed && !clock::is_far_ahead(state), state.nodes().all().count())
         });
         for wallet in self.all() {
             // Shares need the cluster's time. Passing `None` instead turns them off.

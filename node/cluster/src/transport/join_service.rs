@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,7 @@ use super::incoming::PeerInfo;
 use super::method::{JOIN_PATH, MAX_JOIN_BYTES};
 use super::refusal::Refusal;
 use super::tls::Keys;
+use crate::clock;
 use crate::identity::JoinGrant;
 use crate::identity::authority::Authority;
 use crate::identity::secret::ClusterSecret;
@@ -130,10 +131,10 @@ impl JoinService {
         let cluster = self.keys.current().name.cluster;
         let hooks = self.hooks.as_ref().ok_or_else(|| Refusal::failed("this node does not accept joins"))?;
         let JoinCredentials { token, authority, secret } = (hooks.credentials)()?;
-        token.verify(&join_secret, cluster, SystemTime::now()).map_err(Refusal::TokenRejected)?;
+        token.verify(&join_secret, cluster, clock::system_time()).map_err(Refusal::TokenRejected)?;
         let node = (hooks.register)(Applicant { request, member }).await?;
         let certificate =
-            authority.issue(node, &public_key, SystemTime::now()).map_err(Refusal::malformed)?.to_vec();
+            authority.issue(node, &public_key, clock::system_time()).map_err(Refusal::malformed)?.to_vec();
         Ok(JoinGrant { node, certificate, authority: authority.certificate().to_vec(), secret })
     }
 }
