@@ -1,7 +1,7 @@
 //! Sets cluster time back at an operator's request, after a wrong clock has moved it ahead. Since data format 9.
 //!
 //! No budget gains by this. A window that becomes current again gets back the spend that it had, and is also charged
-//! all that was spent in the windows that now lie in the future. Leases on those future windows are forfeited, because
+//! the spend of the open windows that now lie in the future. Leases on those future windows are forfeited, because
 //! their holders would otherwise go on spending them.
 
 use std::collections::{BTreeMap, BTreeSet};

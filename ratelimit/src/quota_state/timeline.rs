@@ -82,8 +82,8 @@ impl Timeline {
         let Some(jump) = self.jump else { return };
         let window = totals.window;
         let was_skipped = window.contains(jump.from) && window.end <= jump.to;
-        // A short window is over before an operator could rewind.
-        if !was_skipped || window.end.since(jump.from) < MIN_JUMP_MS {
+        // A window of a second or a minute is over before an operator could rewind.
+        if !was_skipped || window.end.since(window.start) < MIN_JUMP_MS {
             return;
         }
         let keep_until = window.end.plus(jump.to.since(jump.from));

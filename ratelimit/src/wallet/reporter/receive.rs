@@ -20,7 +20,7 @@ use crate::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, NotificationReason, Verdict,
 };
 use crate::quota_state::rows::{Row, RowKey};
-use crate::time::NodeTime;
+use crate::time::{NodeTime, Timestamp};
 use crate::unit::Amount;
 use crate::window::Refill;
 
@@ -71,8 +71,11 @@ impl Reporter {
             self.requeue_rows(flight.batch.rows.clone());
         }
 
-        // After a long enough gap between batches, the leader has given up on this node ("fenced" it).
-        let was_fenced = self.applied_at.is_some_and(|before| response.at.since(before) > FENCED_AFTER_MS);
+        // After a long enough gap between batches, the leader has given up on this node ("fenced" it). If an operator
+        // has set cluster time back, the length of the gap is unknown.
+        let is_long_gap =
+            |before: Timestamp| response.at < before || response.at.since(before) > FENCED_AFTER_MS;
+        let was_fenced = self.applied_at.is_some_and(is_long_gap);
         self.applied_at = Some(response.at);
         if was_fenced {
             self.retire_rolling_leases();
