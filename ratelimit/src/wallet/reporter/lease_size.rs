@@ -17,6 +17,8 @@ use crate::wallet::demand::Sizing;
 
 /// Without a measured rate, a node asks for at most this many requests in advance.
 const REQUESTS_IN_ADVANCE: u64 = 100;
+/// Until the cost of a request is known, a lease of a slow bucket has room for this many more reservations.
+const FIRST_RESERVATIONS: u64 = 4;
 /// What a node takes as a precaution is at most the limit divided by this, so that other nodes rarely have to recall
 /// it.
 const PRECAUTION_DIVISOR: u64 = 20;
@@ -97,9 +99,12 @@ impl LocalBucketState {
         let handle = &self.current().handle;
         let reservation = handle.balance.typical();
         let last_cost = handle.usage.last_cost();
-        // Until a request has settled, its reservation is the only estimate of its cost.
-        let cost = if last_cost > 0 { last_cost } else { reservation };
-        let in_advance = cost.saturating_mul(REQUESTS_IN_ADVANCE).max(reservation);
+        let in_advance = if last_cost > 0 {
+            last_cost.saturating_mul(REQUESTS_IN_ADVANCE).max(reservation)
+        } else {
+            // No request has settled yet. All that is known of its cost is that it is at least 1.
+            reservation.saturating_mul(FIRST_RESERVATIONS).max(REQUESTS_IN_ADVANCE)
+        };
         in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }
 
