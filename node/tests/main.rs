@@ -54,6 +54,7 @@ mod ledger;
 mod listeners;
 mod litellm;
 mod llama;
+mod machines;
 mod manual;
 mod many_keys;
 mod matrix;

@@ -221,7 +221,9 @@ fn bucket_status(gateway: &Gateway, configured: &CompiledBudget, key: &str) -> O
         let budget = Arc::new(budget.clone());
         let spent = budget_status.spent;
         let allowed = budget_status.limit;
-        Some(BucketUsage { budget, bucket: (window.end, name), window, spent, allowed })
+        let view = quota_state.bucket_at(&name, window.start, now);
+        let forfeited = view.map_or(0, |view| BucketUsage::from_view(&budget, &view).forfeited);
+        Some(BucketUsage { budget, bucket: (window.end, name), window, spent, forfeited, allowed })
     })
 }
 

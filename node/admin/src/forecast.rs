@@ -82,6 +82,7 @@ fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec
                 bucket: (window.end, name),
                 window,
                 spent: 0,
+                forfeited: 0,
                 allowed,
             });
         }
@@ -91,7 +92,7 @@ fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec
 
 /// Describes a bucket with its sampled spending history (`burn`), and the spend that this predicts.
 pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> BucketForecast {
-    let BucketUsage { budget, bucket: (_, bucket), window, spent, allowed } = status;
+    let BucketUsage { budget, bucket: (_, bucket), window, spent, forfeited, allowed } = status;
     let burn = status.burn(cluster);
     let forecast = status.forecast(cluster, &burn);
     let refill = match &budget.window {
@@ -114,6 +115,7 @@ pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> Bucket
         until_ms: (window.end < Span::ALWAYS.end).then_some(window.end.0),
         allowed: *allowed,
         spent: *spent,
+        forfeited: *forfeited,
         left: allowed.saturating_sub(*spent),
         points: burn.points().iter().map(|(at, spent)| [at.0, *spent]).collect(),
         forecast: forecast.map(|one| one.spent),

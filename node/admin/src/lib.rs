@@ -28,6 +28,7 @@ mod kubernetes;
 mod limits;
 mod listing;
 mod local_revocations;
+mod machine_metrics;
 mod me;
 mod missing_regions;
 pub mod models;

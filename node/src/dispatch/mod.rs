@@ -5,6 +5,7 @@ mod cors;
 mod health;
 mod listener;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use http::{HeaderValue, Method, Request, Version};
@@ -54,22 +55,29 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     // An adapter is set for the paths of cloud SDKs. It converts responses and errors to their format.
     let adapter = if let Ok(Target::Model(model)) = &target { model.adapter.clone() } else { None };
     // All futures but that of a model call are boxed, so that they do not add to the size of this one.
-    let result = match target {
-        Ok(Target::Model(target)) => model::serve(ingress, incoming, &target, &mut context).await,
-        Ok(Target::Http) => Box::pin(http_route::serve(ingress, incoming, &mut context)).await,
-        Ok(Target::Mcp) => Box::pin(tollgate_mcp::serve(node, ingress, incoming, &mut context)).await,
-        Ok(Target::Models { query, .. }) => {
-            Box::pin(models::serve(ingress, incoming, dialect, query, &mut context)).await
+    let served = async {
+        match target {
+            Ok(Target::Model(target)) => model::serve(ingress, incoming, &target, &mut context).await,
+            Ok(Target::Http) => Box::pin(http_route::serve(ingress, incoming, &mut context)).await,
+            Ok(Target::Mcp) => Box::pin(tollgate_mcp::serve(node, ingress, incoming, &mut context)).await,
+            Ok(Target::Models { query, .. }) => {
+                Box::pin(models::serve(ingress, incoming, dialect, query, &mut context)).await
+            }
+            Ok(Target::KeyInfo) => Box::pin(key_info::serve(ingress, incoming, &mut context)).await,
+            Ok(Target::Object(route)) => {
+                Box::pin(endpoint::serve(ingress, incoming, *route, &mut context)).await
+            }
+            Ok(Target::WebSocket(api)) => {
+                Box::pin(websocket::handle(ingress, incoming, api, &mut context)).await
+            }
+            Ok(Target::McpMetadata(document)) => {
+                Ok(Box::pin(document.serve(gateway, incoming.request.method())).await)
+            }
+            Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
+            Err(refusal) => Err(Box::pin(attributed(ingress, incoming, refusal, &mut context)).await),
         }
-        Ok(Target::KeyInfo) => Box::pin(key_info::serve(ingress, incoming, &mut context)).await,
-        Ok(Target::Object(route)) => Box::pin(endpoint::serve(ingress, incoming, *route, &mut context)).await,
-        Ok(Target::WebSocket(api)) => Box::pin(websocket::handle(ingress, incoming, api, &mut context)).await,
-        Ok(Target::McpMetadata(document)) => {
-            Ok(Box::pin(document.serve(gateway, incoming.request.method())).await)
-        }
-        Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
-        Err(refusal) => Err(Box::pin(attributed(ingress, incoming, refusal, &mut context)).await),
     };
+    let result = gateway.drain.timed_out.unless_set(pin!(served)).await.unwrap_or(Err(Refusal::Draining));
 
     // `mcp_errors` is the format for refusals at an MCP endpoint, and is set only there.
     let is_mcp = mcp_errors.is_some();

@@ -168,6 +168,9 @@ pub(crate) struct Run {
     pub(crate) history: HistoryArgs,
 
     #[command(flatten)]
+    pub(crate) backups: super::backup::ScheduledBackupArgs,
+
+    #[command(flatten)]
     pub(super) logs: requests::LogArgs,
 }
 

@@ -20,7 +20,7 @@ pub(super) const COMMANDS: [(&str, &[&str]); 7] = [
 
 /// Each topic with the prefixes of its options. The longest prefix decides.
 #[rustfmt::skip]
-const RUN_OPTIONS: [(&str, &[&str]); 9] = [
+const RUN_OPTIONS: [(&str, &[&str]); 10] = [
     ("Configuration",     &["file", "mcp-config", "data"]),
     ("Client port",       &["listen", "gateway-ports", "trusted-proxy", "path-prefix", "client-url"]),
     ("Admin port",        &["admin"]),
@@ -31,6 +31,7 @@ const RUN_OPTIONS: [(&str, &[&str]); 9] = [
     ("Limits",            &["max-", "body-memory", "client-timeout", "admission-wait", "drain-timeout"]),
     ("Logs and metrics",  &["access-log", "metric-", "request-log", "content-"]),
     ("Ledger and alerts", &["ledger-", "budget-webhook", "spend-alert"]),
+    ("Backups",           &["backup-"]),
 ];
 
 /// The command-line interface.

@@ -4,6 +4,8 @@
 //! settings ─▶ telemetry ─▶ cluster member ─▶ configuration ─▶ gateway ─▶ admin (its own thread) ─▶ listeners ─▶ SIGTERM ─▶ drain
 //! ```
 
+mod backups;
+mod drain;
 mod node;
 mod peer_queries;
 mod ports;

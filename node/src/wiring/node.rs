@@ -21,15 +21,14 @@ use tollgate_runtime::workers::Workers;
 use tollgate_telemetry::Telemetry;
 use tollgate_upstream::Upstreams;
 
+use super::backups::start_backups;
+use super::drain::end_requests;
 use super::peer_queries::peer_handler;
 use super::ports::{BoundListeners, client_port, exposure, serve_admin, serve_clients};
 use super::sources::{require_usable_config, start_sources};
 use super::telemetry::{metrics, telemetry};
 use crate::listen::ListenerContext;
 use crate::settings::Run;
-
-/// Time between two checks for in-flight requests while draining.
-const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A running node.
 pub(super) struct Node {
@@ -90,6 +89,7 @@ impl Node {
 
         let history = History::start(settings.history_setup()?, &member, config.clone());
         let history = Arc::new(history.map_err(|error| error.to_string())?);
+        let backups = start_backups(settings, &history)?;
         let telemetry = telemetry(settings, metrics, attributes, &history)?;
         let limits = limits(settings)?;
         let mcp = McpState::new(&member, settings.files());
@@ -126,6 +126,8 @@ impl Node {
             port: admin_port,
             exposure,
             join_secret,
+            backups,
+            data: settings.data()?,
             differences,
             client_port: client_port(settings, &listener, &workers)?,
             limits: admin::ConcurrencyLimits::default(),
@@ -146,29 +148,13 @@ impl Node {
 
     /// Stops accepting requests and waits up to `limit` for those in flight. Aborted requests are still settled.
     pub(super) async fn drain(self, limit: Duration) {
-        tracing::info!(
-            limit_s = limit.as_secs(),
-            "draining: finishing in-flight requests and accepting no new ones"
-        );
-        let _receivers_may_be_gone = self.drain.send(true);
-        self.gateway.mcp.start_drain();
-        let finished = async {
-            self.tasks.wait_for_all().await;
-            // A request can outlive its connection, for example to read the usage of an abandoned response. Each
-            // request in flight holds one of the `slots`.
-            while self.gateway.slots.used() > 0 || self.gateway.mcp.pool.serves_peers() {
-                tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
-            }
-        };
-        if tokio::time::timeout(limit, finished).await.is_err() {
-            tracing::warn!("drain timeout expired; aborting the remaining requests");
-        }
-        self.gateway.mcp.pool.shut_down().await;
+        end_requests(&self.gateway, &self.drain, self.tasks, limit).await;
         self.workers.stop();
         self.telemetry.flush();
-        if let Err(error) = self.gateway.history.content.write(tollgate_runtime::clock::unix_ms()) {
+        if let Err(error) = self.gateway.history.content.write(tollgate_logs::clock::now_ms()) {
             tracing::warn!("content log: {error}");
         }
+        self.gateway.history.finish().await;
     }
 }
 

@@ -34,6 +34,8 @@ pub struct BucketForecast {
     pub until_ms: Option<u64>,
     pub allowed: u64,
     pub spent: u64,
+    /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
+    pub forfeited: u64,
     pub left: u64,
     /// Pairs of a time in milliseconds and the amount spent by then.
     pub points: Vec<[u64; 2]>,

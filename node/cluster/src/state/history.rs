@@ -14,6 +14,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
 
 use super::archive::{Archive, Digest, Replacement, Segment, Step};
+use super::erasures::{self, Erasure, Erasures};
 use super::refused::Refused;
 use super::retention::{self, Retention};
 use super::warnings::{BucketWindow, Level, Warning, Warnings};
@@ -39,6 +40,7 @@ const RETENTION: u8 = 112;
 const EXPIRED: u8 = 113;
 const REPLACING: u8 = 114;
 const REPLACED: u8 = 115;
+const ERASURES: u8 = 119;
 /// The rows of the closing segment are written like the quota state's own rows, which use sections 20 to 23. This
 /// offset is added to tell them apart, so they use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
@@ -68,6 +70,8 @@ pub enum Record {
     /// Buckets that count as exhausted because too little is left for an ordinary request. Each comes with the
     /// percentage that it has spent, rounded up. Since format 7.
     Exhausted(Vec<Level>),
+    /// A person was pseudonymized. Nodes that have missed it change their logs. Since format 9.
+    Erasure(Erasure),
 }
 
 /// An audit log entry for an operator's change.
@@ -94,6 +98,8 @@ pub struct History {
     pub audit: VecDeque<Arc<AuditEntry>>,
     /// Budget warnings.
     pub warnings: Warnings,
+    /// The people who were pseudonymized.
+    pub erasures: Erasures,
 }
 
 impl Record {
@@ -108,7 +114,12 @@ impl Record {
             {
                 Err(Refused::invalid("format", &format!("data format {REPLACEMENT_FORMAT} or newer"), format))
             }
+            Self::Erasure(_) if format < erasures::SINCE_FORMAT => {
+                let expected = format!("data format {} or newer", erasures::SINCE_FORMAT);
+                Err(Refused::invalid("format", &expected, format))
+            }
             Self::Segment(..)
+            | Self::Erasure(_)
             | Self::Audit(_)
             | Self::Samples(_)
             | Self::Levels(_)
@@ -149,6 +160,7 @@ impl History {
             Record::OfferReplacements(offered) => self.archive.offer_replacements(offered),
             Record::Replace(digests) => self.archive.replace(digests),
             Record::Exhausted(levels) => self.warnings.record_exhausted(index, quota_state.now(), levels),
+            Record::Erasure(erasure) => self.erasures.push(erasure),
             Record::Expire => {
                 if let Some(retention) = self.archive.retention.advanced(quota_state.now()) {
                     self.archive.expire(retention);
@@ -170,6 +182,7 @@ impl History {
             archive: Archive { segments, closing, expired, retention, replacing, replaced },
             audit,
             warnings,
+            erasures,
         } = self;
         let Warnings { spending, pending, crossed } = warnings;
         segments.iter().try_for_each(|segment| out.item(SEGMENTS, segment))?;
@@ -183,6 +196,7 @@ impl History {
         expired.iter().try_for_each(|digest| out.item(EXPIRED, digest))?;
         replacing.iter().try_for_each(|replacement| out.item(REPLACING, replacement))?;
         replaced.iter().try_for_each(|replacement| out.item(REPLACED, replacement))?;
+        erasures.numbered.iter().try_for_each(|erasure| out.item(ERASURES, erasure))?;
         audit.iter().try_for_each(|change| out.item(AUDIT, change))?;
         spending.iter().try_for_each(|bucket| out.item(SPENDING, &bucket))?;
         crossed.iter().try_for_each(|level| out.item(CROSSED, &level))?;
@@ -202,6 +216,7 @@ impl History {
             EXPIRED => Arc::make_mut(expired).extend(chunk.items::<Digest>()?),
             REPLACING => replacing.extend(chunk.items::<Replacement>()?),
             REPLACED => Arc::make_mut(replaced).extend(chunk.items::<Replacement>()?),
+            ERASURES => self.erasures.numbered.extend(chunk.items::<(u64, Arc<Erasure>)>()?),
             AUDIT => self.audit.extend(chunk.items::<Arc<AuditEntry>>()?),
             SPENDING => self.warnings.spending.extend(chunk.items()?),
             CROSSED => self.warnings.crossed.extend(chunk.items()?),

@@ -18,6 +18,7 @@ pub mod archive;
 mod backup;
 pub mod ciphertext;
 pub mod cluster;
+pub mod erasures;
 pub mod history;
 pub mod nodes;
 pub mod presence;
