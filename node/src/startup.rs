@@ -59,6 +59,9 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
         }
     }
 
+    // Nothing outside this node says that it may found a cluster. It may be a member that has lost its disk.
+    let founds_unasked = !NodeIdentity::exists_in(&data) && join.is_empty() && secret.is_none();
+
     let settings = Settings {
         data: data.clone(),
         listener: bind_cluster_port(run)?,
@@ -83,6 +86,9 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
             .await
             .map_err(|error| error.to_string())?;
         tracing::info!("cluster on {}, as node {}", node.member().address, node.id());
+        if founds_unasked {
+            node.probation().begin().map_err(|error| format!("{}: {error}", data.display()))?;
+        }
         if let Some(rules) = run.partition_timeout {
             node.set_region_rules(rules);
         }

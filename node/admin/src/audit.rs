@@ -45,17 +45,34 @@ pub(super) fn operator(principal: &Principal, headers: &HeaderMap, client: IpAdd
 /// Records an operation in the audit log. The last segment of `path` is the action and the rest is the resource, as in
 /// `/v1/nodes/7/promote`. A path with one segment after `/v1/` is not recorded.
 pub(super) fn record_operation(admin: &Admin, path: &str, by: String) {
-    let history = &admin.gateway.history;
     let Some((resource, action)) = path.trim_start_matches("/v1/").rsplit_once('/') else { return };
-    let detail = format!("on node {}", history.cluster.node().member().name);
-    let action = action.to_owned();
-    let resource = resource.to_owned();
-    let change = AuditEntry { at: clock::stamp(), by, action, resource, detail };
+    let detail = format!("on node {}", admin.gateway.member.node.member().name);
+    record(admin, Operation { by, action, resource, detail });
+}
+
+/// Something that an operator has done.
+pub(super) struct Operation<'a> {
+    pub(super) by: String,
+    pub(super) action: &'a str,
+    pub(super) resource: &'a str,
+    pub(super) detail: String,
+}
+
+/// Records an operation in the audit log.
+pub(super) fn record(admin: &Admin, Operation { by, action, resource, detail }: Operation<'_>) {
+    let history = &admin.gateway.history;
+    let entry = AuditEntry {
+        at: clock::stamp(),
+        by,
+        action: action.to_owned(),
+        resource: resource.to_owned(),
+        detail,
+    };
     // Only a cluster with an old data format is not detailed, and that format has no audit log.
     if history.is_detailed()
-        && let Err(error) = history.cluster.record(Record::Audit(change))
+        && let Err(error) = history.cluster.record(Record::Audit(entry.truncated()))
     {
-        tracing::warn!("{path} succeeded, but the audit log write failed: {error}");
+        tracing::warn!("{action} of {resource} succeeded, but the audit log write failed: {error}");
     }
 }
 

@@ -42,6 +42,7 @@ mod pseudonymize;
 mod reconciliation;
 pub mod refusals;
 mod regions;
+mod repairs;
 mod reply;
 mod requests;
 mod resources;

@@ -50,6 +50,7 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
                 stays_learner: peer.map(|peer| peer.info.stays_learner),
                 // Whether gossip sees the node. The fields that come from `peer` are unknown otherwise.
                 seen: peer.is_some(),
+                stopped: state.nodes().is_stopped(id),
                 duty: peer.map(|peer| peer.status.serving_state.name().to_owned()),
                 admin: peer.map(|peer| peer.info.admin.clone()),
                 version: peer.map(|peer| peer.info.version.clone()),

@@ -271,6 +271,7 @@ pub(super) async fn change(
 
         match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
             Ok(revision) => {
+                admin.gateway.member.node.probation().end();
                 // The change is stored, so it is reported as successful even if this wait times out.
                 wait_until_active(admin, revision).await;
                 return Ok(change_result(revision, &edits, notes, options));

@@ -30,7 +30,8 @@ use super::route::{Kind, Route};
 use super::{
     adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, guardrails,
     incidents, keys, kubernetes, listing, me, models, nodes, offboard, openapi, pseudonymize, reconciliation,
-    refusals, regions, requests, resources, retention, secrets, segments, sign_in, spending, status, tokens,
+    refusals, regions, repairs, requests, resources, retention, secrets, segments, sign_in, spending, status,
+    tokens,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -181,6 +182,10 @@ fn cluster() -> Vec<Route> {
             .query(regions::RELEASE_PARAMETERS).audited(),
         Route::new(Method::POST, regions::RECOVER_PATH, Admins, regions::recover, "Preview or perform recovery from the loss of a majority.")
             .query(regions::RECOVER_PARAMETERS).audited(),
+        Route::new(Method::POST, "/v1/cluster/confirm", Admins, repairs::confirm, "Let a newly founded cluster serve, although another cluster calls it.")
+            .audited(),
+        Route::new(Method::POST, "/v1/cluster/repair-time", Admins, repairs::repair_time, "Preview or perform setting back cluster time that has run ahead.")
+            .query(repairs::REPAIR_TIME_PARAMETERS),
         Route::new(Method::POST, "/v1/cluster/join-token", Admins, secrets::join_token, "Rotate the join token.")
             .query(secrets::JOIN_TOKEN_PARAMETERS).audited(),
         Route::new(Method::POST, "/v1/cluster/gossip-key", Admins, secrets::gossip_key, "Rotate the gossip encryption key.")

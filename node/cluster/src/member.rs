@@ -58,7 +58,8 @@ impl Member {
 
     /// The failure that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
-        self.wallet.failure().or_else(|| self.node.failure()).or_else(|| self.node.claim.lost())
+        let failure = self.wallet.failure().or_else(|| self.node.failure());
+        failure.or_else(|| self.node.claim.lost()).or_else(|| self.node.probation().reason())
     }
 
     /// Says that this node's replica has stopped following the others, if it has. Its configuration may be out of date.

@@ -44,6 +44,8 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
 
     // If a trusted proxy has not reported the client's address, that refusal replaces the target.
     let target = listener::detect_address(gateway, settings, &mut incoming).and(target);
+    let is_unconfirmed = gateway.member.node.probation().is_unconfirmed();
+    let target = if is_unconfirmed { Err(Refusal::Unconfirmed) } else { target };
     let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
     context.client = incoming.remote.address;
     context.span = gateway.telemetry.begin_span(incoming.request.headers_mut());

@@ -18,7 +18,7 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         target: AdminArgs,
     },
-    /// Remove a node that is permanently lost. Its leases count as spent.
+    /// Remove a node that is permanently lost. Its leases are forfeited, and it cannot return.
     #[command(name = "remove", alias = "forget")]
     Forget {
         /// Node name or ID.
@@ -29,6 +29,16 @@ pub(crate) enum NodeCommand {
     /// Recover from permanent quorum loss: report what is lost, and form a new quorum from the surviving nodes.
     Recover {
         /// Confirm that the unreachable nodes are stopped and will never return. Without this flag, nothing changes.
+        #[arg(long)]
+        confirm: bool,
+        #[command(flatten)]
+        query_args: QueryArgs,
+    },
+    /// Confirm that the node at --admin was meant to found a new cluster, although members of another cluster call it.
+    Confirm(AdminArgs),
+    /// Set cluster time back after a wrong clock has moved it ahead. Budgets keep what they have spent.
+    RepairTime {
+        /// Confirm that the clock is right now. Without this flag, nothing changes.
         #[arg(long)]
         confirm: bool,
         #[command(flatten)]

@@ -17,6 +17,8 @@ pub struct NodeStatus {
     pub leader: bool,
     /// Whether the node is visible in gossip. If not, its self-reported fields are null.
     pub seen: bool,
+    /// Whether the node has stopped cleanly, and has not started since.
+    pub stopped: bool,
     /// Whether the node was started with `--learner`, and so never votes.
     pub stays_learner: Option<bool>,
     /// `serving`, `draining` or `leaving`.
@@ -129,4 +131,24 @@ pub struct Leaving {
 pub struct SnapshotWritten {
     pub node: u64,
     pub entry: u64,
+}
+
+/// The ID of a cluster that an operator has confirmed.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Confirmed {
+    pub confirmed: String,
+}
+
+/// The state of cluster time, and whether it was set back.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TimeRepair {
+    /// Cluster time before the repair, in Unix milliseconds.
+    pub cluster_time_ms: u64,
+    /// The node's clock, in Unix milliseconds.
+    pub clock_ms: u64,
+    /// Whether cluster time was more than a minute ahead. A smaller lead disappears by itself.
+    pub needed: bool,
+    pub repaired: bool,
 }

@@ -18,6 +18,7 @@ mod join_hooks;
 mod liveness;
 mod maintenance;
 mod peer_query;
+mod probation;
 mod progress;
 mod recovery;
 mod refusals;
@@ -41,6 +42,7 @@ use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{Group, Phase, Rules};
 
 pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
+pub use self::probation::Probation;
 pub(crate) use self::progress::Reference;
 pub use self::refusals::Refusing;
 pub use self::settings::{ClusterListener, MissingAdvertiseAddress, Settings};
@@ -88,6 +90,7 @@ pub struct Node {
     /// has not seen yet, from one that is down.
     past_incarnations: liveness::PastIncarnations,
     progress: Arc<Mutex<progress::Progress>>,
+    probation: Arc<Probation>,
     /// The server for RPCs from other nodes. `None` after `stop`.
     server: Mutex<Option<Server>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -146,10 +149,15 @@ impl Node {
 
         let past_incarnations = Arc::default();
         let progress = Arc::default();
+        let probation = Arc::new(Probation::load(&settings.data));
         let mut tasks = vec![
             critical::spawn("format upgrade", upgrade.run()),
             critical::spawn("membership", controller.run()),
             critical::spawn("claim", claim.clone().keep()),
+            critical::spawn(
+                "probation",
+                Arc::clone(&probation).watch(server.foreign_calls(), replica.clone()),
+            ),
             critical::spawn("node expiry", expiry.run()),
             critical::spawn("clock check", clock_check::run(peers.clone(), replica.clone())),
             critical::spawn("regional groups", Groups::run(Arc::downgrade(&groups))),
@@ -202,6 +210,7 @@ impl Node {
             gossip,
             past_incarnations,
             progress,
+            probation,
             server: Mutex::new(Some(server)),
             tasks: Mutex::new(tasks),
             groups,
@@ -290,6 +299,11 @@ impl Node {
     /// Returns the handle for sending and serving queries between nodes.
     pub const fn peer_query(&self) -> &PeerQuery {
         &self.peer_query
+    }
+
+    /// Returns the guard against a cluster that was founded by accident.
+    pub fn probation(&self) -> &Probation {
+        &self.probation
     }
 
     /// Returns the gossip handle.

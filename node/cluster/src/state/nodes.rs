@@ -117,6 +117,11 @@ impl Nodes {
         self.forgotten.iter().map(|(id, node)| (*id, node))
     }
 
+    /// Whether no second node has ever joined.
+    pub fn has_only_first_node(&self) -> bool {
+        self.known.len() + self.expired.len() + self.forgotten.len() <= 1
+    }
+
     /// Whether the node was forgotten.
     pub fn is_forgotten(&self, id: u64) -> bool {
         self.forgotten.contains_key(&id)

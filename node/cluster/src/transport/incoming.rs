@@ -51,10 +51,21 @@ pub(super) struct PeerInfo {
     pub(super) progress: Progress,
 }
 
+/// A connection whose client asked for a node of another cluster. Nothing about it is authenticated.
+#[derive(Clone, Copy, Debug)]
+pub struct ForeignCall {
+    /// The client's address.
+    pub from: SocketAddr,
+    /// The node that the client expected at this address.
+    pub called: NodeName,
+}
+
 /// The queues that pass established connections to the two services.
 pub(super) struct ServiceQueues {
     pub(super) peers: mpsc::Sender<Connection>,
     pub(super) joiners: mpsc::Sender<Connection>,
+    /// The latest connection that was meant for another cluster.
+    pub(super) foreign_calls: watch::Sender<Option<ForeignCall>>,
 }
 
 /// Accepts connections until `stop` becomes `true`.
@@ -134,14 +145,17 @@ impl ConnectionAcceptor {
         let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         let hello = start.client_hello();
         let tls = self.keys.current();
-        // A wrong cluster ID is only logged here, as a diagnosis. The certificate checks are what reject the
-        // connection.
+        // A wrong cluster ID is only reported here. The certificate checks are what reject the connection.
         let requested = hello.server_name().and_then(requested_cluster);
         if let Some(requested) = requested
             && requested != tls.name.cluster
         {
             let local_name = tls.name;
             tracing::warn!(%address, "a client requested cluster {requested}, but this is {local_name}");
+            // A joining node asks for no particular node.
+            if let Some(called) = hello.server_name().and_then(|name| name.parse().ok()) {
+                self.queues.foreign_calls.send_replace(Some(ForeignCall { from: address, called }));
+            }
         }
         let is_join =
             hello.alpn().is_some_and(|mut protocols| protocols.any(|protocol| protocol == JOIN_ALPN));

@@ -47,6 +47,7 @@ pub mod wallet;
 pub use self::call::CallError;
 pub use self::client::Peers;
 pub use self::handlers::{Caller, Handlers};
+pub use self::incoming::ForeignCall;
 pub use self::join_service::{Applicant, JoinCredentials, JoinHooks};
 pub use self::lane::{Lane, Target};
 pub use self::method::Method;

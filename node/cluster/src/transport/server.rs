@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tonic::transport::server::Server as Grpc;
 
 use super::handlers::{Handlers, MembershipCheck};
-use super::incoming::{Connection, ServiceQueues, accept};
+use super::incoming::{Connection, ForeignCall, ServiceQueues, accept};
 use super::join_service::{JoinHooks, JoinService};
 use super::monitor::{HYPER_PING_TIMEOUT, PING_INTERVAL};
 use super::peer_service::PeerService;
@@ -46,6 +46,7 @@ pub struct Setup {
 pub struct Server {
     address: SocketAddr,
     stop: watch::Sender<bool>,
+    foreign_calls: watch::Receiver<Option<ForeignCall>>,
     tasks: JoinSet<()>,
 }
 
@@ -58,7 +59,9 @@ impl Server {
         // These queues only hand established connections to the services. The limits on connections are in `accept`.
         let (to_peers, peers) = mpsc::channel(16);
         let (to_joiners, joiners) = mpsc::channel(1);
-        let queues = ServiceQueues { peers: to_peers, joiners: to_joiners };
+        let (report_foreign_call, foreign_calls) = watch::channel(None);
+        let queues =
+            ServiceQueues { peers: to_peers, joiners: to_joiners, foreign_calls: report_foreign_call };
         let peer_service = PeerService { keys: keys.clone(), handlers: Arc::new(handlers), is_member };
         let join_service = JoinService { keys: keys.clone(), hooks: join_hooks };
 
@@ -76,12 +79,17 @@ impl Server {
             let result = builder.serve_with_incoming(join_service, connection_stream(joiners)).await;
             log_exit("newcomers", &result);
         });
-        Ok(Self { address, stop, tasks })
+        Ok(Self { address, stop, foreign_calls, tasks })
     }
 
     /// Returns the listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns a receiver of the connections that were meant for a node of another cluster.
+    pub fn foreign_calls(&self) -> watch::Receiver<Option<ForeignCall>> {
+        self.foreign_calls.clone()
     }
 
     /// Stops immediately and aborts in-flight calls, as a crash would. For a graceful shutdown, transfer leadership

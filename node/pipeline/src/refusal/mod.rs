@@ -121,6 +121,9 @@ pub enum Refusal {
     /// The node is shutting down, and cannot wait for the request or finish its response.
     #[error("this node is draining; try again")]
     Draining,
+    /// The node has founded a cluster, perhaps by accident, and waits for an operator.
+    #[error("this node does not serve until an operator confirms its new cluster; try again")]
+    Unconfirmed,
     #[error("ContentLog {policy} must store this request, and cannot now; try again")]
     NotRecorded { policy: String },
     #[error("backend {backend} could not be reached: {reason}")]
@@ -293,6 +296,7 @@ impl Refusal {
             Self::Guardrail(refusal) => refusal.reason(),
             Self::NoCapacity(_) => "no_capacity",
             Self::Draining => "draining",
+            Self::Unconfirmed => "unconfirmed_cluster",
             Self::NotRecorded { .. } => "content_log_full",
             Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
             Self::CredentialRejected { .. } => "credential_not_taken",
@@ -376,7 +380,11 @@ impl Refusal {
             }
             Self::McpChallenge { status, .. } => (*status, Kind::Upstream, Never),
             Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
-            Self::Full(_) | Self::JwksUnavailable { .. } | Self::NotRecorded { .. } | Self::Draining => {
+            Self::Full(_)
+            | Self::JwksUnavailable { .. }
+            | Self::NotRecorded { .. }
+            | Self::Draining
+            | Self::Unconfirmed => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))
             }
             Self::Guardrail(refusal) => refusal.status_kind_and_retry(),
