@@ -102,10 +102,10 @@ pub(super) async fn adjust(
 
 /// Who makes an adjustment, and the buckets that they can see.
 #[derive(Clone, Copy)]
-struct Operator<'a> {
-    principal: &'a Principal,
-    selection: &'a Selection,
-    snapshot: &'a Snapshot,
+pub(super) struct Operator<'a> {
+    pub(super) principal: &'a Principal,
+    pub(super) selection: &'a Selection,
+    pub(super) snapshot: &'a Snapshot,
 }
 
 /// A budget in the quota state at a given time.
@@ -162,7 +162,7 @@ fn entries(
 }
 
 /// Finds a budget that the operator can see. The namespace may be omitted if the name is unique.
-fn find<'l>(
+pub(super) fn find<'l>(
     quota_state: &'l QuotaState,
     operator: Operator<'_>,
     name: &str,
@@ -288,7 +288,7 @@ fn selector_error(budget: &Budget, selector: Option<&str>, buckets: &[BucketView
 }
 
 /// Converts a rejection by the quota state to an error response.
-fn check_applied(applied: &Applied) -> Result<(), ApiError> {
+pub(super) fn check_applied(applied: &Applied) -> Result<(), ApiError> {
     let Applied::Quota(outcomes) = applied else {
         return Err(ApiError::conflict(format!("the ledger rejected the adjustment: {applied:?}")));
     };

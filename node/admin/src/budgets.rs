@@ -6,7 +6,7 @@ use tollgate_admin_types::budgets::{BucketStatus, BudgetList, BudgetStatus};
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
-use tollgate_ledger::survey;
+use tollgate_ledger::survey::{self, forfeited};
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
 use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::quota_state::BucketView;
@@ -76,7 +76,7 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
 }
 
 /// Reads the buckets of the current window, by budget.
-fn current_buckets(member: &Member, now: Timestamp) -> BTreeMap<BudgetId, Vec<BucketView>> {
+pub(super) fn current_buckets(member: &Member, now: Timestamp) -> BTreeMap<BudgetId, Vec<BucketView>> {
     let mut buckets: BTreeMap<BudgetId, Vec<BucketView>> = BTreeMap::new();
     let mut next = Some(0_u32);
     while let Some(index) = next {
@@ -127,6 +127,7 @@ fn budget_status(
         on_exhausted: budget.on_exhausted.into(),
         counts: budget.unit.name().to_owned(),
         spent: Some(spent.fold(0, u64::saturating_add)),
+        forfeited: Some(buckets.iter().map(|bucket| forfeited(budget, bucket)).fold(0, u64::saturating_add)),
         held: Some(held),
         left: Some(i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX)),
         remaining: Some(lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining)),

@@ -21,6 +21,7 @@ mod content;
 pub mod doctor;
 mod explain;
 mod forecast;
+mod forfeits;
 pub mod guardrails;
 mod incidents;
 mod keys;
@@ -112,6 +113,10 @@ pub struct Admin {
     pub client_port: models::ClientPort,
     pub limits: ConcurrencyLimits,
     pub caches: Caches,
+    /// Set if this node has a backup schedule.
+    pub backups: Option<Arc<tollgate_ledger::backup::ScheduleStatus>>,
+    /// The node's data directory.
+    pub data: std::path::PathBuf,
 }
 
 /// Results that are expensive to compute for each request.

@@ -11,6 +11,7 @@ use http::Method;
 use tollgate_admin_types as api;
 use tollgate_admin_types::adjustments::AdjustmentRequest;
 use tollgate_admin_types::backup::BackupRequest;
+use tollgate_admin_types::budgets::ReturnForfeitsRequest;
 use tollgate_admin_types::explain::ExplainRequest;
 use tollgate_admin_types::guardrails::TestRequest;
 use tollgate_admin_types::keys::KeyChange;
@@ -28,10 +29,10 @@ use super::reply::{Content, JSON, Json};
 use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers};
 use super::route::{Kind, Route};
 use super::{
-    adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, guardrails,
-    incidents, keys, kubernetes, listing, me, models, nodes, offboard, openapi, pseudonymize, reconciliation,
-    refusals, regions, repairs, requests, resources, retention, secrets, segments, sign_in, spending, status,
-    tokens,
+    adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, forfeits,
+    guardrails, incidents, keys, kubernetes, listing, me, models, nodes, offboard, openapi, pseudonymize,
+    reconciliation, refusals, regions, repairs, requests, resources, retention, secrets, segments, sign_in,
+    spending, status, tokens,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -128,6 +129,8 @@ fn usage() -> Vec<Route> {
         // `adjust` tells a reset from a top-up by the path.
         Route::new(Method::POST, "/v1/budgets/reset", Admins, adjustments::adjust, "Restore a budget to its full amount.")
             .body([Content::of::<AdjustmentRequest>(JSON)]),
+        Route::new(Method::POST, "/v1/budgets/return-forfeits", Admins, forfeits::give_back, "Give budgets back what lost nodes have forfeited.")
+            .body([Content::of::<ReturnForfeitsRequest>(JSON)]),
         Route::new(Method::GET, "/v1/budgets/log", AllRoles, adjustments::log, "List the manual budget adjustments, oldest first."),
     ]
 }

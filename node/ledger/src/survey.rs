@@ -39,14 +39,23 @@ pub struct BucketUsage {
     pub allowed: Amount,
 }
 
+/// The forfeited amount that a bucket still lacks. A rolling bucket has none, because it refills.
+pub fn forfeited(budget: &Budget, view: &BucketView) -> Amount {
+    match budget.window {
+        Window::Rolling(_) => 0,
+        Window::Fixed(_) | Window::Lifetime => view.forfeited,
+    }
+}
+
 impl BucketUsage {
     /// Builds the status from the quota state's view of a bucket.
     pub fn from_view(budget: &Arc<Budget>, view: &BucketView) -> Self {
-        let (spent, forfeited, allowed) = match &budget.window {
+        let forfeited = forfeited(budget, view);
+        let (spent, allowed) = match &budget.window {
             // A rolling bucket refills. `missing` is what it lacks to be full.
-            Window::Rolling(_) => (view.missing, 0, view.limit.capacity),
+            Window::Rolling(_) => (view.missing, view.limit.capacity),
             Window::Fixed(_) | Window::Lifetime => {
-                (view.spent, view.forfeited, Amount::try_from(view.allowed.max(0)).unwrap_or(Amount::MAX))
+                (view.spent, Amount::try_from(view.allowed.max(0)).unwrap_or(Amount::MAX))
             }
         };
         Self {

@@ -6,12 +6,14 @@ use http::Method;
 use serde_json::{Value, json};
 use tollgate_admin_types::Extensible;
 use tollgate_admin_types::adjustments::{AdjustmentLog, AdjustmentRecord, AdjustmentRequest};
-use tollgate_admin_types::budgets::{BucketStatus, BudgetList, BudgetStatus};
+use tollgate_admin_types::budgets::{
+    BucketStatus, BudgetList, BudgetStatus, ReturnForfeitsRequest, ReturnedForfeits,
+};
 use tollgate_admin_types::forecast::{BucketForecast, Forecast};
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::money::format_usd;
 
-use super::admin_client::{RequestBody, call_admin, send_request};
+use super::admin_client::{RequestBody, call_admin, post_json, send_request};
 use super::output::{
     align, cell, escape_query, parse_response, print_result, received_list, render, show,
     warn_of_missing_regions,
@@ -41,6 +43,11 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
         BudgetCommand::Reset(entry) => submit_adjustment(entry, "/v1/budgets/reset", None),
         BudgetCommand::Log(query_args) => {
             show(query_args, "/v1/budgets/log", |log: &AdjustmentLog| format_log(&log.entries))
+        }
+        BudgetCommand::ReturnForfeits { name, query_args } => {
+            let request = ReturnForfeitsRequest { budget: name.clone() };
+            let response = post_json(&query_args.target, "/v1/budgets/return-forfeits", &request);
+            print_result(response.and_then(|text| render(query_args, text, format_returned)))
         }
     }
 }
@@ -102,13 +109,15 @@ fn format_budgets(list: &BudgetList) -> String {
             left = Some(format!("{} ({whom})", cell(&left)));
         }
 
-        let spent = budget.spent.map(|spent| format_amount(counts, spent));
+        let spent = budget.spent.map(|spent| format_amount(counts, spent.saturating_sub(budget.forfeited)));
+        let forfeited = format_amount(counts, budget.forfeited);
         let held = budget.held.map(|held| format_amount(counts, held));
         json!([
             budget.name,
             counts,
             limit,
             spent,
+            forfeited,
             held,
             left,
             format_time(budget.whole_ms),
@@ -116,7 +125,18 @@ fn format_budgets(list: &BudgetList) -> String {
         ])
     });
     // LEASED is the part of LEFT that nodes hold. RESETS is when the budget is full again.
-    align(&["NAME", "UNIT", "LIMIT", "SPENT", "LEASED", "LEFT", "RESETS", "ENFORCEMENT"], rows)
+    align(&["NAME", "UNIT", "LIMIT", "SPENT", "FORFEITED", "LEASED", "LEFT", "RESETS", "ENFORCEMENT"], rows)
+}
+
+fn format_returned(returned: &ReturnedForfeits) -> String {
+    if returned.budgets.is_empty() {
+        return "Nothing is forfeited. The leases of a dead node are forfeited once it is removed: see `tollgate node list`.\n".to_owned();
+    }
+    let rows = returned
+        .budgets
+        .iter()
+        .map(|one| json!([one.name, one.counts, format_amount(&one.counts, one.amount)]));
+    align(&["NAME", "UNIT", "RETURNED"], rows)
 }
 
 /// The amount that a bucket can still spend. Older nodes send only the amount that can still be leased.
@@ -128,12 +148,21 @@ fn format_budget(budget: &BudgetStatus) -> String {
     let counts = &budget.counts;
     let rows = budget.buckets.iter().map(|bucket| {
         let allowed = format_amount(counts, bucket.allowed);
-        let spent = format_amount(counts, bucket.spent);
+        let spent = format_amount(counts, bucket.spent.saturating_sub(bucket.forfeited));
+        let forfeited = format_amount(counts, bucket.forfeited);
         let leased = format_amount(counts, bucket.leased);
         let left = format_amount(counts, remaining(bucket));
-        json!([bucket_name(&bucket.r#for), allowed, spent, leased, left, format_time(bucket.whole_ms)])
+        json!([
+            bucket_name(&bucket.r#for),
+            allowed,
+            spent,
+            forfeited,
+            leased,
+            left,
+            format_time(bucket.whole_ms)
+        ])
     });
-    let table = align(&["FOR", "ALLOWED", "SPENT", "LEASED", "LEFT", "RESETS"], rows);
+    let table = align(&["FOR", "ALLOWED", "SPENT", "FORFEITED", "LEASED", "LEFT", "RESETS"], rows);
     let limit = format_amount(counts, budget.limit);
     format!("{}: {limit} {}, {}\n{table}", budget.name, cell(counts), enforcement(budget))
 }

@@ -37,6 +37,13 @@ pub(crate) enum BudgetCommand {
     Reset(AdjustmentArgs),
     /// List top-ups and resets, with their time and reason.
     Log(QueryArgs),
+    /// Give back what lost nodes have forfeited. What they spent and never reported can then be spent a second time.
+    ReturnForfeits {
+        /// Budget name, as shown by `budget list` [default: all budgets].
+        name: Option<String>,
+        #[command(flatten)]
+        query_args: QueryArgs,
+    },
 }
 
 /// Arguments shared by `tollgate budget credit` and `tollgate budget reset`.

@@ -42,6 +42,8 @@ pub struct BudgetStatus {
     pub divided_by: Vec<String>,
     #[schemars(with = "u64")]
     pub spent: Option<u64>,
+    /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
+    pub forfeited: u64,
     /// Leased to nodes and not yet spent.
     #[schemars(with = "u64")]
     pub held: Option<u64>,
@@ -89,4 +91,29 @@ pub struct BucketStatus {
     /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
     pub forfeited: u64,
     pub adjusted: i64,
+}
+
+/// A request to stop counting forfeited amounts as spent.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ReturnForfeitsRequest {
+    /// The budget's name. Without it, the forfeits of all budgets are returned.
+    pub budget: Option<String>,
+}
+
+/// The forfeits that were returned.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ReturnedForfeits {
+    pub budgets: Vec<ReturnedForfeit>,
+}
+
+/// What one budget got back. Costs are in nano-USD.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ReturnedForfeit {
+    pub name: String,
+    /// The unit's name.
+    pub counts: String,
+    pub amount: u64,
 }
