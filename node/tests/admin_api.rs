@@ -101,6 +101,13 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("GET /v1/regions",              "", "", 200),
     ("POST /v1/regions/release",     "/v1/regions/release?region=a", "", 409), // No region is lost.
     ("POST /v1/cluster/recover",     "", "", 409), // No majority is lost.
+    ("POST /v1/cluster/confirm",     "", "", 200),
+    ("POST /v1/cluster/repair-time", "/v1/cluster/repair-time?confirm=true", "", 200),
+    ("POST /v1/cluster/repair-time", "/v1/cluster/repair-time?confirm=maybe", "", 400),
+    ("POST /v1/budgets/return-forfeits",               "", "{}", 200),
+    ("POST /v1/budgets/return-forfeits",               "", r#"{"budget": "unknown"}"#, 404),
+    ("POST /v1/budgets/fail-open",   "", r#"{"seconds": 0}"#, 200),
+    ("POST /v1/budgets/fail-open",   "", r#"{"seconds": 86401}"#, 400),
     ("POST /v1/cluster/join-token",  "", "", 200),
     ("POST /v1/cluster/gossip-key",  "", "", 200),
     ("POST /v1/snapshot",            "", "", 200),
@@ -157,9 +164,15 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
     }
 
     let audit = send(&gateway, TestRequest::get("/v1/audit")).await.json();
-    let actions: Vec<&Value> =
+    let mut actions: Vec<&Value> =
         audit["changes"].as_array().unwrap().iter().map(|change| &change["action"]).collect();
-    assert_eq!(actions[..3], ["gossip-key", "join-token", "promote"], "only successful changes are audited");
+    // A node audits this order in the background, so it has no fixed place.
+    actions.retain(|action| *action != "fail-open");
+    assert_eq!(
+        actions[..4],
+        ["gossip-key", "join-token", "confirm", "promote"],
+        "only successful changes are audited"
+    );
 }
 
 #[tokio::test]

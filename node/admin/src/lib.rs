@@ -20,6 +20,7 @@ mod console;
 mod content;
 pub mod doctor;
 mod explain;
+mod fail_open;
 mod forecast;
 mod forfeits;
 pub mod guardrails;

@@ -11,7 +11,7 @@ use http::Method;
 use tollgate_admin_types as api;
 use tollgate_admin_types::adjustments::AdjustmentRequest;
 use tollgate_admin_types::backup::BackupRequest;
-use tollgate_admin_types::budgets::ReturnForfeitsRequest;
+use tollgate_admin_types::budgets::{FailOpenRequest, ReturnForfeitsRequest};
 use tollgate_admin_types::explain::ExplainRequest;
 use tollgate_admin_types::guardrails::TestRequest;
 use tollgate_admin_types::keys::KeyChange;
@@ -29,7 +29,7 @@ use super::reply::{Content, JSON, Json};
 use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers};
 use super::route::{Kind, Route};
 use super::{
-    adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, forfeits,
+    adjustments, audit, backup, budgets, capacities, content, doctor, explain, fail_open, forecast, forfeits,
     guardrails, incidents, keys, kubernetes, listing, me, models, nodes, offboard, openapi, pseudonymize,
     reconciliation, refusals, regions, repairs, requests, resources, retention, secrets, segments, sign_in,
     spending, status, tokens,
@@ -131,6 +131,8 @@ fn usage() -> Vec<Route> {
             .body([Content::of::<AdjustmentRequest>(JSON)]),
         Route::new(Method::POST, "/v1/budgets/return-forfeits", Admins, forfeits::give_back, "Give budgets back what lost nodes have forfeited.")
             .body([Content::of::<ReturnForfeitsRequest>(JSON)]),
+        Route::new(Method::POST, "/v1/budgets/fail-open", Admins, fail_open::order, "Let the reachable nodes serve strict budgets without a quorum, for a stated time.")
+            .body([Content::of::<FailOpenRequest>(JSON)]),
         Route::new(Method::GET, "/v1/budgets/log", AllRoles, adjustments::log, "List the manual budget adjustments, oldest first."),
     ]
 }

@@ -48,9 +48,10 @@ const REFUSED: &str = "tollgate.leases.refused";
 const BYTES: &str = "tollgate.journal.bytes";
 const FLUSHES: &str = "tollgate.journal.flushes";
 const FAILS: &str = "tollgate.journal.fails";
+const FAIL_OPEN: &str = "tollgate.fail_open.seconds_left";
 
 /// The name and help text of each metric.
-pub const DESCRIPTIONS: [(&str, &str); 43] = [
+pub const DESCRIPTIONS: [(&str, &str); 44] = [
     (COMMIT, "Seconds from proposing batches to applying them (leader only)."),
     (FLUSH, "Journal flush duration in seconds."),
     (ROUND_TRIP, "Batch round-trip time in seconds."),
@@ -97,6 +98,7 @@ pub const DESCRIPTIONS: [(&str, &str); 43] = [
     (socket::DROPPED, "Gossip datagrams dropped as unauthenticated, replayed or too old."),
     (REGIONAL, "1 while leases come from the regional group."),
     (FAILS, "1 while journal writes fail."),
+    (FAIL_OPEN, "Seconds for which this node may still serve strict budgets without a quorum."),
 ];
 
 /// Updates all gauges and totals to their current values.
@@ -150,6 +152,7 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     counter!(RECORDS).absolute(journal_records);
     counter!(FLUSHES).absolute(journal_flushes);
     set(REGIONAL, u64::from(wallets.is_regional()));
+    set(FAIL_OPEN, node.fail_open_remaining().as_secs());
     set(FAILS, u64::from(wallets.failure().is_some()));
 }
 

@@ -1,17 +1,20 @@
 //! `tollgate budget`: shows budget balances and makes manual adjustments.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use http::Method;
 use serde_json::{Value, json};
 use tollgate_admin_types::Extensible;
 use tollgate_admin_types::adjustments::{AdjustmentLog, AdjustmentRecord, AdjustmentRequest};
 use tollgate_admin_types::budgets::{
-    BucketStatus, BudgetList, BudgetStatus, ReturnForfeitsRequest, ReturnedForfeits,
+    BucketStatus, BudgetList, BudgetStatus, FailOpenRequest, FailOpenResult, ReturnForfeitsRequest,
+    ReturnedForfeits,
 };
 use tollgate_admin_types::forecast::{BucketForecast, Forecast};
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::money::format_usd;
+use tollgate_runtime::clock::format_duration;
 
 use super::admin_client::{RequestBody, call_admin, post_json, send_request};
 use super::output::{
@@ -48,6 +51,12 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
             let request = ReturnForfeitsRequest { budget: name.clone() };
             let response = post_json(&query_args.target, "/v1/budgets/return-forfeits", &request);
             print_result(response.and_then(|text| render(query_args, text, format_returned)))
+        }
+        // `--stop` excludes `--for`, and zero seconds end an order.
+        BudgetCommand::FailOpen { duration, stop: _, query_args } => {
+            let request = FailOpenRequest { seconds: duration.unwrap_or_default().as_secs() };
+            let response = post_json(&query_args.target, "/v1/budgets/fail-open", &request);
+            print_result(response.and_then(|text| render(query_args, text, format_fail_open)))
         }
     }
 }
@@ -109,8 +118,9 @@ fn format_budgets(list: &BudgetList) -> String {
             left = Some(format!("{} ({whom})", cell(&left)));
         }
 
-        let spent = budget.spent.map(|spent| format_amount(counts, spent.saturating_sub(budget.forfeited)));
-        let forfeited = format_amount(counts, budget.forfeited);
+        let used = budget.spent.map(|spent| spent.saturating_sub(budget.forfeited.unwrap_or(0)));
+        let spent = used.map(|used| format_amount(counts, used));
+        let forfeited = budget.forfeited.map(|forfeited| format_amount(counts, forfeited));
         let held = budget.held.map(|held| format_amount(counts, held));
         json!([
             budget.name,
@@ -126,6 +136,20 @@ fn format_budgets(list: &BudgetList) -> String {
     });
     // LEASED is the part of LEFT that nodes hold. RESETS is when the budget is full again.
     align(&["NAME", "UNIT", "LIMIT", "SPENT", "FORFEITED", "LEASED", "LEFT", "RESETS", "ENFORCEMENT"], rows)
+}
+
+fn format_fail_open(result: &FailOpenResult) -> String {
+    let reached = cell(&result.reached.join(", "));
+    let order = if result.seconds == 0 {
+        format!("These nodes need a quorum for strict budgets again: {reached}\n")
+    } else {
+        let duration = format_duration(Duration::from_secs(result.seconds));
+        format!("For {duration}, these nodes serve strict budgets also without a quorum: {reached}\n")
+    };
+    if result.unreached.is_empty() {
+        return order;
+    }
+    format!("{order}Not reached: {}\n", cell(&result.unreached.join(", ")))
 }
 
 fn format_returned(returned: &ReturnedForfeits) -> String {
@@ -271,7 +295,7 @@ mod tests {
     #[test]
     fn budgets_are_listed_in_their_units() {
         let response = json!({"budgets": [
-            {"name": "a/money", "counts": "cost", "limit": 500_000_000_000_u64, "spent": 1_250_000_000, "held": 0, "adjusted": 5_000_000_000_u64,
+            {"name": "a/money", "counts": "cost", "limit": 500_000_000_000_u64, "spent": 1_250_000_000, "forfeited": 250_000_000, "held": 0, "adjusted": 5_000_000_000_u64,
              "left": -50_000_000, "left_for": null, "whole_ms": 1_800_000_000_000_u64, "enforcement": "Strict"},
             {"name": "a/each", "counts": "requests", "limit": 10, "spent": 12, "held": 1,
              "left": 0, "left_for": "user=alice", "whole_ms": null, "enforcement": {"Bounded": {"per_node": 1}}},
@@ -281,9 +305,9 @@ mod tests {
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         assert_eq!(
             lines[1],
-            "a/money cost 500.00 USD +5.00 USD 1.25 USD 0.00 USD -0.05 USD 2027-01-15 08:00:00Z strict"
+            "a/money cost 500.00 USD +5.00 USD 1.00 USD 0.25 USD 0.00 USD -0.05 USD 2027-01-15 08:00:00Z strict"
         );
-        assert_eq!(lines[2], "a/each requests 10 12 1 0 (user=alice) never bounded");
+        assert_eq!(lines[2], "a/each requests 10 12 - 1 0 (user=alice) never bounded");
     }
 
     #[test]
@@ -293,7 +317,7 @@ mod tests {
         let list: BudgetList = serde_json::from_value(json!({"budgets": [budget]})).unwrap();
         let last_row =
             |text: String| text.lines().last().unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(last_row(format_budgets(&list)), "a/b - 10 - - - never strict");
-        assert_eq!(last_row(format_budget(&list.budgets[0])), "- 10 3 1 6 never");
+        assert_eq!(last_row(format_budgets(&list)), "a/b - 10 - - - - never strict");
+        assert_eq!(last_row(format_budget(&list.budgets[0])), "- 10 3 0 1 6 never");
     }
 }

@@ -1,6 +1,9 @@
 //! Arguments of `tollgate budget`.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
+use tollgate_runtime::clock;
 
 use super::QueryArgs;
 
@@ -41,6 +44,19 @@ pub(crate) enum BudgetCommand {
     ReturnForfeits {
         /// Budget name, as shown by `budget list` [default: all budgets].
         name: Option<String>,
+        #[command(flatten)]
+        query_args: QueryArgs,
+    },
+    /// Let the reachable nodes serve strict budgets while there is no quorum. The usage is charged afterwards.
+    ///
+    /// Each node may spend what a budget had left, so together they can exceed it. Rate limits do not apply meanwhile.
+    FailOpen {
+        /// For how long, such as 30m. At most 24h.
+        #[arg(long = "for", value_name = "DURATION", value_parser = clock::duration, required_unless_present = "stop")]
+        duration: Option<Duration>,
+        /// End an earlier order.
+        #[arg(long, conflicts_with = "duration")]
+        stop: bool,
         #[command(flatten)]
         query_args: QueryArgs,
     },

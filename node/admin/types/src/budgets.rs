@@ -43,7 +43,8 @@ pub struct BudgetStatus {
     #[schemars(with = "u64")]
     pub spent: Option<u64>,
     /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
-    pub forfeited: u64,
+    #[schemars(with = "u64")]
+    pub forfeited: Option<u64>,
     /// Leased to nodes and not yet spent.
     #[schemars(with = "u64")]
     pub held: Option<u64>,
@@ -116,4 +117,24 @@ pub struct ReturnedForfeit {
     /// The unit's name.
     pub counts: String,
     pub amount: u64,
+}
+
+/// An order to serve strict budgets without a quorum.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FailOpenRequest {
+    /// For how long, up to 86,400 seconds. 0 ends an earlier order.
+    pub seconds: u64,
+}
+
+/// The nodes that an order has reached.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FailOpenResult {
+    /// The length of the order.
+    pub seconds: u64,
+    /// The names of the nodes that follow the order.
+    pub reached: Vec<String>,
+    /// The names of the other members.
+    pub unreached: Vec<String>,
 }

@@ -11,6 +11,7 @@
 
 mod discovery;
 mod expiry;
+mod fail_open;
 mod format_upgrade;
 mod gossip_setup;
 mod handover;
@@ -41,6 +42,7 @@ use tokio::time::sleep;
 use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{Group, Phase, Rules};
 
+pub use self::fail_open::{FailOpenOrder, FailOpenReceipt, MAX_FAIL_OPEN};
 pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
 pub use self::probation::Probation;
 pub(crate) use self::progress::Reference;
@@ -51,6 +53,7 @@ pub use self::wallets::Wallets;
 pub use crate::consensus::{Changes, ConsensusError, Events, Metrics};
 
 use self::expiry::Expiry;
+use self::fail_open::FailOpen;
 use self::format_upgrade::FormatUpgrade;
 use self::gossip_setup::{start_gossip, track_key_rotation};
 use self::maintenance::Controller;
@@ -91,6 +94,7 @@ pub struct Node {
     past_incarnations: liveness::PastIncarnations,
     progress: Arc<Mutex<progress::Progress>>,
     probation: Arc<Probation>,
+    fail_open: Arc<FailOpen>,
     /// The server for RPCs from other nodes. `None` after `stop`.
     server: Mutex<Option<Server>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -114,7 +118,8 @@ impl Node {
         let listener = listener.map_err(|error| StartError::Failed(error.to_string()))?;
         let started = start::start(&mut settings, listener).await?;
         let gossip = Arc::new(start_gossip(&settings, &started)?);
-        let Started { identity, member, keys, global, peer_query, group_handlers, server } = started;
+        let Started { identity, member, keys, global, peer_query, fail_open, group_handlers, server } =
+            started;
         let Consensus { peers, raft, forward, replica, events, .. } = &global;
 
         let claim = Claim::new(&global, Arc::clone(&identity), member.clone());
@@ -157,6 +162,10 @@ impl Node {
             critical::spawn(
                 "probation",
                 Arc::clone(&probation).watch(server.foreign_calls(), replica.clone()),
+            ),
+            critical::spawn(
+                "fail-open audit",
+                Arc::clone(&fail_open).audit(forward.clone(), replica.clone()),
             ),
             critical::spawn("node expiry", expiry.run()),
             critical::spawn("clock check", clock_check::run(peers.clone(), replica.clone())),
@@ -211,6 +220,7 @@ impl Node {
             past_incarnations,
             progress,
             probation,
+            fail_open,
             server: Mutex::new(Some(server)),
             tasks: Mutex::new(tasks),
             groups,

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 
+use super::fail_open::{self, FailOpen};
 use crate::consensus::{clock_check, duplicate};
 use crate::raft::replica::Replica;
 use crate::transport::handlers::Messages;
@@ -61,31 +62,41 @@ impl PeerQuery {
 
     /// Registers the RPCs for queries and for relayed requests. Queries that concern the cluster layer are answered
     /// here, and all others by the handler. `format` is the newest data format that this node accepts.
-    pub fn serve(&self, handlers: &mut Handlers, format: u32) {
+    pub fn serve(&self, handlers: &mut Handlers, format: u32, fail_open: Arc<FailOpen>) {
         let handler = Arc::clone(&self.handler);
-        let state = (handler, self.replica.clone());
-        handlers.unary_with(Method::QueryPeer, state, move |(handler, replica), caller, query| async move {
-            if query == duplicate::ADDRESS_QUERY {
-                return Ok(duplicate::address_response(&replica, caller.node));
-            }
-            if query == clock_check::QUERY {
-                return Ok(clock_check::response());
-            }
-            // Until the handler is set, this node is starting, and could yet fail and be rolled back to an older
-            // release. So it does not confirm a format, and the query is refused below as busy.
-            if query == FORMAT_QUERY && handler.get().is_some() {
-                return Ok(Bytes::from(format.to_string()));
-            }
-            // The handler may read from disk.
-            let response = tokio::task::spawn_blocking(move || handler.get().map(|handler| handler(&query)));
-            match response.await.map_err(Refusal::failed)? {
-                Some(response) if response.len() <= MAX_RESPONSE_BYTES => Ok(Bytes::from(response)),
-                Some(response) => {
-                    Err(Refusal::failed(format!("the response is too large: {} bytes", response.len())))
+        let state = (handler, self.replica.clone(), fail_open);
+        handlers.unary_with(
+            Method::QueryPeer,
+            state,
+            move |(handler, replica, fail_open), caller, query| async move {
+                if query == duplicate::ADDRESS_QUERY {
+                    return Ok(duplicate::address_response(&replica, caller.node));
                 }
-                None => Err(Refusal::busy("this node is starting")),
-            }
-        });
+                if let Some(order) = query.strip_prefix(fail_open::QUERY_PREFIX) {
+                    let order = order.to_vec();
+                    let response = tokio::task::spawn_blocking(move || fail_open.respond(&order)).await;
+                    return response.map_err(Refusal::failed)?.map_err(Refusal::failed);
+                }
+                if query == clock_check::QUERY {
+                    return Ok(clock_check::response());
+                }
+                // Until the handler is set, this node is starting, and could yet fail and be rolled back to an older
+                // release. So it does not confirm a format, and the query is refused below as busy.
+                if query == FORMAT_QUERY && handler.get().is_some() {
+                    return Ok(Bytes::from(format.to_string()));
+                }
+                // The handler may read from disk.
+                let response =
+                    tokio::task::spawn_blocking(move || handler.get().map(|handler| handler(&query)));
+                match response.await.map_err(Refusal::failed)? {
+                    Some(response) if response.len() <= MAX_RESPONSE_BYTES => Ok(Bytes::from(response)),
+                    Some(response) => {
+                        Err(Refusal::failed(format!("the response is too large: {} bytes", response.len())))
+                    }
+                    None => Err(Refusal::busy("this node is starting")),
+                }
+            },
+        );
 
         let handler = Arc::clone(&self.relay_handler);
         handlers.streaming_with(Method::Relay, handler, |handler, _caller, mut messages| async move {

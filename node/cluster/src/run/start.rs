@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
+use super::fail_open::FailOpen;
 use super::join_hooks::join_hooks;
 use super::peer_query::PeerQuery;
 use super::settings::{MissingAdvertiseAddress, Settings};
@@ -42,6 +43,7 @@ pub(super) struct Started {
     /// The cluster-wide Raft group, as opposed to a regional one.
     pub(super) global: Consensus,
     pub(super) peer_query: PeerQuery,
+    pub(super) fail_open: Arc<FailOpen>,
     /// The table to which regional groups add their RPC handlers later.
     pub(super) group_handlers: GroupHandlers,
     pub(super) server: Server,
@@ -162,7 +164,8 @@ async fn start_services(
     let identity = Arc::new(Mutex::new(identity));
     let group_handlers = handlers.groups().clone();
     let peer_query = PeerQuery::new(peers.clone(), replica.clone());
-    peer_query.serve(&mut handlers, settings.max_format());
+    let fail_open = Arc::new(FailOpen::load(&settings.data, &member.name));
+    peer_query.serve(&mut handlers, settings.max_format(), Arc::clone(&fail_open));
     peer_relay::serve(&mut handlers, peers);
     let known = replica.clone();
     // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
@@ -171,7 +174,7 @@ async fn start_services(
     let server =
         Server::start(listener, Setup { keys: keys.clone(), handlers, is_member, join_hooks: hooks })
             .map_err(|error| failed(&error))?;
-    Ok(Started { identity, member, keys, global, peer_query, group_handlers, server })
+    Ok(Started { identity, member, keys, global, peer_query, fail_open, group_handlers, server })
 }
 
 /// Bootstraps a cluster with this node as its only member.

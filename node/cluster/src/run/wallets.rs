@@ -8,7 +8,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::Heartbeats;
 
 use super::Node;
+use super::fail_open::FailOpen;
 use super::refusals::{RecentRefusals, Refusing, RequestTotals};
 use crate::raft::types::LogPosition;
 use crate::regional::Groups;
@@ -42,6 +43,9 @@ const GLOBAL_LOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// A starting node waits this long for the global leader before it serves from its regional group alone.
 const GLOBAL_START_WAIT: Duration = Duration::from_secs(3);
 
+/// While a node fails open, it computes again at this interval what its buckets have left, because windows begin.
+const FAIL_OPEN_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
+
 /// A node's global and regional wallets.
 pub struct Wallets {
     /// Empty while a node that started inside a partitioned region has not reached the cluster.
@@ -51,7 +55,10 @@ pub struct Wallets {
     groups: Arc<Groups>,
     /// The wallet that pays for new requests.
     current: Mutex<NodeWallet>,
-    /// How many times `current` has changed.
+    fail_open: Arc<FailOpen>,
+    /// See [`Wallets::is_failing_open`].
+    is_failing_open: AtomicBool,
+    /// See [`Wallets::changes`].
     changes: AtomicU64,
     /// The latency of the current wallet, so that requests need not lock it.
     latency_ms: AtomicU64,
@@ -120,6 +127,8 @@ impl Wallets {
             opening: opening.abort_handle(),
             groups,
             current: Mutex::new(first),
+            fail_open: Arc::clone(&node.fail_open),
+            is_failing_open: AtomicBool::new(false),
             changes: AtomicU64::new(0),
             latency_ms: AtomicU64::new(0),
             unreachable: AtomicU64::new(0),
@@ -140,7 +149,13 @@ impl Wallets {
         lock(&self.current).clone()
     }
 
-    /// Returns how many times the current wallet has changed. Costs one atomic load.
+    /// Whether an operator's order to serve strict budgets without a quorum applies now. Costs one atomic load.
+    pub fn is_failing_open(&self) -> bool {
+        self.is_failing_open.load(Ordering::Acquire)
+    }
+
+    /// Returns a number that grows whenever cached local buckets become outdated: another wallet pays, or they have
+    /// other terms because of `is_failing_open`. Costs one atomic load.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
@@ -277,6 +292,20 @@ impl Wallets {
         }
     }
 
+    /// Applies an operator's order to fail open while the leader is silent, and suspends it while the leader responds.
+    /// `refreshed_at` is when the terms of the local buckets were last computed.
+    fn update_fail_open(&self, refreshed_at: &mut Instant) {
+        let is_silent =
+            || self.leader_silence() >= FAILOVER_AFTER || !self.current().leases().is_valid(clock::now());
+        let fails_open = !self.fail_open.remaining().is_zero() && is_silent();
+        let failed_open = self.is_failing_open.swap(fails_open, Ordering::AcqRel);
+        let is_refresh_due = fails_open && refreshed_at.elapsed() >= FAIL_OPEN_REFRESH_INTERVAL;
+        if fails_open != failed_open || is_refresh_due {
+            *refreshed_at = Instant::now();
+            self.changes.fetch_add(1, Ordering::Release);
+        }
+    }
+
     /// Selects the current wallet. If neither leader responds, keeps the current one, which holds the leases. Also
     /// turns the global wallet's heartbeats on or off.
     fn select_current(&self) {
@@ -311,8 +340,10 @@ async fn run(wallets: Weak<Wallets>) {
     // When a request last used the wallet of a group that no longer pays for this node's requests. It is reset while
     // there is no such wallet, and after each attempt to drain one.
     let mut used_at = Instant::now();
+    let mut refreshed_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
         wallets.select_current();
+        wallets.update_fail_open(&mut refreshed_at);
         let latency_ms = wallets.current().latency().as_millis().try_into().unwrap_or(u64::MAX);
         wallets.latency_ms.store(latency_ms, Ordering::Relaxed);
         wallets.update_sharing();

@@ -20,7 +20,7 @@ use tollgate_cluster::raft::network::{self, HandlerContext, Network};
 use tollgate_cluster::raft::replica::Replica;
 use tollgate_cluster::raft::state_machine::{Offload, Setup as MachineSetup, StateMachine};
 use tollgate_cluster::raft::types::{Member, Types};
-use tollgate_cluster::run::PeerQuery;
+use tollgate_cluster::run::{FailOpen, PeerQuery};
 use tollgate_cluster::snapshots::SnapshotStore;
 use tollgate_cluster::snapshots::directory::Disk;
 use tollgate_cluster::state::ciphertext::Ciphertext;
@@ -132,7 +132,7 @@ async fn start(identity: NodeIdentity, data: tempfile::TempDir, listener: TcpLis
     let context = HandlerContext { raft: raft.clone(), snapshots, peers: peers.clone(), region, abstention };
     network::serve(&mut handlers, &context);
     forward::serve(&mut handlers, &raft);
-    peer_query.serve(&mut handlers, FORMAT);
+    peer_query.serve(&mut handlers, FORMAT, Arc::new(FailOpen::load(data.path(), &member.name)));
     let hooks = Some(join_hooks(replica.clone(), forward.clone(), Arc::clone(&identity)));
     let known = replica.clone();
     // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.

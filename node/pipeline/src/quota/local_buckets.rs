@@ -27,6 +27,7 @@ use super::account::{Account, RowContext};
 use super::account_cache::AccountCache;
 use super::bucket_balance::BucketBalance;
 use super::eviction::{self, Stamp, Stamps};
+use super::fail_open;
 use super::request_buckets::{CachedBalance, RequestBucket, RequestBuckets};
 use super::usage_stats::UsageStatsRegistry;
 use crate::quota::account::Pricing;
@@ -384,7 +385,7 @@ impl WorkerCache {
         let mut buckets = Vec::new();
         let mut failed = None;
         table.for_request(request, buffer, |compiled, key| {
-            if failed.is_some() {
+            if failed.is_some() || fail_open::is_suspended(member, &compiled.budget) {
                 return;
             }
             let bucket = match key {
@@ -448,6 +449,9 @@ fn find_bucket(
             return Err(LocalBucketError::NotRegistered { budget: compiled.resource.clone() });
         }
         own_limit.apply_to(&mut Arc::make_mut(&mut budget).budget);
+    }
+    if let Some(enforcement) = fail_open::enforcement(member, &budget.budget, &bucket_name) {
+        Arc::make_mut(&mut budget).budget.enforcement = enforcement;
     }
 
     let terms = Terms::of(&budget.budget);

@@ -7,6 +7,7 @@ mod bucket_balance;
 pub mod budget_headers;
 mod budget_status;
 mod eviction;
+mod fail_open;
 pub mod large_reservations;
 mod local_buckets;
 mod reporting;

@@ -28,6 +28,9 @@ impl Gateway {
             return Readiness::NotReady(failure);
         }
         match (self.member.partition_reason(), wallet.refusing()) {
+            (Some(cause), _) if wallet.is_failing_open() => Readiness::Partitioned(format!(
+                "serving strict budgets without leases, as an operator has ordered: {cause}"
+            )),
             // Without a leader, strict budgets have only this node's remaining leases.
             (Some(cause), _) if has_strict_budgets() && !wallet.is_regional() => {
                 Readiness::NotReady(format!("cannot renew leases for strict budgets: {cause}"))

@@ -1,0 +1,200 @@
+//! An operator's order to serve strict budgets without a quorum, for a stated time.
+//!
+//! The order cannot go through the replicated log, so each node that it reaches keeps its own copy, in a file that
+//! survives a restart. Each of those nodes also adds it to the audit log, as soon as there is a quorum again.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fs, io};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use tollgate_ratelimit::clock_check::TOLERANCE_MS;
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_runtime::clock::format_duration;
+
+use super::{Node, RETRY_DELAY, WRITE_TIMEOUT};
+use crate::clock;
+use crate::raft::forward::Forward;
+use crate::raft::replica::Replica;
+use crate::state::Proposal;
+use crate::state::history::{AuditEntry, Record};
+use crate::sync::lock;
+
+/// The longest order. An outage that lasts longer needs `tollgate node recover`, or another order.
+pub const MAX_FAIL_OPEN: Duration = Duration::from_hours(24);
+
+const FILE: &str = "fail-open";
+/// Begins the peer query that carries an order.
+pub(super) const QUERY_PREFIX: &[u8] = b"fail-open:";
+/// The response of a node that has stored the order. An older version responds with something else.
+const ACCEPTED: &[u8] = b"accepted";
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Max orders that wait for the audit log.
+const MAX_UNAUDITED: usize = 1_000;
+
+/// An operator's order.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FailOpenOrder {
+    /// For how long strict budgets are served without a quorum. Zero ends an earlier order.
+    pub duration: Duration,
+    /// The operator, for the audit log.
+    pub by: String,
+}
+
+/// The names of the nodes that an order has reached, and of those that it has not.
+#[derive(Clone, Debug, Default)]
+pub struct FailOpenReceipt {
+    /// The nodes that have stored the order.
+    pub reached: Vec<String>,
+    /// The members that are down, cut off or too old.
+    pub unreached: Vec<String>,
+}
+
+/// This node's copy of the latest order.
+#[derive(Debug)]
+pub struct FailOpen {
+    path: PathBuf,
+    /// This node's name, for the audit log.
+    node: String,
+    stored: Mutex<Stored>,
+    /// Held while the file is written, so that `stored` stays readable meanwhile.
+    writing: Mutex<()>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Stored {
+    from: Timestamp,
+    until: Timestamp,
+    unaudited: Vec<AuditEntry>,
+}
+
+impl FailOpen {
+    /// Reads the order that is stored in a data directory. `node` is this node's name.
+    pub fn load(data: &Path, node: &str) -> Self {
+        let path = data.join(FILE);
+        let stored = match fs::read(&path).map(|bytes| postcard::from_bytes(&bytes)) {
+            Ok(Ok(stored)) => stored,
+            Ok(Err(error)) => {
+                tracing::error!("ignoring {}, which is damaged: {error}", path.display());
+                Stored::default()
+            }
+            Err(_no_order_so_far) => Stored::default(),
+        };
+        Self { path, node: node.to_owned(), stored: Mutex::new(stored), writing: Mutex::new(()) }
+    }
+
+    /// For how long the order still holds. A clock that is set back cannot make it longer than it was.
+    pub(crate) fn remaining(&self) -> Duration {
+        let stored = lock(&self.stored);
+        let remaining_ms = stored.until.since(clock::stamp());
+        let is_clock_behind = remaining_ms > stored.until.since(stored.from) + TOLERANCE_MS;
+        if is_clock_behind { Duration::ZERO } else { Duration::from_millis(remaining_ms) }
+    }
+
+    /// Stores an order, which then takes effect. Blocks.
+    fn accept(&self, order: &FailOpenOrder) -> io::Result<()> {
+        let duration = order.duration.min(MAX_FAIL_OPEN);
+        let now = clock::stamp();
+        let detail = if duration.is_zero() {
+            format!("ended on node {}", self.node)
+        } else {
+            format!("for {} on node {}", format_duration(duration), self.node)
+        };
+        tracing::warn!(by = order.by, "serving strict budgets without a quorum: {detail}");
+        let action = "fail-open".to_owned();
+        let entry =
+            AuditEntry { at: now, by: order.by.clone(), action, resource: "budgets".to_owned(), detail };
+        if lock(&self.stored).unaudited.len() >= MAX_UNAUDITED && !duration.is_zero() {
+            return Err(io::Error::other(format!(
+                "{MAX_UNAUDITED} earlier orders still wait for the audit log"
+            )));
+        }
+        self.update(|stored| {
+            stored.from = now;
+            stored.until = now.plus(u64::try_from(duration.as_millis()).unwrap_or(0));
+            if stored.unaudited.len() <= MAX_UNAUDITED {
+                stored.unaudited.push(entry.truncated());
+            }
+        })
+    }
+
+    /// Changes the order on disk, and then in memory. Blocks.
+    fn update(&self, change: impl FnOnce(&mut Stored)) -> io::Result<()> {
+        let _alone = lock(&self.writing);
+        let mut stored = lock(&self.stored).clone();
+        change(&mut stored);
+
+        let draft = self.path.with_extension("new");
+        let mut file = fs::File::create(&draft)?;
+        file.write_all(&postcard::to_stdvec(&stored).map_err(io::Error::other)?)?;
+        file.sync_all()?;
+        fs::rename(&draft, &self.path)?;
+        *lock(&self.stored) = stored;
+        Ok(())
+    }
+
+    /// Responds to another node's query, whose `order` follows [`QUERY_PREFIX`]. Blocks.
+    pub(super) fn respond(&self, order: &[u8]) -> io::Result<Bytes> {
+        self.accept(&postcard::from_bytes(order).map_err(io::Error::other)?)?;
+        Ok(Bytes::from_static(ACCEPTED))
+    }
+
+    /// Adds each order to the audit log. Runs for as long as the node does.
+    pub(super) async fn audit(self: Arc<Self>, forward: Forward, replica: Replica) {
+        loop {
+            sleep(RETRY_DELAY).await;
+            let Some(entry) = lock(&self.stored).unaudited.first().cloned() else { continue };
+            if forward.catch_up(WRITE_TIMEOUT).await.is_err() {
+                continue;
+            }
+            // The entry is dropped only once this node sees it in the log, because the result of a write can get lost.
+            let is_audited = replica.with_state(|state| {
+                !state.keeps_history() || state.history().audit.iter().any(|known| **known == entry)
+            });
+            if !is_audited {
+                let _checked_in_the_next_pass =
+                    forward.write(Proposal::Record(Record::Audit(entry)), WRITE_TIMEOUT).await;
+                continue;
+            }
+            let this = Arc::clone(&self);
+            let drop_entry = move || this.update(|stored| stored.unaudited.retain(|other| *other != entry));
+            let _repeated_in_the_next_pass = tokio::task::spawn_blocking(drop_entry).await;
+        }
+    }
+}
+
+impl Node {
+    /// For how long this node may still serve strict budgets without a quorum. Zero unless an operator has ordered it.
+    pub fn fail_open_remaining(&self) -> Duration {
+        self.fail_open.remaining()
+    }
+
+    /// Gives an order to this node and to all that it can reach.
+    pub fn order_fail_open(
+        &self,
+        order: FailOpenOrder,
+    ) -> impl Future<Output = io::Result<FailOpenReceipt>> + use<> {
+        let fail_open = Arc::clone(&self.fail_open);
+        let peer_query = self.peer_query.clone();
+        async move {
+            let query = [QUERY_PREFIX, &postcard::to_stdvec(&order).map_err(io::Error::other)?].concat();
+            let mut receipt =
+                FailOpenReceipt { reached: vec![fail_open.node.clone()], unreached: Vec::new() };
+            tokio::task::spawn_blocking(move || fail_open.accept(&order))
+                .await
+                .map_err(io::Error::other)??;
+            for result in peer_query.query_all(query.into(), QUERY_TIMEOUT).await {
+                if result.response.is_ok_and(|response| response == ACCEPTED) {
+                    receipt.reached.push(result.name);
+                } else {
+                    receipt.unreached.push(result.name);
+                }
+            }
+            Ok(receipt)
+        }
+    }
+}

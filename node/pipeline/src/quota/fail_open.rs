@@ -1,0 +1,41 @@
+//! How budgets apply while an operator lets this node serve without a quorum.
+//!
+//! A budget is then enforced like a bounded one: the node may spend, without a lease, what the bucket had left when the
+//! node last heard of it. That usage is charged when the quorum returns, and any excess becomes debt.
+//!
+//! Rate limits do not apply. Nothing would refill them, and charging a whole outage to one minute afterwards would
+//! refuse the caller for as long as the outage had lasted.
+
+use tollgate_cluster::member::Member;
+use tollgate_cluster::wallet::clock::stamp;
+use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement};
+use tollgate_ratelimit::overrides::BucketLimit;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::window::Refill;
+
+/// Whether requests are neither checked against this budget nor charged to it now.
+pub(super) fn is_suspended(member: &Member, budget: &Budget) -> bool {
+    applies_to(member, budget) && !Refill::of(budget).is_slow()
+}
+
+/// The enforcement that replaces that of `budget` for one of its buckets now, if any.
+pub(super) fn enforcement(member: &Member, budget: &Budget, bucket: &BucketName) -> Option<Enforcement> {
+    if !applies_to(member, budget) {
+        return None;
+    }
+    let unspent = member.node.replica().with_state(|state| {
+        let quota_state = state.quota();
+        let now = stamp().max(quota_state.now());
+        let window = quota_state.budget_by_id(bucket.budget)?.window.span_at(now)?;
+        let view = quota_state.bucket_at(bucket, window.start, now)?;
+        Some(Amount::try_from(view.free + i128::from(view.outstanding)).unwrap_or(0))
+    });
+    // A bucket that the quota state does not have is unused.
+    let unspent = unspent.unwrap_or(BucketLimit::of(budget).capacity);
+    let own_allowance = if let Enforcement::Bounded { per_node } = budget.enforcement { per_node } else { 0 };
+    Some(Enforcement::Bounded { per_node: unspent.saturating_add(own_allowance) })
+}
+
+fn applies_to(member: &Member, budget: &Budget) -> bool {
+    member.wallet.is_failing_open() && budget.enforcement != Enforcement::Shadow
+}
