@@ -5,6 +5,7 @@
 
 mod commands;
 mod dispatch;
+mod join_store;
 mod listen;
 mod settings;
 mod startup;

@@ -6,6 +6,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Builder;
@@ -19,6 +20,7 @@ use tollgate_kubernetes::{JoinSecret, StartAction, pod};
 use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 
+use crate::join_store::{FirstStart, Founding, JoinStore};
 use crate::settings::{DEFAULT_CLUSTER, Run};
 
 /// Worker threads shared by consensus, gossip and the wallet's task.
@@ -26,41 +28,43 @@ const THREADS: usize = 2;
 const MIN_FREE_BYTES: u64 = 1024 * 1024;
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A node that has become a member of its cluster.
+pub(crate) struct Started {
+    pub(crate) member: Arc<Member>,
+    /// The Kubernetes Secret that holds the join token, if one is configured.
+    pub(crate) join_secret: Option<JoinSecret>,
+}
+
+/// How a node reaches its cluster.
+struct Joining {
+    /// The nodes to join through. Without any, a new node founds a cluster.
+    addresses: Vec<String>,
+    token: Option<JoinToken>,
+    secret: Option<JoinSecret>,
+    store: Option<Arc<JoinStore>>,
+}
+
 /// Resumes from the data directory, creates a cluster or joins one. Blocks until the wallet is ready.
-/// Also returns the Kubernetes Secret that holds the join token, if one is configured.
-pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Option<JoinSecret>), String> {
+pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<Started, String> {
     let admin = starting.admin.local_addr().map_err(|error| error.to_string())?;
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(THREADS).thread_name("cluster").enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the cluster runtime: {error}"))?;
 
     let data = run.data()?;
-    let is_pod = run.in_kubernetes.pod.is_some();
-    // A pod whose node was removed from the cluster sets its old data aside, and starts as a new node.
-    if is_pod {
+    let is_disposable = run.in_kubernetes.pod.is_some() || run.leave_on_stop;
+    // A machine whose node was removed from the cluster sets its old data aside, and starts as a new node.
+    if is_disposable {
         pod::archive_removed_node(&data).map_err(|error| error.to_string())?;
     }
 
-    let mut token = JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?;
-    let mut join = run.join.clone();
-    let secret = run.join_secret.as_deref().map(|name| runtime.block_on(JoinSecret::connect(name)));
-    let secret = secret.transpose().map_err(|error| error.to_string())?;
-    // An existing member skips the Secret, because the API server may be down. A new node reads it before opening the
-    // cluster port, so that it does not look like a running member while it waits.
-    if let Some(secret) = &secret
-        && !NodeIdentity::exists_in(&data)
-    {
-        let action =
-            async { secret.start_action(&run.join_settings()).await.map_err(|error| error.to_string()) };
-        match runtime.block_on(unless_stopped(action))? {
-            // Without addresses to join, the node creates a new cluster.
-            StartAction::Bootstrap => join.clear(),
-            StartAction::Join(found) => token = Some(found),
-        }
-    }
-
+    // A new node decides this before it opens the cluster port, so that it does not look like a running member while it
+    // waits.
+    let Joining { addresses: join, token, secret, store } =
+        runtime.block_on(unless_stopped(joining(run, &data, starting)))?;
     // Nothing outside this node says that it may found a cluster. It may be a member that has lost its disk.
-    let founds_unasked = !NodeIdentity::exists_in(&data) && join.is_empty() && secret.is_none();
+    let founds_unasked =
+        !NodeIdentity::exists_in(&data) && join.is_empty() && secret.is_none() && store.is_none();
 
     let settings = Settings {
         data: data.clone(),
@@ -92,11 +96,14 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
         if let Some(rules) = run.partition_timeout {
             node.set_region_rules(rules);
         }
+        if let Some(remove_after) = run.remove_after {
+            node.set_remove_after(remove_after);
+        }
         let wallet = tokio::select! {
             wallet = starting.during(WaitingFor::Leader(&node), Wallets::start(&node, &data)) => {
                 wallet.map_err(|error| error.to_string())?
             }
-            error = pod::wait_for_removal(&node, &data), if is_pod => return Err(error),
+            error = pod::wait_for_removal(&node, &data), if is_disposable => return Err(error),
         };
         Ok::<_, String>((node, wallet))
     }))?;
@@ -107,7 +114,53 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
         runtime.spawn(secret.clone().publish(token));
     }
     tracing::info!("data in {}", data.display());
-    Ok((Member::new(node, wallet, runtime, data), secret))
+    let member = Arc::new(Member::new(node, wallet, runtime, data.clone()));
+    if let Some(store) = store {
+        store.maintain(Arc::downgrade(&member), &data)?;
+    }
+    Ok(Started { member, join_secret: secret })
+}
+
+/// Combines the flags with what the Secret or the store says. An existing member does not depend on either.
+async fn joining(run: &Run, data: &Path, starting: &StartupServer) -> Result<Joining, String> {
+    let is_new = !NodeIdentity::exists_in(data);
+    let token = JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?;
+    let mut joining = Joining { addresses: run.join.clone(), token, secret: None, store: None };
+
+    if let Some(name) = &run.join_secret {
+        let secret = JoinSecret::connect(name).await.map_err(|error| error.to_string())?;
+        if is_new {
+            match secret.start_action(&run.join_settings()).await.map_err(|error| error.to_string())? {
+                StartAction::Bootstrap => joining.addresses.clear(),
+                StartAction::Join(token) => joining.token = Some(token),
+            }
+        }
+        joining.secret = Some(secret);
+    }
+
+    let Some(location) = &run.join_store else { return Ok(joining) };
+    let store = match JoinStore::open(location) {
+        Ok(store) => store,
+        Err(reason) if is_new => return Err(reason),
+        Err(reason) => {
+            tracing::error!("{reason}; this node starts without it, and will not keep it current");
+            return Ok(joining);
+        }
+    };
+    if is_new {
+        let founding = if run.learner { Founding::Never } else { Founding::Allowed };
+        match starting.during(WaitingFor::Cluster, store.first_start(data, founding)).await? {
+            FirstStart::Found => joining.addresses.clear(),
+            FirstStart::Join { token, addresses } => {
+                joining.token = Some(token);
+                joining.addresses.extend(addresses);
+            }
+        }
+    } else {
+        joining.addresses.extend(store.seeds().await);
+    }
+    joining.store = Some(store);
+    Ok(joining)
 }
 
 /// Waits until the disk has free space, because starting on a full disk would fail.

@@ -57,12 +57,7 @@ impl Process {
                 command.env_remove(&name);
             }
         }
-        command.args(arguments);
-        // A node takes the default cluster port if it is free, but the tests that run the manual's examples need that
-        // port.
-        if arguments.first() == Some(&"run") && !arguments.contains(&"--cluster") {
-            command.args(["--cluster", "127.0.0.1:0"]);
-        }
+        command.args(with_reserved_cluster_port(arguments));
         let data = tempfile::tempdir().unwrap();
         let mut child = command
             .env("TOLLGATE_DATA", data.path())
@@ -163,6 +158,25 @@ impl Drop for Process {
         let _already_ended = self.child.kill();
         let _reaped = self.child.wait();
     }
+}
+
+/// Gives `tollgate run` a cluster port that no other test has used. The nodes of another test may still call a port
+/// that the kernel hands out again, and a new cluster stops serving when that happens. A node must not take the default
+/// port either, because the tests that run the manual's examples need it.
+fn with_reserved_cluster_port(arguments: &[&str]) -> Vec<String> {
+    let mut arguments: Vec<String> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+    if arguments.first().is_none_or(|command| command != "run") {
+        return arguments;
+    }
+    let reserved = || format!("127.0.0.1:{}", crate::ports::reserve());
+    match arguments.iter().position(|argument| argument == "--cluster") {
+        Some(flag) if arguments.get(flag + 1).is_some_and(|address| address == "127.0.0.1:0") => {
+            arguments[flag + 1] = reserved();
+        }
+        Some(_) => {}
+        None => arguments.extend(["--cluster".to_owned(), reserved()]),
+    }
+    arguments
 }
 
 /// The command for `binary`. It runs under `prlimit` if `variables` has [`MAX_OPEN_FILES`].

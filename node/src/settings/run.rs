@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
+use tollgate_cluster::state::presence::RemoveAfter;
 use tollgate_crds::CompileSettings;
 use tollgate_ratelimit::quota_state::regions::Rules;
 use tollgate_runtime::clock;
@@ -17,6 +18,8 @@ use super::{
 
 /// Arguments of `tollgate run`.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
+#[command(group(ArgGroup::new("peers").multiple(true)))]
 pub(crate) struct Run {
     /// Manifest files, or directories of .yaml, .yml and .json files. Reloaded on change. Can be repeated.
     #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1..)]
@@ -75,7 +78,7 @@ pub(crate) struct Run {
     ///
     /// All addresses of a DNS name are tried repeatedly. An existing member uses these addresses only to discover
     /// peers.
-    #[arg(long, value_name = "HOST:PORT", num_args = 1..)]
+    #[arg(long, value_name = "HOST:PORT", num_args = 1.., group = "peers")]
     pub(crate) join: Vec<String>,
 
     /// File that contains the join token. The first node writes it to `join-token` in its data directory.
@@ -85,6 +88,13 @@ pub(crate) struct Run {
     /// The join token, as an alternative to --join-token-file.
     #[arg(long, env = "TOLLGATE_JOIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub(crate) join_token: Option<String>,
+
+    /// Shared directory or `s3://BUCKET/PREFIX` through which machines with the same command line form one cluster.
+    ///
+    /// The first machine founds the cluster, and the others find its join token and addresses there. Whoever can read
+    /// the store can join.
+    #[arg(long, env = "TOLLGATE_JOIN_STORE", value_name = "DIR_OR_URL", group = "peers", conflicts_with_all = ["join_secret", "join_token_file", "join_token"])]
+    pub(crate) join_store: Option<String>,
 
     /// Kubernetes Secret that holds the join token under the key `token`.
     ///
@@ -101,9 +111,21 @@ pub(crate) struct Run {
     #[arg(long, value_name = "N", value_parser = ["1", "3", "5"])]
     voters: Option<String>,
 
-    /// Serve traffic but never vote, even if the cluster lacks voters. Use this for autoscaled nodes.
-    #[arg(long, requires = "join")]
+    /// Serve traffic but never vote, even if the cluster lacks voters.
+    #[arg(long, requires = "peers")]
     pub(crate) learner: bool,
+
+    /// Leave the cluster on SIGTERM, as `tollgate node leave` does. Use this for autoscaled nodes.
+    ///
+    /// If the machine starts again, it joins as a new node.
+    #[arg(long, requires = "peers")]
+    pub(crate) leave_on_stop: bool,
+
+    /// Remove a stopped or dead node after this time, or `never`. Applies to the whole cluster, and stays until a node starts with another value [default: 72h].
+    ///
+    /// A node is never removed before the partition timeout has passed. It joins again by itself if it returns.
+    #[arg(long, value_name = "DURATION", value_parser = values::remove_after)]
+    pub(crate) remove_after: Option<RemoveAfter>,
 
     /// Name of this node [default: the hostname].
     #[arg(long, value_name = "NAME")]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
+use tollgate_cluster::state::presence::RemoveAfter;
 use tollgate_ratelimit::quota_state::regions::Rules;
 use tollgate_runtime::clock;
 
@@ -23,6 +24,15 @@ pub(super) fn partition_timeout(text: &str) -> Result<Rules, &'static str> {
     let partition_ms = with_days(text).and_then(|duration| u64::try_from(duration.as_millis()).ok());
     let partition_ms = partition_ms.filter(|ms| Rules::PARTITION_MS.contains(ms));
     partition_ms.map(|partition_ms| Rules { partition_ms }).ok_or("expected a duration from 1m to 7d")
+}
+
+/// Parses the time after which an absent node is removed.
+pub(super) fn remove_after(text: &str) -> Result<RemoveAfter, &'static str> {
+    if text.eq_ignore_ascii_case("never") {
+        return Ok(RemoveAfter::Never);
+    }
+    let ms = retention(text).ok().and_then(|duration| u64::try_from(duration.as_millis()).ok());
+    ms.map(RemoveAfter::Millis).ok_or("expected a duration such as 2h or 3d, or `never`")
 }
 
 /// Parses how long something is kept.

@@ -120,8 +120,8 @@ impl Running {
         };
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         let listeners = runtime.block_on(async { BoundListeners::bind(&settings) }).unwrap();
-        let (member, _) = startup::start(&settings, &listeners.starting(&settings).unwrap()).unwrap();
-        let start = async { Node::start(&settings, listeners, Arc::new(member), None, Instant::now()) };
+        let member = startup::start(&settings, &listeners.starting(&settings).unwrap()).unwrap().member;
+        let start = async { Node::start(&settings, listeners, member, None, Instant::now()) };
         let node = runtime.block_on(start).unwrap();
         assert_eq!(node.gateway.config.latest().problems, []);
         Self { node, runtime }

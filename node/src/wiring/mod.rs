@@ -23,7 +23,7 @@ use tollgate_runtime::stop::shutdown_signal;
 use self::node::Node;
 use self::ports::BoundListeners;
 use crate::settings::Run;
-use crate::startup;
+use crate::startup::{self, Started};
 
 /// Why a node stopped.
 pub(crate) enum ExitReason {
@@ -48,8 +48,8 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
     let listeners = runtime.block_on(async { BoundListeners::bind(settings) })?;
     // A temporary server responds on both ports while the node waits for its cluster.
     let starting = listeners.starting(settings).map_err(|error| error.to_string())?;
-    let (member, join_secret) = match startup::start(settings, &starting) {
-        Ok((member, join_secret)) => (Arc::new(member), join_secret),
+    let Started { member, join_secret } = match startup::start(settings, &starting) {
+        Ok(started) => started,
         Err(message) => return runtime.block_on(restart_if_disk_full(message, stop)),
     };
     drop(starting);
@@ -63,6 +63,9 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
         let exit_reason = tokio::select! {
             () = stop => {
                 leave_if_scaled_down(settings, &member).await;
+                if settings.leave_on_stop {
+                    node.leave_on_stop().await;
+                }
                 Ok(ExitReason::Stopped)
             }
             () = member.wait_for_leave() => Ok(ExitReason::Stopped),

@@ -30,6 +30,10 @@ use super::telemetry::{metrics, telemetry};
 use crate::listen::ListenerContext;
 use crate::settings::Run;
 
+/// How long a leaving node waits until another node has all of its ledger segments.
+const SEGMENT_WAIT: Duration = Duration::from_secs(15);
+const SEGMENT_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
 /// A running node.
 pub(super) struct Node {
     tasks: Tasks,
@@ -144,6 +148,29 @@ impl Node {
         let context = ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, files);
         serve_clients(settings, listener, context, &serving)?;
         Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
+    }
+
+    /// Makes this node leave the cluster when it stops, unless the cluster would lose its only voter or ledger data.
+    pub(super) async fn leave_on_stop(&self) {
+        let history = Arc::clone(&self.gateway.history);
+        let deadline = Instant::now() + SEGMENT_WAIT;
+        // A peer that has just joined may still be fetching the ledger's segments.
+        let wait_for_copies = move || loop {
+            let checked = history.archiver.check_can_leave();
+            if checked.is_ok() || Instant::now() >= deadline {
+                return checked;
+            }
+            std::thread::sleep(SEGMENT_POLL_INTERVAL);
+        };
+        let has_copies =
+            tokio::task::spawn_blocking(wait_for_copies).await.unwrap_or_else(|error| Err(error.to_string()));
+        match has_copies.and_then(|()| self.gateway.member.request_leave().map_err(|error| error.to_string()))
+        {
+            Ok(()) => tracing::info!("leaving the cluster, because of --leave-on-stop"),
+            Err(reason) => {
+                tracing::error!("stopping without leaving the cluster, so keep the data folder: {reason}");
+            }
+        }
     }
 
     /// Stops accepting requests and waits up to `limit` for those in flight. Aborted requests are still settled.

@@ -14,7 +14,7 @@ use object_store::client::{
 };
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
+use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, PutMode, RetryConfig};
 use ring::digest::{Context, SHA256};
 
 use crate::outbound;
@@ -110,6 +110,32 @@ impl Store {
     /// Creates or replaces a file with one request.
     pub fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
         block_on(self.objects.put(&self.path(name), bytes.into())).map(drop)
+    }
+
+    /// Creates a file unless it exists, atomically. Returns whether it was created.
+    pub fn put_if_absent(&self, name: &str, bytes: Bytes) -> io::Result<bool> {
+        block_on(async {
+            match self.objects.put_opts(&self.path(name), bytes.into(), PutMode::Create.into()).await {
+                Ok(_) => Ok(true),
+                Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// Reads a file of at most `PART_BYTES` with one request. Returns `None` if it does not exist.
+    pub fn get(&self, name: &str) -> io::Result<Option<Bytes>> {
+        block_on(async {
+            match self.objects.get(&self.path(name)).await {
+                Ok(file) if file.meta.size <= PART_BYTES as u64 => file.bytes().await.map(Some),
+                Ok(_) => Err(object_store::Error::Generic {
+                    store: "store",
+                    source: format!("{name} is too large").into(),
+                }),
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                Err(error) => Err(error),
+            }
+        })
     }
 
     /// Creates or replaces a file of this size. Calls `part` with the index of each part, in order. If `part` fails,
