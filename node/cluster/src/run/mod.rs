@@ -25,6 +25,7 @@ mod recovery;
 mod refusals;
 mod settings;
 mod start;
+mod tasks;
 mod time_repair;
 mod wallets;
 
@@ -38,11 +39,10 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
 use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{Group, Phase, Rules};
 
-pub use self::fail_open::{FailOpenOrder, FailOpenReceipt, MAX_FAIL_OPEN};
+pub use self::fail_open::{FailOpen, FailOpenOrder, FailOpenReceipt, MAX_FAIL_OPEN};
 pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
 pub use self::probation::Probation;
 pub(crate) use self::progress::Reference;
@@ -52,14 +52,10 @@ pub use self::start::StartError;
 pub use self::wallets::Wallets;
 pub use crate::consensus::{Changes, ConsensusError, Events, Metrics};
 
-use self::expiry::Expiry;
-use self::fail_open::FailOpen;
-use self::format_upgrade::FormatUpgrade;
-use self::gossip_setup::{start_gossip, track_key_rotation};
-use self::maintenance::Controller;
+use self::gossip_setup::start_gossip;
 use self::start::Started;
 use crate::claim::Claim;
-use crate::consensus::{Consensus, clock_check};
+use crate::consensus::Consensus;
 use crate::critical;
 use crate::gossip::Gossip;
 use crate::gossip::view::ServingState;
@@ -70,8 +66,6 @@ use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
 use crate::regional::{self, Groups};
-use crate::state::Proposal;
-use crate::state::cluster::{Change, Setting};
 use crate::sync::lock;
 use crate::transport::{Peers, Server};
 use crate::wallet::{Batcher, ClusterHandles, NodeWallet};
@@ -120,7 +114,7 @@ impl Node {
         let gossip = Arc::new(start_gossip(&settings, &started)?);
         let Started { identity, member, keys, global, peer_query, fail_open, group_handlers, server } =
             started;
-        let Consensus { peers, raft, forward, replica, events, .. } = &global;
+        let Consensus { peers, forward, replica, .. } = &global;
 
         let claim = Claim::new(&global, Arc::clone(&identity), member.clone());
         let groups = Groups::new(regional::Setup {
@@ -134,98 +128,24 @@ impl Node {
             global: replica.clone(),
             global_forward: forward.clone(),
         });
-        // The controller maintains the Raft membership.
-        let controller = Controller { raft: raft.clone(), replica: replica.clone(), view: gossip.peers() };
-        let expiry = Expiry {
-            raft: raft.clone(),
-            replica: replica.clone(),
-            forward: forward.clone(),
-            view: gossip.peers(),
-        };
-        // The upgrade task raises the cluster's data format once all nodes support a newer one.
-        let upgrade = FormatUpgrade {
-            format: settings.max_format(),
-            raft: raft.clone(),
-            node: peers.local_id(),
-            replica: replica.clone(),
-            forward: forward.clone(),
-            peer_query: peer_query.clone(),
-        };
-
-        let past_incarnations = Arc::default();
-        let progress = Arc::default();
-        let probation = Arc::new(Probation::load(&settings.data));
-        let mut tasks = vec![
-            critical::spawn("format upgrade", upgrade.run()),
-            critical::spawn("membership", controller.run()),
-            critical::spawn("claim", claim.clone().keep()),
-            critical::spawn(
-                "probation",
-                Arc::clone(&probation).watch(server.foreign_calls(), replica.clone()),
-            ),
-            critical::spawn(
-                "fail-open audit",
-                Arc::clone(&fail_open).audit(forward.clone(), replica.clone()),
-            ),
-            critical::spawn("node expiry", expiry.run()),
-            critical::spawn("clock check", clock_check::run(peers.clone(), replica.clone())),
-            critical::spawn("regional groups", Groups::run(Arc::downgrade(&groups))),
-            critical::spawn(
-                "regional lifecycle",
-                regional::lifecycle::run(raft.clone(), Arc::clone(&groups.setup)),
-            ),
-            critical::spawn(
-                "discovery",
-                discovery::run(Arc::clone(&gossip), replica.clone(), settings.join.clone()),
-            ),
-            critical::spawn(
-                "liveness",
-                liveness::track_incarnations(replica.clone(), Arc::clone(&past_incarnations)),
-            ),
-            critical::spawn(
-                "peer addresses",
-                maintenance::track_addresses(
-                    gossip.peers(),
-                    (replica.clone(), events.changes()),
-                    peers.clone(),
-                ),
-            ),
-            critical::spawn(
-                "certificate renewal",
-                maintenance::renew_certificate(Arc::clone(&identity), replica.clone(), keys),
-            ),
-            critical::spawn(
-                "progress",
-                progress::track(raft.clone(), Arc::clone(&gossip), Arc::clone(&progress)),
-            ),
-            critical::spawn(
-                "key rotation",
-                track_key_rotation(
-                    replica.clone(),
-                    Arc::clone(&identity),
-                    events.clone(),
-                    Arc::clone(&gossip),
-                ),
-            ),
-        ];
-        if let Some(voters) = settings.voters {
-            tasks.push(tokio::spawn(set_desired_voters(forward.clone(), replica.clone(), voters)));
-        }
-        Ok(Self {
+        let foreign_calls = server.foreign_calls();
+        let node = Self {
             identity,
             claim,
             member,
             peer_query,
             gossip,
-            past_incarnations,
-            progress,
-            probation,
+            past_incarnations: Arc::default(),
+            progress: Arc::default(),
+            probation: Arc::new(Probation::load(&settings.data)),
             fail_open,
             server: Mutex::new(Some(server)),
-            tasks: Mutex::new(tasks),
+            tasks: Mutex::default(),
             groups,
             global,
-        })
+        };
+        *lock(&node.tasks) = tasks::spawn(&node, &settings, keys, foreign_calls);
+        Ok(node)
     }
 
     /// Opens a wallet that leases from the cluster's quota state, with its journal in `data`.
@@ -399,25 +319,5 @@ impl Node {
     /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.
     pub async fn transfer_leadership(&self) {
         self.global.transfer_leadership().await;
-    }
-}
-
-/// Sets the desired number of voters if it differs. Retries until the change is applied.
-async fn set_desired_voters(forward: Forward, replica: Replica, voters: u8) {
-    loop {
-        let known =
-            replica.with_state(|state| state.cluster().map(|cluster| (cluster.revision, cluster.voters)));
-        if let Some((expects, current)) = known {
-            if current == voters {
-                return;
-            }
-            // The change applies only if the settings still have the revision `expects`. The next pass of the loop
-            // checks the result.
-            let change = Change { expects, setting: Setting::Voters(voters) };
-            if let Err(error) = forward.write(Proposal::Change(Box::new(change)), WRITE_TIMEOUT).await {
-                tracing::info!("cannot change the desired number of voters yet: {error}");
-            }
-        }
-        sleep(RETRY_DELAY).await;
     }
 }
