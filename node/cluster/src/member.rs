@@ -200,7 +200,7 @@ impl Member {
     async fn record_stop(&self) {
         let Some(run) = self.node.claim.run() else { return };
         let has_format = self.node.replica().with_state(|state| state.has_format(presence::SINCE_FORMAT));
-        if !has_format || self.node.quorum_problem().is_some() {
+        if !has_format || !self.node.has_presumed_quorum() {
             return;
         }
         let proposal = Proposal::Presence(PresenceChange::Stopped(run));

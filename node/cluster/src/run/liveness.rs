@@ -35,6 +35,12 @@ impl Node {
             && self.metrics().membership_config.voter_ids().all(|voter| voter != node)
     }
 
+    /// Whether a majority of the voters is presumed to be live. See [`Self::presumed_live`].
+    pub(crate) fn has_presumed_quorum(&self) -> bool {
+        let voters: Vec<u64> = self.metrics().membership_config.voter_ids().collect();
+        2 * self.presumed_live(|id, _| voters.contains(&id)).len() > voters.len()
+    }
+
     /// Returns the members that match `filter` and that gossip sees, or has not had the time to see.
     pub fn presumed_live(&self, filter: impl Fn(u64, &Member) -> bool) -> Vec<u64> {
         let members: Vec<_> = self.replica().with_state(|state| {
