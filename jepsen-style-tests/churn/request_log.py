@@ -8,7 +8,7 @@ from machines import Fleet, Machine
 
 PAGE_SIZE = 1_000
 # A leaving node logs such a line, with the name of the peer that took its records.
-HANDOVER_LINE = re.compile(r"INFO.*\b(handed|passed)\b.*\blogs?\b")
+HANDOVER_LINE = re.compile(r"INFO.*passed the logs to ")
 
 
 @dataclass(frozen=True)

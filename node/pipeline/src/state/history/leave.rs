@@ -38,6 +38,8 @@ struct Sender {
     /// Puts the peers into a random but fixed order. One node's files stay together, and those of many are spread.
     order: RandomState,
     failed_peers: BTreeSet<u64>,
+    /// The names of the peers that have taken a bundle.
+    receivers: BTreeSet<String>,
     progressed: Instant,
     /// The most recent reason why a bundle was not taken.
     problem: String,
@@ -114,6 +116,7 @@ impl Sender {
             history,
             order: RandomState::new(),
             failed_peers: BTreeSet::new(),
+            receivers: BTreeSet::new(),
             progressed: Instant::now(),
             problem: "no other node of this region is serving".to_owned(),
         }
@@ -151,7 +154,8 @@ impl Sender {
         *self.history.outgoing() = None;
 
         if kept == 0 {
-            tracing::info!(files = count, "passed the logs to another node");
+            let receivers = Vec::from_iter(self.receivers).join(", ");
+            tracing::info!(files = count, "passed the logs to {receivers}");
         } else {
             tracing::error!(
                 "no other node has taken {kept} of {count} log files ({}); they are still in the data directory, \
@@ -169,7 +173,10 @@ impl Sender {
                     return false;
                 }
                 match self.send(bundle, &peer).await {
-                    Ok(()) => return true,
+                    Ok(()) => {
+                        self.receivers.insert(peer.name);
+                        return true;
+                    }
                     Err(SendError::Unreadable(error)) => {
                         self.problem = format!("cannot read a file: {error}");
                         return false;
