@@ -7,7 +7,7 @@ from autoscaler import REPLACEMENT_INTERVAL_S, STEP_TIMEOUT_S, Autoscaler
 from balancer import Balancer
 from checks import CLUSTER_CHECKS, OFFLINE_CHECKS, Check, History, Report
 from load import Load
-from machines import REMOVE_AFTER_S, Fleet
+from machines import REMOVE_AFTER_S, Fleet, Machine
 from membership import membership_problems
 from provider import Provider
 from timeline import CampaignError, Timeline, require, wait_until
@@ -66,7 +66,13 @@ def run_campaign(fleet: Fleet, options: Options) -> dict[str, Report]:
 
 
 def is_configured(fleet: Fleet) -> bool:
-    return all(len(machine.get("/v1/budgets")["budgets"]) == len(BUDGETS) for machine in fleet.running())
+    return all(has_configuration(machine) for machine in fleet.running())
+
+
+def has_configuration(machine: Machine) -> bool:
+    # A node's first revision is the empty configuration with which it has started.
+    is_loaded: bool = machine.get("/v1/status")["config"]["revision"] > 1
+    return is_loaded and len(machine.get("/v1/budgets")["budgets"]) == len(BUDGETS)
 
 
 def check_until_caught_up(check: Check, history: History) -> Report:
