@@ -1,7 +1,9 @@
-//! Splits a change that is too large for one write. After each part, every key that is valid has all its Budgets.
+//! Splits a change that is too large for one write.
 //!
-//! To that end, a large change is ordered by *stage*. Each Consumer has a stage of its own, which also has the Budgets
-//! that can first be written with it. All other resources have stage 0. A stage other than 0 is never split.
+//! If a Consumer were committed before its Budgets, its API key could spend without a limit in between. A Budget cannot
+//! simply go first, because it is invalid until each of its patterns matches a Consumer. So a large change is ordered
+//! by *stage*. Each Consumer has a stage of its own, which also has the Budgets that become valid with it. All other
+//! resources have stage 0. A stage other than 0 is never split.
 
 use std::cmp::Reverse;
 
@@ -24,16 +26,34 @@ pub fn stored_bytes(value: &impl serde::Serialize) -> usize {
     OVERHEAD_BYTES + serde_json::to_vec(value).map_or(0, |json| json.len())
 }
 
+/// When a change is made, from first to last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Turn {
+    Write,
+    /// A Consumer is deleted before its Budgets.
+    DeleteConsumer,
+    /// A resource is deleted before those that it refers to, which have a lower layer.
+    DeleteOther {
+        layer: Reverse<usize>,
+    },
+}
+
+impl Turn {
+    fn of(change: &Change) -> Self {
+        if change.entry.is_some() {
+            Self::Write
+        } else if change.key.kind == CONSUMER {
+            Self::DeleteConsumer
+        } else {
+            Self::DeleteOther { layer: Reverse(layer_of(&change.key.kind)) }
+        }
+    }
+}
+
 /// Returns the changes in parts that each fit into one write. `after` has the resources that they lead to.
 pub fn split_changes(changes: &[Change], after: &ResourceMap) -> Vec<Vec<Change>> {
     let mut changes: Vec<&Change> = changes.iter().collect();
-    // A Consumer is deleted before its Budgets, and other resources before those that they refer to.
-    changes.sort_by_key(|change| {
-        if change.entry.is_some() {
-            return None; // Writes sort before deletions, and keep their order.
-        }
-        Some((change.key.kind != CONSUMER, Reverse(layer_of(&change.key.kind))))
-    });
+    changes.sort_by_key(|change| Turn::of(change));
 
     let mut items = Vec::with_capacity(changes.len());
     for change in &changes {
@@ -122,16 +142,14 @@ mod tests {
             budget("all", ""),
         ];
         let loaded = tollgate_crds::parse("a.yaml", &text.concat(), &|_| None).0;
-        let parts = |bytes| {
-            split(
-                &[None]
-                    .into_iter()
-                    .chain(loaded.iter().map(Some))
-                    .map(|loaded| (loaded, bytes))
-                    .collect::<Vec<_>>(),
-            )
+        let names = ["deletion", "own", "team", "a", "b", "c", "all"];
+        let parts = |bytes| -> Vec<Vec<&str>> {
+            let mut items = vec![(None, bytes)];
+            items.extend(loaded.iter().map(|resource| (Some(resource), bytes)));
+            split(&items).iter().map(|part| part.iter().map(|at| names[*at]).collect()).collect()
         };
-        assert_eq!(parts(1_000), [vec![0, 1, 2, 3, 4, 5, 6]], "a small change is atomic");
-        assert_eq!(parts(BATCH_BYTES), [vec![6], vec![3], vec![4, 2], vec![5, 1], vec![0]]);
+        assert_eq!(parts(1_000), [names], "a small change is atomic");
+        let expected = [vec!["all"], vec!["a"], vec!["b", "team"], vec!["c", "own"], vec!["deletion"]];
+        assert_eq!(parts(BATCH_BYTES), expected);
     }
 }
