@@ -171,7 +171,9 @@ impl Attempt<'_> {
         admission: &mut Admission,
     ) -> Result<ModelResponse, AttemptError> {
         let stats = response.processor.stats();
-        let (Some(error), Some(guards)) = (&stats.failure, &response.guards) else { return Ok(response) };
+        let Some(error) = &stats.failure else { return Ok(response) };
+        // `Attempt::request` sets the guards of every response that it returns.
+        let Some(guards) = &response.guards else { return Ok(response) };
         let is_stream = response.processor.mode() == Mode::Stream;
         if is_stream && stats.has_output() {
             return Ok(response);
@@ -235,11 +237,12 @@ impl Attempt<'_> {
         let effective_status = exchange::effective_status(status, &body);
         let is_account_limit =
             status.is_client_error() && ApiError::from_response(status, &body).is_account_limit();
-        // An account limit means no credit or a spend limit at the provider. An "own fault" concerns only this request,
-        // such as one that is larger than the whole rate limit, so it does not affect the backend's health.
         let cause = if is_account_limit {
+            // The account at the provider has no credit, or has reached a spend limit.
             self.record_account_limit(&call.endpoint.breaker, call.credential.key())
         } else if health::is_own_fault(status, &body) {
+            // This backend can never take the request, which may be larger than its whole rate limit. The backend is
+            // healthy, so nothing is recorded, but another one may serve the request.
             Cause::Backend
         } else {
             self.record_error_status(call, effective_status, retry_after)
@@ -248,15 +251,10 @@ impl Attempt<'_> {
         let is_too_long = matches!(status.as_u16(), 400 | 413 | 422) && exchange::exceeds_context(&body);
         let cause = if is_too_long { self.retry_on_overflow(cause) } else { cause };
 
-        // The gateway may have caused the error itself, by the output limit that it set or by fields that it added. The
-        // remedy tells the retry what to change.
         let rejected_fields = request.added_fields.named_in(status, &body);
-        let remedy = match request.output_cap {
-            Some(cap) if exchange::is_cap_too_large(status, &body) => Some(Remedy::SmallerCap(cap)),
-            _ if rejected_fields.is_any() => Some(Remedy::FewerFields),
-            _ => None,
-        };
-        self.tracking.was_sent.store(false, Ordering::Relaxed); // A retry has not been sent yet.
+        let rejected_cap = request.output_cap.filter(|_| exchange::is_cap_too_large(status, &body));
+        // The provider does not bill a rejected attempt. If the client leaves now, there is no usage to wait for.
+        self.tracking.was_sent.store(false, Ordering::Relaxed);
 
         let body = request.response_context.error(status, call.credential.redact(body), self.request_id);
         let mut headers = hop::error_headers(&head.headers);
@@ -270,9 +268,22 @@ impl Attempt<'_> {
             rejected_fields,
             ..AttemptError::new(refusal, cause)
         };
+        AttemptError { remedy: remedy_for(&error, request, rejected_cap), ..error }
+    }
+}
+
+/// What a retry should change, if the gateway has caused the error itself. `rejected_cap` is the output cap that the
+/// gateway has set, if the backend says that it is too large.
+fn remedy_for(error: &AttemptError, request: &PreparedRequest, rejected_cap: Option<u64>) -> Option<Remedy> {
+    if request.may_fall_back_to_chat && error.is_unknown_path() {
         // A backend that does not know the path may still serve the request as a chat completion.
-        let is_other_api = request.may_fall_back_to_chat && error.is_unknown_path();
-        AttemptError { remedy: if is_other_api { Some(Remedy::ChatApi) } else { remedy }, ..error }
+        Some(Remedy::ChatApi)
+    } else if let Some(cap) = rejected_cap {
+        Some(Remedy::SmallerCap(cap))
+    } else if error.rejected_fields.is_any() {
+        Some(Remedy::FewerFields)
+    } else {
+        None
     }
 }
 
