@@ -164,9 +164,17 @@ impl Account {
         Self { key, billings: Arc::default(), ..self.clone() }
     }
 
-    /// Returns a copy that is charged to the cost budgets even if the model is free.
-    pub(crate) fn with_cost_budgets(&self) -> Self {
-        Self { buckets: Arc::clone(&self.covering), ..self.clone() }
+    /// Adds the cost budgets back if a request may cost something although its model is free. That is so if it also
+    /// uses other models, or if earlier responses of this model had a cost.
+    pub(crate) fn with_needed_budgets(self: Arc<Self>, uses_other_models: bool) -> Arc<Self> {
+        // For a free model, `buckets` is `covering` without the cost budgets. Otherwise both are the same `Arc`.
+        let is_free = !Arc::ptr_eq(&self.buckets, &self.covering);
+        let may_cost = uses_other_models || !self.learned.is_empty();
+        if is_free && may_cost {
+            Arc::new(Self { buckets: Arc::clone(&self.covering), ..Self::clone(&self) })
+        } else {
+            self
+        }
     }
 
     /// Returns a copy without the budget at `index`.

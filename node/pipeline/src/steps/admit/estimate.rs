@@ -79,7 +79,7 @@ impl<'a> CostEstimate<'a> {
     pub(super) fn new(routed: Routed<'a>, candidate: usize) -> Result<Self, Refusal> {
         let account = account(routed, candidate)?;
         let prompt = Prompt::new(routed.call, &account);
-        let account = prompt.with_needed_budgets(account);
+        let account = account.with_needed_budgets(prompt.uses_other_models());
         let mut estimate = Self {
             routed,
             candidate,
@@ -100,7 +100,8 @@ impl<'a> CostEstimate<'a> {
 
     /// Looks up the account again, after its budgets or the wallet that pays for them have changed.
     pub(super) fn reload_account(&mut self) -> Result<(), Refusal> {
-        self.account = self.prompt.with_needed_budgets(account(self.routed, self.candidate)?);
+        self.account =
+            account(self.routed, self.candidate)?.with_needed_budgets(self.prompt.uses_other_models());
         Ok(())
     }
 

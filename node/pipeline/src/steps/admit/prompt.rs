@@ -19,20 +19,20 @@ static COUNTS: LazyLock<CountCache> = LazyLock::new(CountCache::default);
 /// The assumed number of provider tokens per 1,000 tokens counted here, until the provider has reported a count. The
 /// newest Claude models produce up to 50% more tokens than OpenAI's for the same text.
 const DEFAULT_TOKENS_PER_1000: u64 = 1_500;
-/// Anthropic calls its count an estimate, so a provider's count is increased by 1/N.
-const PROVIDER_MARGIN: u64 = 50;
+/// Anthropic calls its count an estimate, so a provider's count is increased by 2 %.
+const PROVIDER_MARGIN_DIVISOR: u64 = 50;
 
 /// The audio that a Realtime turn reserves, if it is billed by duration: a minute in each direction.
 const TURN_AUDIO: AudioLength = AudioLength { max_ms: 120_000, typical_ms: 0 };
 
-/// What is known about the size of a prompt.
+/// What is known about the size of a prompt. `request`, `counted` and `reported` are ever better measures of it.
 pub(super) struct Prompt {
     /// The contents of the request, with its text measured in bytes.
     pub(super) request: Bound,
     body_bytes: usize,
     /// The tokens of the stored conversation that the request continues: 0 if there is none, and `None` if this node
     /// did not serve that conversation.
-    stored: Option<u64>,
+    conversation_tokens: Option<u64>,
     /// The contents as measured by the local tokenizer.
     counted: Option<Box<Bound>>,
     /// The provider's count of the whole prompt.
@@ -49,7 +49,7 @@ impl Prompt {
             return Self {
                 request,
                 body_bytes: body.len(),
-                stored: Some(0),
+                conversation_tokens: Some(0),
                 counted: None,
                 reported: Some(tokens),
             };
@@ -66,20 +66,13 @@ impl Prompt {
             None => Bound::from_input(0),
         };
         let conversation = || account.usage_stats.conversation(&bound::previous_response(body)?);
-        let stored = if request.is_continuation { conversation() } else { Some(0) };
-        Self { request, body_bytes: body.len(), stored, counted: None, reported: None }
+        let conversation_tokens = if request.is_continuation { conversation() } else { Some(0) };
+        Self { request, body_bytes: body.len(), conversation_tokens, counted: None, reported: None }
     }
 
-    /// Returns the account, with its cost budgets added back if the request may cost something although its model is
-    /// free. That is so if the request also uses other models, or if earlier responses of this model had a cost.
-    pub(super) fn with_needed_budgets(&self, account: Arc<Account>) -> Arc<Account> {
-        // For a free model, `buckets` is `covering` without the cost budgets. Otherwise both are the same `Arc`.
-        let may_cost = self.request.other_models().next().is_some() || !account.learned.is_empty();
-        if may_cost && !Arc::ptr_eq(&account.buckets, &account.covering) {
-            Arc::new(account.with_cost_budgets())
-        } else {
-            account
-        }
+    /// Whether the request also uses other models than the one that it is sent to, such as an advisor.
+    pub(super) fn uses_other_models(&self) -> bool {
+        self.request.other_models().next().is_some()
     }
 
     /// Counts the tokens of the text, which are far fewer than its bytes, and the pages of documents.
@@ -110,11 +103,11 @@ impl Prompt {
     /// The max tokens of the prompt. Content of unknown size may fill the context window.
     pub(super) fn max_tokens(&self, model: &str, account: &Account) -> u64 {
         if let Some(reported) = self.reported {
-            return reported.saturating_add(reported / PROVIDER_MARGIN);
+            return reported.saturating_add(reported / PROVIDER_MARGIN_DIVISOR);
         }
         // `inline` is what the body itself holds. A reference, such as a file ID or a URL, has an unknown size.
         let inline = self.text_tokens(model, account).saturating_add(self.best().attachments.tokens);
-        match self.stored {
+        match self.conversation_tokens {
             Some(stored) if !self.best().has_references => inline.saturating_add(stored),
             Some(_) | None => inline.max(account.facts.context_window()),
         }
@@ -135,7 +128,7 @@ impl Prompt {
             Some(counted) => counted.input.saturating_add(counted.attachments.typical_tokens),
             None => self.request.typical_input(self.body_bytes),
         };
-        self.reported.unwrap_or_else(|| inline.saturating_add(self.stored.unwrap_or(0)))
+        self.reported.unwrap_or_else(|| inline.saturating_add(self.conversation_tokens.unwrap_or(0)))
     }
 
     /// The local tokenizer's count, if it covers the whole prompt.
@@ -146,18 +139,22 @@ impl Prompt {
         is_only_text.then_some(counted.input)
     }
 
-    /// Whether the provider's count may be far below `max_tokens`.
+    /// Whether the provider's count may be far below `max_tokens`. It is then worth asking for.
     pub(super) fn is_uncertain(&self) -> bool {
         self.is_unknown() || (self.reported.is_none() && self.best().attachments.has_documents)
     }
 
-    /// Whether the prompt has content whose size cannot even be estimated.
+    /// Whether the prompt has content whose size cannot even be estimated, so that `typical_tokens` leaves it out.
     pub(super) fn is_unknown(&self) -> bool {
+        if self.reported.is_some() {
+            return false;
+        }
         let best = self.best();
-        // The unknown content is a conversation that this node did not serve, or a reference such as a file ID. A
-        // document whose pages were not counted is excepted, because its size still gives an estimate.
-        self.reported.is_none()
-            && (self.stored.is_none() || (best.has_references && !best.attachments.has_documents))
+        let continues_unknown_conversation = self.conversation_tokens.is_none();
+        // A document whose pages were not counted sets `has_references` too, but its size gives an estimate. The flag
+        // cannot tell whether there is also a file ID or a URL, so any document makes the prompt count as known.
+        let refers_to_unknown_content = best.has_references && !best.attachments.has_documents;
+        continues_unknown_conversation || refers_to_unknown_content
     }
 
     /// The most exact measure of the contents so far.
