@@ -189,12 +189,17 @@ impl Cluster {
     /// Restarts the node at `index` with its existing data.
     pub async fn restart(&mut self, index: usize) {
         // The restarted node can join the cluster through any running node.
-        self.join_address = {
-            let running_node = self.nodes.iter_mut().flatten().next().unwrap();
-            running_node.process.announced("cluster on ").await.trim_end_matches(',').to_owned()
-        };
+        if let Some(running) = self.nodes.iter().position(Option::is_some) {
+            self.join_through(running).await;
+        }
         let node = self.start_node(index).await;
         self.nodes[index] = Some(node);
+    }
+
+    /// Makes nodes that are started from now on join through the node at `index`.
+    pub async fn join_through(&mut self, index: usize) {
+        let address = self.nodes[index].as_mut().unwrap().process.announced("cluster on ").await;
+        address.trim_end_matches(',').clone_into(&mut self.join_address);
     }
 
     /// The running nodes.

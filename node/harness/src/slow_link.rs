@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use super::ports;
@@ -16,6 +16,7 @@ const MAX_DATAGRAM_BYTES: usize = 65_536;
 /// A running link, which closes when dropped.
 pub struct SlowLink {
     pub address: SocketAddr,
+    connections: AbortHandle,
     _tasks: JoinSet<()>,
 }
 
@@ -27,13 +28,18 @@ impl SlowLink {
         let listener = TcpListener::bind(address).await.unwrap();
         let mut tasks = JoinSet::new();
         tasks.spawn(forward_gossip(UdpSocket::bind(address).await.unwrap(), node));
-        tasks.spawn(async move {
+        let connections = tasks.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((peer, _)) = listener.accept().await {
                 connections.spawn(forward_connection(peer, node, bytes_per_second));
             }
         });
-        Self { address, _tasks: tasks }
+        Self { address, connections, _tasks: tasks }
+    }
+
+    /// Closes all connections and refuses new ones, as a firewall rule for TCP would. Gossip goes on.
+    pub fn block_connections(&self) {
+        self.connections.abort();
     }
 }
 

@@ -12,32 +12,10 @@ use tollgate_harness::prometheus::{Prometheus, RULES};
 use tollgate_harness::skip::skip;
 use tollgate_harness::small_disk::SmallDisk;
 use tollgate_harness::tls::{Authority, Identity, indented};
-use tollgate_harness::{Gateway, Process, TestRequest, until};
+use tollgate_harness::{Gateway, Process, until};
 
+use super::{budget, request, serve_one, shifted_clock, start};
 use crate::releases::faketime;
-
-fn budget(requests: u64) -> String {
-    format!(
-        "kind: Budget\nmetadata: {{name: all}}\nspec: {{unit: requests, limit: {requests}, window: {{lifetime: true}}}}\n"
-    )
-}
-
-fn request() -> TestRequest {
-    TestRequest::chat("tollgate-demo").with("max_tokens", 1)
-}
-
-async fn serve_one(node: &Gateway) {
-    until("a response", async || (node.send(&request()).await.status == 200).then_some(())).await;
-}
-
-/// Starts a single node on this data directory.
-async fn start(data: &Path, manifest: &str, variables: &[(&str, &str)]) -> Gateway {
-    Gateway::with(Settings { manifest, arguments: &["--data", data.to_str().unwrap()], variables }).await
-}
-
-fn a_day_ahead(faketime: &Path) -> [(&str, &str); 3] {
-    [("LD_PRELOAD", faketime.to_str().unwrap()), ("FAKETIME", "+1d"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]
-}
 
 #[test]
 fn every_critical_alert_has_a_scenario() {
@@ -187,7 +165,8 @@ async fn a_node_with_a_wrong_clock_alerts() {
     prometheus.scrape(cluster.running());
     let boot_a_day_ahead = async {
         cluster.stop(1).await;
-        cluster.variables = a_day_ahead(&faketime).map(|(name, value)| (name.into(), value.into())).into();
+        cluster.variables =
+            shifted_clock(&faketime, "+1d").map(|(name, value)| (name.into(), value.into())).into();
         cluster.restart(1).await;
         prometheus.scrape(cluster.running());
     };
@@ -205,7 +184,7 @@ async fn cluster_time_that_has_run_ahead_alerts() {
     let boot_a_day_ahead_once = async {
         node.process.terminate();
         node.process.exited().await;
-        node = start(data.path(), &manifest, &a_day_ahead(&faketime)).await;
+        node = start(data.path(), &manifest, &shifted_clock(&faketime, "+1d")).await;
         serve_one(&node).await;
         node.process.terminate();
         node.process.exited().await;

@@ -10,6 +10,7 @@ use tollgate_harness::mock::Mock;
 use tollgate_harness::skip::skip;
 use tollgate_harness::{Gateway, until};
 
+use super::{node, stop};
 use crate::every_route::resource;
 use crate::releases::faketime;
 use crate::request_log::{chat, content_reader, manifest, provider, read_content, record, run, send};
@@ -18,10 +19,6 @@ const LOGS: [&str; 3] = ["requests", "incidents", "content"];
 
 fn logging(mock: &Mock, spec: &str) -> String {
     manifest(mock) + &resource("ContentLog", "all", spec) + &content_reader("")
-}
-
-fn node(cluster: &Cluster, index: usize) -> &Gateway {
-    cluster.nodes[index].as_ref().unwrap()
 }
 
 /// Sends one request that is served, and one that is an incident. Returns the ID of the first.
@@ -38,11 +35,6 @@ async fn leave(cluster: &mut Cluster, index: usize) -> Gateway {
     assert_eq!(code, 0, "{output}");
     gateway.process.exited().await;
     gateway
-}
-
-async fn stop(mut gateway: Gateway) {
-    gateway.process.terminate();
-    gateway.process.exited().await;
 }
 
 /// The files in a directory and below it.

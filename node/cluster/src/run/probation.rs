@@ -89,7 +89,9 @@ impl Probation {
         while calls.changed().await.is_ok() {
             let Some(call) = *calls.borrow_and_update() else { continue };
             let was_always_alone = replica.with_state(|state| state.nodes().has_only_first_node());
-            if was_always_alone && self.is_running() && !self.is_unconfirmed() {
+            if !was_always_alone || !self.is_running() {
+                tracing::debug!("ignoring a call from {} for another cluster", call.from.ip());
+            } else if !self.is_unconfirmed() {
                 self.require_confirmation(call);
             }
         }

@@ -1,0 +1,76 @@
+//! What a lost machine costs, and how a budget gets it back.
+
+use std::time::Duration;
+
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::{until, until_within};
+
+use super::{budget, members, node, run, serve, serve_one, wait_for_budget};
+
+/// The shortest partition timeout and its margin are 70 s. No node is removed before that.
+const EXPIRY_TIMEOUT: Duration = Duration::from_mins(3);
+
+#[tokio::test]
+async fn a_lost_machine_forfeits_little_and_one_command_returns_it() {
+    let mut cluster = Cluster::with_voters(1, 1, &budget(1_000_000)).await;
+    cluster.add_learner().await;
+    serve_one(node(&cluster, 1)).await;
+    wait_for_budget(node(&cluster, 0), "one request", |all| all["spent"] == 1).await;
+    cluster.kill(1);
+    let survivor = node(&cluster, 0);
+    until("the node to be missed", async || (members(survivor, "seen").await == [true, false]).then_some(()))
+        .await;
+    run(survivor, "node remove node-1", 0).await;
+
+    let status = wait_for_budget(survivor, "a forfeit", |all| all["forfeited"] != 0).await;
+    let forfeited = status["forfeited"].as_u64().unwrap();
+    assert!(forfeited <= 100, "{status}");
+    let table = run(survivor, "budget list", 0).await;
+    let row: Vec<&str> = table.lines().nth(1).unwrap().split_whitespace().collect();
+    assert!(row.windows(2).any(|cells| cells == ["1", &forfeited.to_string()]), "{table}");
+    let metric =
+        format!("tollgate_budget_forfeited{{budget=\"default/all\",unit=\"requests\"}} {forfeited}\n");
+    until("the metric", async || survivor.metrics().await.contains(&metric).then_some(())).await;
+
+    assert!(run(survivor, "budget return-forfeits all", 0).await.contains(&forfeited.to_string()));
+    let status = wait_for_budget(survivor, "no forfeit", |all| all["forfeited"] == 0).await;
+    assert_eq!([&status["spent"], &status["left"]], [1, 999_999]);
+    assert!(run(survivor, "budget return-forfeits", 0).await.contains("Nothing is forfeited"));
+    assert!(run(survivor, "audit", 0).await.contains("return-forfeits"));
+}
+
+#[tokio::test]
+async fn absent_nodes_are_removed_and_return_with_their_usage() {
+    let mut cluster = Cluster::with_voters(1, 1, &budget(1_000_000)).await;
+    cluster.arguments.extend(["--remove-after", "1s", "--partition-timeout", "1m"]);
+    for _ in 0..3 {
+        cluster.add_learner().await;
+    }
+    let [killed, frozen, stopped] = [1, 2, 3];
+    serve_one(node(&cluster, stopped)).await;
+    cluster.stop(stopped).await;
+    serve_one(node(&cluster, killed)).await;
+    serve_one(node(&cluster, frozen)).await;
+    // The leader gets no report of the next requests.
+    cluster.kill(0);
+    serve(node(&cluster, killed), 2).await;
+    serve(node(&cluster, frozen), 2).await;
+    cluster.kill(killed);
+    node(&cluster, frozen).process.signal("-STOP");
+    cluster.restart(0).await;
+
+    let is_alone = async || (members(node(&cluster, 0), "name").await == ["node-0"]).then_some(());
+    until_within(EXPIRY_TIMEOUT, "the removal of three nodes", is_alone).await;
+    wait_for_budget(node(&cluster, 0), "forfeits", |all| all["forfeited"] != 0 && all["held"] == 0).await;
+
+    node(&cluster, frozen).process.signal("-CONT");
+    cluster.restart(killed).await;
+    cluster.restart(stopped).await;
+    for index in [killed, frozen, stopped] {
+        serve_one(node(&cluster, index)).await;
+    }
+    let leader = node(&cluster, 0);
+    assert_eq!(leader.ledger_row("tollgate-demo", 10).await["requests"], 10);
+    wait_for_budget(leader, "the real usage", |all| all["spent"] == 10 && all["forfeited"] == 0).await;
+    assert_eq!(members(leader, "name").await, ["node-0", "node-1", "node-2", "node-3"]);
+}

@@ -1,0 +1,51 @@
+//! SIGTERM is enough to replace a machine, also a voter.
+
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::until;
+
+use super::{budget, members, node, serve, serve_one, wait_for_budget};
+
+#[tokio::test]
+async fn two_voters_are_replaced_by_sigterm() {
+    let mut cluster = Cluster::start(3, &budget(1_000)).await;
+    for old in 0..2 {
+        cluster.add().await;
+        // Later nodes join through a node that stays.
+        cluster.join_through(2).await;
+        cluster.stop(old).await;
+    }
+
+    for gateway in cluster.running() {
+        serve_one(gateway).await;
+    }
+    let survivor = node(&cluster, 2);
+    assert_eq!(members(survivor, "role").await, ["learner", "learner", "voter", "voter", "voter"]);
+    assert_eq!(members(survivor, "stopped").await, [true, true, false, false, false]);
+}
+
+#[tokio::test]
+async fn a_voter_without_a_successor_keeps_its_vote() {
+    let mut cluster = Cluster::start(3, &budget(1_000)).await;
+    cluster.add_learner().await;
+    cluster.stop(1).await;
+    assert_eq!(members(node(&cluster, 0), "role").await, ["voter", "voter", "voter", "learner"]);
+
+    cluster.restart(1).await;
+    serve_one(node(&cluster, 1)).await;
+}
+
+#[tokio::test]
+async fn a_node_that_leaves_on_stop_costs_nothing_and_can_start_again() {
+    let mut cluster = Cluster::with_voters(1, 1, &budget(1_000)).await;
+    cluster.arguments.push("--leave-on-stop");
+    cluster.add_learner().await;
+    serve(node(&cluster, 1), 3).await;
+    cluster.stop(1).await;
+    assert_eq!(members(node(&cluster, 0), "name").await, ["node-0"]);
+    let status = wait_for_budget(node(&cluster, 0), "three requests", |all| all["spent"] == 3).await;
+    assert_eq!([&status["held"], &status["forfeited"]], [0, 0]);
+
+    cluster.restart(1).await;
+    serve_one(node(&cluster, 1)).await;
+    until("a new member", async || (members(node(&cluster, 0), "id").await.len() == 2).then_some(())).await;
+}
