@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::consensus::{Consensus, ConsensusError, duplicate};
+use crate::duplicate;
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
@@ -55,13 +55,20 @@ enum Status {
 }
 
 impl Claim {
-    pub(crate) fn new(global: &Consensus, identity: Arc<Mutex<NodeIdentity>>, member: Member) -> Self {
+    /// The three handles are those of the global group.
+    pub(crate) fn new(
+        forward: Forward,
+        peers: Peers,
+        replica: Replica,
+        identity: Arc<Mutex<NodeIdentity>>,
+        member: Member,
+    ) -> Self {
         let incarnation = lock(&identity).incarnation();
-        let start = NodeStart { node: global.peers.local_id(), incarnation, member };
+        let start = NodeStart { node: peers.local_id(), incarnation, member };
         Self(Arc::new(Inner {
-            forward: global.forward.clone(),
-            peers: global.peers.clone(),
-            replica: global.replica.clone(),
+            forward,
+            peers,
+            replica,
             identity,
             start: tokio::sync::Mutex::new(start),
             status: watch::Sender::new(Status::Pending),
@@ -134,7 +141,7 @@ impl Claim {
         if let Some(address) =
             duplicate::find_running(&self.0.peers, &start.member, members.membership()).await
         {
-            return self.lose(ConsensusError::DuplicateNode { node, address }.to_string());
+            return self.lose(duplicate::explain(node, &address));
         }
 
         // The other process is gone, as when a data directory is restored from an older copy.

@@ -23,6 +23,7 @@ pub mod clock;
 pub mod cluster_metrics;
 mod consensus;
 mod critical;
+mod duplicate;
 pub mod engine;
 pub mod gossip;
 pub mod identity;

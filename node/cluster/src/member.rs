@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::gossip::view::ServingState;
+use crate::identity::directory::REMOVED_MARKER;
 use crate::run::{Node, Reference, Wallets};
 use crate::state::Proposal;
 use crate::state::nodes::NodeRemoval;
@@ -245,8 +246,6 @@ fn has_disk_space(directory: &Path) -> bool {
     std::fs::remove_file(&file).is_ok() && is_written
 }
 
-/// A file with this name marks the data directory of a node that is no longer a member.
-pub const REMOVED_MARKER: &str = "removed";
 /// The size of the test file. It is more disk space than a node needs to start.
 const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;
 /// How long the leader may be silent before this node reports a partition: a fixed time plus a number of round trips.

@@ -11,8 +11,8 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::Api;
 use tokio::time::error::Elapsed;
+use tollgate_cluster::identity::directory::REMOVED_MARKER;
 use tollgate_cluster::identity::directory::{Directory, DirectoryError};
-use tollgate_cluster::member::REMOVED_MARKER;
 use tollgate_cluster::run::Node;
 use tollgate_cluster::transport::{CallError, Refusal};
 

@@ -2,7 +2,6 @@
 //! also its regional group if there is one.
 
 pub(crate) mod clock_check;
-pub(crate) mod duplicate;
 mod events;
 pub(crate) mod seed;
 
@@ -21,6 +20,7 @@ use tokio::time::{Instant, sleep};
 pub use self::events::{Changes, Events};
 use crate::claim::Claim;
 use crate::critical::watched;
+use crate::duplicate;
 use crate::engine::log::Log;
 use crate::engine::sled::{OpenError, Owner, SledEngine};
 use crate::engine::writer::{self, WriterThread};
@@ -63,10 +63,7 @@ pub enum ConsensusError {
     #[error("{0} in the data folder: {1}")]
     Disk(&'static str, io::Error),
     /// The data directory is a copy: the node still runs somewhere else.
-    #[error(
-        "this data folder belongs to node {node}, which is running at {address}: a copy cannot run as a second node. Start \
-         this node with an empty --data folder and --join, or stop the other node first"
-    )]
+    #[error("{}", duplicate::explain(*node, address))]
     DuplicateNode {
         /// The node's id.
         node: u64,

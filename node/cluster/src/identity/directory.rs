@@ -14,6 +14,8 @@ pub struct Directory {
     _lock: File,
 }
 
+/// A file with this name marks the data directory of a node that is no longer a member.
+pub const REMOVED_MARKER: &str = "removed";
 const LOCK: &str = "lock";
 /// The size limit for reading a file. Tollgate never writes a larger one.
 const MAX_FILE_BYTES: u64 = 1 << 20;

@@ -116,7 +116,13 @@ impl Node {
             started;
         let Consensus { peers, forward, replica, .. } = &global;
 
-        let claim = Claim::new(&global, Arc::clone(&identity), member.clone());
+        let claim = Claim::new(
+            forward.clone(),
+            peers.clone(),
+            replica.clone(),
+            Arc::clone(&identity),
+            member.clone(),
+        );
         let groups = Groups::new(regional::Setup {
             claim: claim.clone(),
             data: settings.data.clone(),

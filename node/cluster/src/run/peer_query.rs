@@ -13,7 +13,8 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 
 use super::fail_open::{self, FailOpen};
-use crate::consensus::{clock_check, duplicate};
+use crate::consensus::clock_check;
+use crate::duplicate;
 use crate::raft::replica::Replica;
 use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};

@@ -14,7 +14,7 @@ use super::Node;
 use crate::clock;
 use crate::gossip::view::View;
 use crate::gossip::{self, Gossip};
-use crate::member::REMOVED_MARKER;
+use crate::identity::directory::REMOVED_MARKER;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::sync::lock;

@@ -20,6 +20,14 @@ const ADDRESS_PREFIX: &str = "address:";
 /// Long enough for a running node to respond, and short enough not to delay a node that moved after a crash.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Tells the operator that `node` already runs at `address`.
+pub(crate) fn explain(node: u64, address: &str) -> String {
+    format!(
+        "this data folder belongs to node {node}, which is running at {address}: a copy cannot run as a second node. Start \
+         this node with an empty --data folder and --join, or stop the other node first"
+    )
+}
+
 /// Returns the address of another process with this node's identity, if one responds. It may be where this data
 /// directory last ran, or where the cluster has seen the node since.
 pub(crate) async fn find_running(
