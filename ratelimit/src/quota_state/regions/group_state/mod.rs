@@ -88,7 +88,7 @@ struct Borrowed {
     /// When the global quota state last said how much more it could lend, and what it said.
     availability: Option<(Timestamp, Availability)>,
     /// The smallest amount that was denied to a node since the last report.
-    refused: Option<Amount>,
+    smallest_new_denial: Option<Amount>,
     /// When a node last requested a grant.
     used_at: Timestamp,
     /// The earliest time to ask for the rest of a full advance again, and the current backoff between such requests.

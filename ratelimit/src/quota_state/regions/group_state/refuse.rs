@@ -42,8 +42,8 @@ impl QuotaState {
         let now = self.now;
         let global = self.current_availability(slot);
         let own = self.borrowed_mut(slot);
-        // `refused` is the smallest need that was denied since the group's last report to the global quota state.
-        own.refused = Some(own.refused.map_or(request.need, |smallest| smallest.min(request.need)));
+        own.smallest_new_denial =
+            Some(own.smallest_new_denial.map_or(request.need, |smallest| smallest.min(request.need)));
 
         // Unlike `local.missing`, this is what the group lacks right now, before any node has returned anything.
         let lacking = request.need.saturating_sub(self.unlent(slot));

@@ -70,8 +70,8 @@ impl QuotaState {
     /// What has changed in a bucket since the last report. Marks those changes as reported, and closes the bucket if
     /// the delta's request is `Close`.
     fn bucket_delta(&mut self, slot: u32) -> BucketDelta {
-        let request = self.bucket_request(slot);
-        let idle = self.unlent(slot);
+        let request = self.take_bucket_request(slot);
+        let unlent = self.unlent(slot);
         let sequence = self.group_state_mut().confirmed_reports + 1;
         // The amount by which the bucket is overdrawn, or 0.
         let deficit = Amount::try_from(-self.free(slot)).unwrap_or(0);
@@ -101,7 +101,7 @@ impl QuotaState {
             forfeited: newly_forfeited,
             overrun,
             returned: take(&mut borrowed.returned),
-            idle,
+            idle: unlent,
             is_in_use: now.since(borrowed.used_at) < IN_USE_MS,
             request,
         };
@@ -113,19 +113,18 @@ impl QuotaState {
         delta
     }
 
-    /// What the group asks of the global quota state for a bucket.
-    fn bucket_request(&mut self, slot: u32) -> BucketRequest {
-        // The smallest amount that was denied to a node since the last report, if any was.
-        let smallest_refused = self.borrowed_mut(slot).refused.take();
-        let free = self.free(slot);
+    /// Decides what the group asks of the global quota state for a bucket. This consumes the bucket's new denials, and
+    /// ends its share unless the group asks for one.
+    fn take_bucket_request(&mut self, slot: u32) -> BucketRequest {
+        let smallest_new_denial = self.borrowed_mut(slot).smallest_new_denial.take();
 
-        // If nodes hold shares, the group asks for one share that covers them all. The exception is a denied request
-        // that may exceed the bucket's capacity, because only an ordinary request finds out whether it does.
+        // If nodes hold shares, the group asks for one share that covers them all. The exception is a denied amount
+        // that may exceed the bucket's capacity. Only the response to `More` says whether it can ever be granted, and
+        // the node needs that to give its client a final refusal.
         let capacity = base_capacity(self.rule_of(slot));
-        let may_exceed_capacity = smallest_refused.is_some_and(|amount| amount > capacity);
+        let may_exceed_capacity = smallest_new_denial.is_some_and(|amount| amount > capacity);
         let share_demand = if may_exceed_capacity { None } else { self.total_demand(slot) };
         if share_demand.is_none() {
-            // Any other request ends the group's share.
             self.shares.forget_bucket(slot);
         }
 
@@ -143,11 +142,13 @@ impl QuotaState {
         }
 
         // Ask for what the denied requests lack: `need` serves all of them, and `min_need` the smallest.
+        let free = self.free(slot); // Negative if the bucket is overdrawn.
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
-        let denied =
+        let total_denied =
             self.bucket_leases(bucket).map(|(_, lease)| lease.denied_need).fold(0, Amount::saturating_add);
-        let (need, min_need) = match smallest_refused {
-            Some(smallest) => (lacking(denied), lacking(smallest.min(denied))),
+        let (need, min_need) = match smallest_new_denial {
+            // The total is the smaller one if that denial has been served or withdrawn since.
+            Some(smallest) => (lacking(total_denied), lacking(smallest.min(total_denied))),
             // There was no new denial, and earlier ones have been reported.
             None => (0, 0),
         };
@@ -168,7 +169,8 @@ impl QuotaState {
         let end = self.buckets[slot].window.end;
         let missing = self.advance_of(slot).amount.saturating_sub(unlent);
         let borrowed = self.borrowed_mut(slot);
-        // Do not close the bucket in the report that claims it, because a larger advance may be in transit.
+        // Do not close the bucket in the report that claims it, because the global quota state may be
+        // sending a larger advance, which the group does not hold yet.
         if missing == 0 && borrowed.claimed_in.is_some() {
             return BucketRequest::Close;
         }
