@@ -5,6 +5,7 @@
 //! *offset* is a Unix time minus the boot clock, so it stays constant while no clock is set.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
@@ -39,6 +40,9 @@ static CLOCK: Mutex<ClusterClock> = Mutex::new(ClusterClock {
     responses: 0,
 });
 
+/// Whether the peers' time replaces the wall clock. Requests read this instead of locking `CLOCK`.
+static IS_CORRECTED: AtomicBool = AtomicBool::new(false);
+
 /// The source of this process's cluster time.
 struct ClusterClock {
     filter: JumpFilter,
@@ -54,6 +58,12 @@ struct ClusterClock {
 /// it. The leader uses it to timestamp log entries. If it goes backwards, the quota state uses the previous timestamp.
 pub fn stamp() -> Timestamp {
     reading().cluster
+}
+
+/// Unix milliseconds for a request: the wall clock, or the peers' time while they disagree with it. Unlike [`stamp`],
+/// this takes no lock as long as the wall clock is right.
+pub fn corrected_ms() -> u64 {
+    if IS_CORRECTED.load(Ordering::Relaxed) { stamp().0 } else { tollgate_runtime::clock::unix_ms() }
 }
 
 /// The same as [`stamp`], for certificates and tokens.
@@ -116,6 +126,7 @@ pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTim
     let mut clock = lock(&CLOCK);
     clock.is_verified = is_verified;
     clock.responses = responses;
+    IS_CORRECTED.store(cluster != wall, Ordering::Relaxed);
     // The comparison either replaces the wall clock with the peers' time, or ends an earlier replacement.
     if cluster != wall {
         clock.peer_offset_ms = Some(offset_ms);

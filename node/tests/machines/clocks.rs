@@ -1,5 +1,6 @@
 //! One boot with a wrong date leaves no damage.
 
+use tollgate_harness::cluster::Cluster;
 use tollgate_harness::skip::skip;
 use tollgate_harness::{Gateway, Process};
 
@@ -57,4 +58,18 @@ async fn a_cluster_founded_with_a_wrong_date_admits_nodes() {
         let joiner = super::founding::join(&mut founder, data.path(), &[]).await;
         serve_one(&joiner).await;
     }
+}
+
+#[tokio::test]
+async fn a_node_whose_clock_is_behind_books_its_usage_today() {
+    let Some(faketime) = faketime() else { return skip("a clock must be set back", "libfaketime") };
+    let mut cluster = Cluster::with_voters(1, 1, &budget(10)).await;
+    cluster.variables =
+        shifted_clock(&faketime, "-400d").map(|(name, value)| (name.into(), value.into())).into();
+    cluster.add_learner().await;
+    serve_one(super::node(&cluster, 1)).await;
+
+    let leader = super::node(&cluster, 0);
+    leader.ledger_row("tollgate-demo", 1).await;
+    assert!(run(leader, "ledger --since yesterday", 0).await.contains("tollgate-demo"));
 }

@@ -96,6 +96,9 @@ pub(super) fn describe_handshake_error(error: &io::Error) -> String {
         Some(Error::InvalidCertificate(CertificateError::Other(OtherError(peer)))) => {
             format!("wrong certificate: {peer}")
         }
+        Some(Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
+            format!("{error}: check this machine's clock")
+        }
         // TLS alerts are terse, so add the most likely cause.
         Some(Error::AlertReceived(_)) => format!("{error}: {ALERT_HINT}"),
         Some(_) | None => error.to_string(),
