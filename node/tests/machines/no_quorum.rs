@@ -56,14 +56,18 @@ async fn strict_budgets_are_served_only_on_an_order_which_is_audited_and_charged
 }
 
 #[tokio::test]
-async fn an_order_ends_by_itself_and_does_not_lift_the_limit() {
+async fn an_order_ends_by_itself_and_does_not_lift_the_limit_also_after_a_restart() {
     let mut cluster = Cluster::with_voters(2, 1, &budget(5)).await;
     cluster.kill(0);
     let survivor = node(&cluster, 1);
     wait_for_status(survivor, 503).await;
 
     run(survivor, "budget fail-open --for 1h", 0).await;
-    serve(survivor, 5).await;
+    serve(survivor, 3).await;
+    cluster.kill(1);
+    cluster.restart(1).await;
+    let survivor = node(&cluster, 1);
+    serve(survivor, 2).await;
     assert_ne!(survivor.send(&request()).await.status, 200);
 
     run(survivor, "budget fail-open --for 1s", 0).await;

@@ -10,6 +10,7 @@
 
 use super::frame::{FRAME_HEADER_BYTES, HEADER_BYTES, MAGIC, MAX_FRAME_BYTES, VERSION};
 use super::record::{BootId, Opened, Record};
+use super::record::{FundingSource, Spent};
 use super::state::{JournalState, Phase, RecordOrderError};
 use crate::fault;
 use crate::quota_state::command::SessionId;
@@ -147,6 +148,13 @@ impl Replayed {
     /// Assigns the journal of a run that never reached a leader to the session that was opened for it later.
     pub const fn assign_session(&mut self, session: SessionId) {
         self.state.opened.session = session;
+    }
+
+    /// Every amount that the session has spent or still had reserved, reported or not. A source can occur repeatedly.
+    pub fn spend(&self) -> impl Iterator<Item = (&FundingSource, Spent)> {
+        let settled = self.state.spent.iter().map(|(source, spent)| (source, *spent));
+        let open_parts = self.state.open.values().flat_map(|open| &open.parts);
+        settled.chain(open_parts.map(|part| (&part.source, part.spent)))
     }
 
     /// The number of open reservations. They count as fully spent.

@@ -109,6 +109,9 @@ impl Driver {
         let journal = spawn_blocking(create).await.map_err(io::Error::other)??;
 
         let mut driver = Self::new(cluster, opened.session, journal);
+        if first_session.is_none() {
+            let _set_only_here = driver.shared.earlier_spend.set(previous_runs.spend());
+        }
         driver.previous_runs = Some(previous_runs);
         if let Some((_opened, earlier)) = first_session {
             driver.settle_earlier_sessions(earlier);
@@ -130,6 +133,7 @@ impl Driver {
                 Wallet::without_session(settings)
             },
             has_session: AtomicBool::new(has_session),
+            earlier_spend: std::sync::OnceLock::new(),
             journal,
             waiting: Mutex::default(),
             wake: tokio::sync::Notify::new(),

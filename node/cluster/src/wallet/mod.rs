@@ -21,12 +21,12 @@ pub(crate) mod metric_names;
 mod recover;
 mod reservation;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use metrics::histogram;
@@ -35,7 +35,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::budget::BucketName;
-use tollgate_ratelimit::journal::Intent;
+use tollgate_ratelimit::journal::{FundingSource, Intent};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
     Enqueued, ExpectedGrowth, LocalBucket, Part, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult,
@@ -91,6 +91,8 @@ pub(super) struct Shared {
     wallet: Arc<Wallet>,
     /// Whether a leader has opened a session for this run.
     has_session: AtomicBool,
+    /// If this run has started without a session, what the journals of earlier runs have spent.
+    earlier_spend: OnceLock<BTreeMap<FundingSource, Amount>>,
     journal: Arc<Journal>,
     /// The requests that wait for a lease.
     waiting: Mutex<HashMap<Ticket, oneshot::Sender<ReserveResult>>>,
@@ -270,6 +272,14 @@ impl NodeWallet {
     /// Whether a leader has opened a session for this run of the node.
     pub(crate) fn has_session(&self) -> bool {
         self.shared.has_session.load(Ordering::Relaxed)
+    }
+
+    /// What earlier runs of this node have spent from a source. It is 0 once a leader can be told about them.
+    pub fn earlier_spend(&self, source: &FundingSource) -> Amount {
+        if self.has_session() {
+            return 0;
+        }
+        self.shared.earlier_spend.get().and_then(|spend| spend.get(source)).copied().unwrap_or(0)
     }
 
     /// Whether both handles refer to the same wallet.

@@ -325,6 +325,7 @@ mod tests {
             journal: Arc::new(Journal::create(directory.path(), 1, opened, Handle::current()).unwrap()),
             waiting: Mutex::default(),
             has_session: true.into(),
+            earlier_spend: std::sync::OnceLock::new(),
             wake: Notify::new(),
             counters: WalletCounters::default(),
         });

@@ -1,7 +1,8 @@
 //! How budgets apply while an operator lets this node serve without a quorum.
 //!
 //! A budget is then enforced like a bounded one: the node may spend, without a lease, what the bucket had left when the
-//! node last heard of it. That usage is charged when the quorum returns, and any excess becomes debt.
+//! node last heard of it, less what it has spent before a restart. That usage is charged when the quorum returns, and any
+//! excess becomes debt.
 //!
 //! Rate limits do not apply. Nothing would refill them, and charging a whole outage to one minute afterwards would
 //! refuse the caller for as long as the outage had lasted.
@@ -9,6 +10,7 @@
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock::stamp;
 use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement};
+use tollgate_ratelimit::journal::FundingSource;
 use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::Refill;
@@ -23,15 +25,23 @@ pub(super) fn enforcement(member: &Member, budget: &Budget, bucket: &BucketName)
     if !applies_to(member, budget) {
         return None;
     }
+    let earlier_spend = |source| member.wallet.global().map_or(0, |wallet| wallet.earlier_spend(&source));
     let unspent = member.node.replica().with_state(|state| {
         let quota_state = state.quota();
         let now = stamp().max(quota_state.now());
         let window = quota_state.budget_by_id(bucket.budget)?.window.span_at(now)?;
         let view = quota_state.bucket_at(bucket, window.start, now)?;
-        Some(Amount::try_from(view.free + i128::from(view.outstanding)).unwrap_or(0))
+        let mut unspent = Amount::try_from(view.free + i128::from(view.outstanding)).unwrap_or(0);
+        for lease in quota_state.leases(bucket, window.start) {
+            let reported = lease.record.settled.saturating_add(lease.record.overrun);
+            let unreported = earlier_spend(FundingSource::Lease(lease.record.lease)).saturating_sub(reported);
+            unspent = unspent.saturating_sub(unreported);
+        }
+        Some(unspent)
     });
     // A bucket that the quota state does not have is unused.
     let unspent = unspent.unwrap_or(BucketLimit::of(budget).capacity);
+    let unspent = unspent.saturating_sub(earlier_spend(FundingSource::Bucket(bucket.clone())));
     let own_allowance = if let Enforcement::Bounded { per_node } = budget.enforcement { per_node } else { 0 };
     Some(Enforcement::Bounded { per_node: unspent.saturating_add(own_allowance) })
 }

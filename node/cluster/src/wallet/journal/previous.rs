@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use tollgate_ratelimit::journal::{BootId, Replayed, replay};
+use tollgate_ratelimit::journal::{BootId, FundingSource, Replayed, replay};
 use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::quota_state::outcome::UnfinishedSession;
 
@@ -98,6 +98,18 @@ impl PreviousJournals {
                 Some(_) | None => journal.paths.iter().for_each(|path| remove_or_warn(path)),
             }
         }
+    }
+
+    /// What the earlier runs have spent from each source.
+    pub(in crate::wallet) fn spend(&self) -> BTreeMap<FundingSource, u64> {
+        let mut totals = BTreeMap::new();
+        for journal in self.sessions.values().chain(self.pending.values()) {
+            for (source, spent) in journal.replayed.spend() {
+                let total: &mut u64 = totals.entry(source.clone()).or_default();
+                *total = total.saturating_add(spent.leased).saturating_add(spent.overrun);
+            }
+        }
+        totals
     }
 
     /// Returns a file number that is higher than all existing ones.
