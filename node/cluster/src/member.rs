@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::{Handle, Runtime};
@@ -27,6 +28,10 @@ pub struct Member {
     data: PathBuf,
     /// Set when the node is asked to leave the cluster permanently.
     leave_requested: watch::Sender<bool>,
+    /// Set if no operator has asked for that, and the node leaves only because it stops.
+    leaves_on_stop: AtomicBool,
+    /// Set if the data directory has logs that no other node has taken.
+    has_last_logs: AtomicBool,
 }
 
 /// The node cannot leave, because the cluster would have no voter.
@@ -43,7 +48,15 @@ impl AsRef<Node> for Member {
 impl Member {
     /// Wraps a started node. `runtime` runs its tasks, and `data` is its data directory.
     pub fn new(node: Node, wallet: Arc<Wallets>, runtime: Runtime, data: PathBuf) -> Self {
-        Self { node, wallet, runtime, data, leave_requested: watch::Sender::new(false) }
+        Self {
+            node,
+            wallet,
+            runtime,
+            data,
+            leave_requested: watch::Sender::new(false),
+            leaves_on_stop: AtomicBool::new(false),
+            has_last_logs: AtomicBool::new(false),
+        }
     }
 
     /// The runtime for cluster tasks.
@@ -119,6 +132,17 @@ impl Member {
         }
         self.leave_requested.send_replace(true); // A node that is still starting reads this later.
         Ok(())
+    }
+
+    /// Like `request_leave`, but the node stays a member without a vote if it keeps logs that no other node has.
+    pub fn request_leave_on_stop(&self) -> Result<(), OnlyVoter> {
+        self.leaves_on_stop.store(true, Ordering::Relaxed);
+        self.request_leave()
+    }
+
+    /// Records that no other node has taken this node's logs.
+    pub fn keep_last_logs(&self) {
+        self.has_last_logs.store(true, Ordering::Relaxed);
     }
 
     /// Waits until the node is asked to leave.
@@ -210,25 +234,40 @@ impl Member {
         }
     }
 
+    /// Whether the cluster can still take this node's vote away. That needs a quorum, and another node to vote.
+    fn can_lose_vote(&self) -> bool {
+        let is_only_voter = self.node.metrics().membership_config.voter_ids().eq([self.node.id()]);
+        self.node.has_presumed_quorum() && !(is_only_voter && self.node.possible_voters(None).is_empty())
+    }
+
     /// Announces through gossip that this node is leaving, which makes the leader take it out of the voters. Waits for
     /// that, then removes the node from the cluster.
     async fn leave(&self) {
         self.node.gossip().announce_serving_state(ServingState::Leaving);
         self.node.transfer_leadership().await;
         let deadline = Instant::now() + LEAVE_TIMEOUT;
-        while self.node.is_voter() && Instant::now() < deadline {
+        while self.node.is_voter() && self.can_lose_vote() && Instant::now() < deadline {
             sleep(VOTER_POLL_INTERVAL).await;
         }
         if self.node.is_voter() {
             tracing::error!(
-                "this node is still a voter, so it has not left the cluster; run `tollgate node remove` when another node can replace it"
+                "this node is still a voter, so it has not left the cluster. Keep the data folder, or run `tollgate node remove` when another node can replace it"
             );
             return;
+        }
+        let has_last_logs = self.has_last_logs.load(Ordering::Relaxed);
+        if has_last_logs && self.leaves_on_stop.load(Ordering::Relaxed) {
+            tracing::warn!(
+                "stopping without leaving the cluster, so that the logs in the data folder can be read after a restart"
+            );
+            return self.record_stop().await;
         }
         let removal = NodeRemoval { node: self.node.id(), at: clock::stamp() };
         match self.node.forward().write_idempotent(Proposal::Forget(removal), LEAVE_TIMEOUT).await {
             Ok(_) => {
-                tracing::info!("left the cluster permanently; the data folder is no longer needed");
+                let data =
+                    if has_last_logs { "has the only copy of some logs" } else { "is no longer needed" };
+                tracing::info!("left the cluster permanently; the data folder {data}");
                 let _also_detected_at_start = std::fs::write(self.data.join(REMOVED_MARKER), "");
             }
             Err(error) => tracing::error!("cannot remove this node from the cluster: {error}"),

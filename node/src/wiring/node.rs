@@ -164,7 +164,8 @@ impl Node {
         };
         let has_copies =
             tokio::task::spawn_blocking(wait_for_copies).await.unwrap_or_else(|error| Err(error.to_string()));
-        match has_copies.and_then(|()| self.gateway.member.request_leave().map_err(|error| error.to_string()))
+        match has_copies
+            .and_then(|()| self.gateway.member.request_leave_on_stop().map_err(|error| error.to_string()))
         {
             Ok(()) => tracing::info!("leaving the cluster, because of --leave-on-stop"),
             Err(reason) => {

@@ -49,3 +49,21 @@ async fn a_node_that_leaves_on_stop_costs_nothing_and_can_start_again() {
     serve_one(node(&cluster, 1)).await;
     until("a new member", async || (members(node(&cluster, 0), "id").await.len() == 2).then_some(())).await;
 }
+
+#[tokio::test]
+async fn a_node_whose_logs_nobody_takes_stays_a_member_with_them() {
+    let mut cluster = Cluster::in_regions(&["us"], &budget(1_000)).await;
+    cluster.regions.push("eu");
+    cluster.arguments.push("--leave-on-stop");
+    cluster.add_learner().await;
+    serve_one(node(&cluster, 1)).await;
+    cluster.stop(1).await;
+    assert_eq!(members(node(&cluster, 0), "stopped").await, [false, true]);
+
+    cluster.restart(1).await;
+    until("the request in the log", async || {
+        let found = node(&cluster, 0).admin_json("/v1/requests").await;
+        (found["requests"].as_array()?.len() == 1).then_some(())
+    })
+    .await;
+}

@@ -157,6 +157,7 @@ impl Sender {
             let receivers = Vec::from_iter(self.receivers).join(", ");
             tracing::info!(files = count, "passed the logs to {receivers}");
         } else {
+            self.history.member.keep_last_logs();
             tracing::error!(
                 "no other node has taken {kept} of {count} log files ({}); they are still in the data directory, \
                  in requests/, incidents/ and content/",
