@@ -8,15 +8,16 @@
 //! - `addresses` lists nodes to join through. The leader keeps it current.
 
 use std::net::ToSocketAddrs as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tollgate_cluster::gossip::view::ServingState;
-use tollgate_cluster::identity::directory::Directory;
+use tollgate_cluster::identity::directory::{Directory, REMOVED_MARKER};
+use tollgate_cluster::identity::node_identity::NodeIdentity;
 use tollgate_cluster::identity::token::JoinToken;
 use tollgate_cluster::member::Member;
 use tollgate_upstream::store::Store;
@@ -32,6 +33,8 @@ const MAX_ADDRESSES: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after an error, and between two searches for other nodes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// How often the leader and the node with the token look whether the store has lost their files.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// An existing member starts without the store if that takes longer than this to respond.
 const MEMBER_START_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -39,6 +42,14 @@ const MEMBER_START_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct JoinStore {
     location: String,
     store: Store,
+}
+
+/// The store of a node that is starting. If a founder drops it, its start has failed, and another machine may found
+/// the cluster instead.
+pub(crate) struct OpenStore {
+    store: Arc<JoinStore>,
+    data: PathBuf,
+    is_founding: bool,
 }
 
 /// What a node with an empty data directory does.
@@ -61,6 +72,46 @@ struct Published {
     has_founder: bool,
     token: Option<String>,
     addresses: Vec<String>,
+    /// When the store was last compared with this.
+    checked_at: Option<Instant>,
+    has_warned_of_no_token: bool,
+}
+
+impl OpenStore {
+    pub(crate) fn new(store: Arc<JoinStore>, data: &Path, is_founding: bool) -> Self {
+        Self { store, data: data.to_owned(), is_founding }
+    }
+
+    /// Keeps the store current, on a thread of its own, until the member is dropped.
+    pub(crate) fn maintain(mut self, member: Weak<Member>) -> Result<(), String> {
+        self.is_founding = false;
+        Arc::clone(&self.store).maintain(member, &self.data)
+    }
+
+    /// Blocks.
+    fn give_up_founding(&self) -> io::Result<()> {
+        // The marker comes first. Without it, this disk would run a second cluster at its next start.
+        if NodeIdentity::exists_in(&self.data) {
+            fs::File::create(self.data.join(REMOVED_MARKER))?.sync_all()?;
+            fs::File::open(&self.data)?.sync_all()?;
+        }
+        self.store.store.delete(FOUNDER)
+    }
+}
+
+impl Drop for OpenStore {
+    fn drop(&mut self) {
+        if !self.is_founding {
+            return;
+        }
+        // The store blocks, which it must not do on a thread of an async runtime.
+        let given_up = std::thread::scope(|scope| scope.spawn(|| self.give_up_founding()).join());
+        if let Ok(Err(error)) = given_up {
+            tracing::error!(
+                "cannot let another machine found the cluster; delete `{DIRECTORY}` in --join-store: {error}"
+            );
+        }
+    }
 }
 
 impl JoinStore {
@@ -125,8 +176,7 @@ impl JoinStore {
         if let Ok(Ok(Ok(addresses))) = read { addresses } else { Vec::new() }
     }
 
-    /// Keeps the store current, on a thread of its own, until the member is dropped.
-    pub(crate) fn maintain(self: Arc<Self>, member: Weak<Member>, data: &Path) -> Result<(), String> {
+    fn maintain(self: Arc<Self>, member: Weak<Member>, data: &Path) -> Result<(), String> {
         // With this file, a data directory that loses only its identity would found a second cluster.
         let _absent_after_a_restart = fs::remove_file(data.join(OWN_CLAIM));
         let run = move || {
@@ -147,6 +197,10 @@ impl JoinStore {
     /// Writes what has changed. Returns the time until the next update. Blocks.
     fn update(&self, member: &Member, published: &mut Published) -> io::Result<Duration> {
         let cluster = member.node.name().cluster;
+        let is_responsible = member.node.is_leader() || published.token.is_some();
+        if is_responsible && published.checked_at.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL) {
+            self.forget_lost_files(published)?;
+        }
         if !published.has_founder {
             // A cluster that existed before its store must keep new machines from founding another.
             self.store.put_if_absent(FOUNDER, format!("cluster {cluster}").into())?;
@@ -166,7 +220,10 @@ impl JoinStore {
         if (has_new_token || has_new_addresses)
             && let Some(other) = self.token()?.filter(|stored| stored.cluster != cluster)
         {
-            return Err(io::Error::other(format!("it belongs to another cluster, {}", other.cluster)));
+            return Err(io::Error::other(format!(
+                "it belongs to another cluster, {}. If that one no longer exists, delete `{DIRECTORY}` in the store",
+                other.cluster
+            )));
         }
         if has_new_addresses {
             self.store.put(ADDRESSES, addresses.join("\n").into())?;
@@ -177,6 +234,32 @@ impl JoinStore {
         }
         published.token = token;
         Ok(POLL_INTERVAL)
+    }
+
+    /// Makes `update` write again what has been deleted from the store. Blocks.
+    fn forget_lost_files(&self, published: &mut Published) -> io::Result<()> {
+        let is_first_check = published.checked_at.replace(Instant::now()).is_none();
+        if self.text(FOUNDER)?.is_none() {
+            // This restores the directory's permissions, if it was deleted.
+            Store::create(&format!("{}/{DIRECTORY}", self.location.trim_end_matches('/')), 0o700)
+                .map_err(io::Error::other)?;
+            published.has_founder = false;
+        }
+        if self.addresses()?.is_empty() {
+            published.addresses.clear();
+        }
+        let lacks_token = self.text(TOKEN)?.is_none();
+        let cannot_write_token = lacks_token && published.token.is_none() && !is_first_check;
+        if cannot_write_token && !published.has_warned_of_no_token {
+            tracing::warn!(
+                "--join-store has no join token, so no machine can join; run `tollgate rotate join-token`"
+            );
+        }
+        published.has_warned_of_no_token = cannot_write_token;
+        if lacks_token {
+            published.token = None;
+        }
+        Ok(())
     }
 
     fn token(&self) -> io::Result<Option<JoinToken>> {

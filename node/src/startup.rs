@@ -15,24 +15,29 @@ use tollgate_admin::starting::{StartupServer, WaitingFor};
 use tollgate_cluster::identity::node_identity::NodeIdentity;
 use tollgate_cluster::identity::token::JoinToken;
 use tollgate_cluster::member::Member;
-use tollgate_cluster::run::{ClusterListener, Node, Settings, Wallets};
+use tollgate_cluster::run::{ClusterListener, Node, Settings, StartError, Wallets};
+use tollgate_cluster::transport::join::JoinError;
 use tollgate_kubernetes::{JoinSecret, StartAction, pod};
 use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 
-use crate::join_store::{FirstStart, Founding, JoinStore};
+use crate::join_store::{FirstStart, Founding, JoinStore, OpenStore};
 use crate::settings::{DEFAULT_CLUSTER, Run};
 
 /// Worker threads shared by consensus, gossip and the wallet's task.
 const THREADS: usize = 2;
 const MIN_FREE_BYTES: u64 = 1024 * 1024;
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A new node reads its join store again after it has tried the addresses in it for this long.
+const STORE_JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node that has become a member of its cluster.
 pub(crate) struct Started {
     pub(crate) member: Arc<Member>,
     /// The Kubernetes Secret that holds the join token, if one is configured.
     pub(crate) join_secret: Option<JoinSecret>,
+    /// The join store, if one is configured. The node must not advertise itself there before it is ready.
+    pub(crate) join_store: Option<OpenStore>,
 }
 
 /// How a node reaches its cluster.
@@ -41,12 +46,11 @@ struct Joining {
     addresses: Vec<String>,
     token: Option<JoinToken>,
     secret: Option<JoinSecret>,
-    store: Option<Arc<JoinStore>>,
+    store: Option<OpenStore>,
 }
 
 /// Resumes from the data directory, creates a cluster or joins one. Blocks until the wallet is ready.
 pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<Started, String> {
-    let admin = starting.admin.local_addr().map_err(|error| error.to_string())?;
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(THREADS).thread_name("cluster").enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the cluster runtime: {error}"))?;
@@ -54,45 +58,14 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<Started, Stri
     let data = run.data()?;
     let is_disposable = run.in_kubernetes.pod.is_some() || run.leave_on_stop;
     // A machine whose node was removed from the cluster sets its old data aside, and starts as a new node.
-    if is_disposable {
+    if is_disposable || run.join_store.is_some() {
         pod::archive_removed_node(&data).map_err(|error| error.to_string())?;
     }
 
-    // A new node decides this before it opens the cluster port, so that it does not look like a running member while it
-    // waits.
-    let Joining { addresses: join, token, secret, store } =
-        runtime.block_on(unless_stopped(joining(run, &data, starting)))?;
-    // Nothing outside this node says that it may found a cluster. It may be a member that has lost its disk.
-    let founds_unasked =
-        !NodeIdentity::exists_in(&data) && join.is_empty() && secret.is_none() && store.is_none();
-
-    let settings = Settings {
-        data: data.clone(),
-        listener: bind_cluster_port(run)?,
-        join,
-        token,
-        voters: run.voters(),
-        stays_learner: run.learner,
-        wants_no_group: run.no_region_quota,
-        keep_format: run.history.keep_format,
-        name: run.node(),
-        region: run.region.clone(),
-        zone: run.zone.clone(),
-        admin: admin.to_string(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-    };
-
     // `during` runs a step while the temporary server tells callers what the node is waiting for.
-    let (node, wallet) = runtime.block_on(unless_stopped(async {
-        starting.during(WaitingFor::DiskSpace, wait_for_disk_space(&data)).await;
-        let node = starting
-            .during(WaitingFor::Cluster, Node::start(settings))
-            .await
-            .map_err(|error| error.to_string())?;
+    let (node, joining, wallet) = runtime.block_on(unless_stopped(async {
+        let (node, joining) = start_node(run, &data, starting).await?;
         tracing::info!("cluster on {}, as node {}", node.member().address, node.id());
-        if founds_unasked {
-            node.probation().begin().map_err(|error| format!("{}: {error}", data.display()))?;
-        }
         if let Some(rules) = run.partition_timeout {
             node.set_region_rules(rules);
         }
@@ -105,20 +78,65 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<Started, Stri
             }
             error = pod::wait_for_removal(&node, &data), if is_disposable => return Err(error),
         };
-        Ok::<_, String>((node, wallet))
+        Ok::<_, String>((node, joining, wallet))
     }))?;
 
     let bootstrap_token = node.identity().token().map_err(|error| error.to_string())?;
     // A node that has the cluster's join token writes it to the Secret, where new pods find it.
-    if let (Some(secret), Some(token)) = (&secret, bootstrap_token) {
+    if let (Some(secret), Some(token)) = (&joining.secret, bootstrap_token) {
         runtime.spawn(secret.clone().publish(token));
     }
     tracing::info!("data in {}", data.display());
-    let member = Arc::new(Member::new(node, wallet, runtime, data.clone()));
-    if let Some(store) = store {
-        store.maintain(Arc::downgrade(&member), &data)?;
+    let member = Arc::new(Member::new(node, wallet, runtime, data));
+    Ok(Started { member, join_secret: joining.secret, join_store: joining.store })
+}
+
+/// Starts the cluster node. With a join store, tries until one of the nodes that the store lists responds.
+async fn start_node(run: &Run, data: &Path, starting: &StartupServer) -> Result<(Node, Joining), String> {
+    let admin = starting.admin.local_addr().map_err(|error| error.to_string())?;
+    loop {
+        // A new node decides this before it opens the cluster port, so that it does not look like a running member
+        // while it waits.
+        let joining = joining(run, data, starting).await?;
+        let has_store = joining.store.is_some();
+        // Nothing outside this node says that it may found a cluster. It may be a member that has lost its disk.
+        let founds_unasked = !NodeIdentity::exists_in(data)
+            && joining.addresses.is_empty()
+            && joining.secret.is_none()
+            && !has_store;
+
+        let settings = Settings {
+            data: data.to_owned(),
+            listener: bind_cluster_port(run)?,
+            join: joining.addresses.clone(),
+            join_timeout: if has_store { STORE_JOIN_TIMEOUT } else { Settings::JOIN_TIMEOUT },
+            token: joining.token.clone(),
+            voters: run.voters(),
+            stays_learner: run.learner,
+            wants_no_group: run.no_region_quota,
+            keep_format: run.history.keep_format,
+            name: run.node(),
+            region: run.region.clone(),
+            zone: run.zone.clone(),
+            admin: admin.to_string(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        starting.during(WaitingFor::DiskSpace, wait_for_disk_space(data)).await;
+        let node = match starting.during(WaitingFor::Cluster, Node::start(settings)).await {
+            Ok(node) => node,
+            Err(StartError::Join(JoinError::Unavailable { .. })) if has_store => {
+                tracing::warn!(
+                    "no node in --join-store responds. If that cluster no longer exists, delete `join` in the store"
+                );
+                continue;
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        if founds_unasked {
+            node.probation().begin().map_err(|error| format!("{}: {error}", data.display()))?;
+        }
+        return Ok((node, joining));
     }
-    Ok(Started { member, join_secret: secret })
 }
 
 /// Combines the flags with what the Secret or the store says. An existing member does not depend on either.
@@ -147,10 +165,14 @@ async fn joining(run: &Run, data: &Path, starting: &StartupServer) -> Result<Joi
             return Ok(joining);
         }
     };
+    let mut is_founder = false;
     if is_new {
         let founding = if run.learner { Founding::Never } else { Founding::Allowed };
         match starting.during(WaitingFor::Cluster, store.first_start(data, founding)).await? {
-            FirstStart::Found => joining.addresses.clear(),
+            FirstStart::Found => {
+                is_founder = true;
+                joining.addresses.clear();
+            }
             FirstStart::Join { token, addresses } => {
                 joining.token = Some(token);
                 joining.addresses.extend(addresses);
@@ -159,7 +181,7 @@ async fn joining(run: &Run, data: &Path, starting: &StartupServer) -> Result<Joi
     } else {
         joining.addresses.extend(store.seeds().await);
     }
-    joining.store = Some(store);
+    joining.store = Some(OpenStore::new(store, data, is_founder));
     Ok(joining)
 }
 

@@ -20,6 +20,7 @@ fn settings(data: &Path, name: &str, seed: Option<&Node>) -> Settings {
         join: seed.iter().map(|node| node.member().address.clone()).collect(),
         token: None,
         voters: None,
+        join_timeout: Settings::JOIN_TIMEOUT,
         stays_learner: false,
         wants_no_group: false,
         keep_format: false,

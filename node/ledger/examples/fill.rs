@@ -137,6 +137,7 @@ fn settings(data: &Path) -> FillResult<Settings> {
         join: Vec::new(),
         token: None,
         voters: None,
+        join_timeout: Settings::JOIN_TIMEOUT,
         stays_learner: false,
         wants_no_group: false,
         keep_format: false,

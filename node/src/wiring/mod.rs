@@ -48,7 +48,7 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
     let listeners = runtime.block_on(async { BoundListeners::bind(settings) })?;
     // A temporary server responds on both ports while the node waits for its cluster.
     let starting = listeners.starting(settings).map_err(|error| error.to_string())?;
-    let Started { member, join_secret } = match startup::start(settings, &starting) {
+    let Started { member, join_secret, join_store } = match startup::start(settings, &starting) {
         Ok(started) => started,
         Err(message) => return runtime.block_on(restart_if_disk_full(message, stop)),
     };
@@ -59,6 +59,9 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
             Ok(node) => node,
             Err(error) => return restart_if_disk_full(error.to_string(), stop).await,
         };
+        if let Some(store) = join_store {
+            store.maintain(Arc::downgrade(&member))?;
+        }
         tracing::info!(ready_ms = started.elapsed().as_millis(), "ready");
         let exit_reason = tokio::select! {
             () = stop => {

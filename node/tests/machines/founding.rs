@@ -51,6 +51,45 @@ async fn a_mistyped_join_store_founds_no_cluster() {
     assert!(code != 0 && output.contains("--join-store"), "{output}");
 }
 
+#[tokio::test]
+async fn a_failed_first_start_leaves_the_founding_to_another_machine() {
+    let store = tempfile::tempdir().unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let joining = ["--join-store", store.path().to_str().unwrap()];
+    let first = [&joining[..], &["--data", data.path().to_str().unwrap()]].concat();
+    let mistyped = ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "-f", "missing.yaml"];
+    let (code, output) = Process::run(&[&mistyped[..], &first].concat(), &[]).await;
+    assert!(code != 0 && output.contains("missing.yaml"), "{output}");
+
+    let founder = start_with("", &joining).await;
+    let _corrected = start_with("", &first).await;
+    assert_eq!(members(&founder, "id").await.len(), 2);
+}
+
+#[tokio::test]
+async fn an_emptied_store_is_filled_again_and_a_waiting_machine_reads_it_again() {
+    let store = tempfile::tempdir().unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let joining = ["--join-store", store.path().to_str().unwrap()];
+    let first = [&joining[..], &["--data", data.path().to_str().unwrap()]].concat();
+    let founder = start_with("", &first).await;
+    let files = store.path().join("join");
+    let is_filled =
+        async || ["founder", "token", "addresses"].iter().all(|name| files.join(name).exists()).then_some(());
+    until("a filled store", is_filled).await;
+    std::fs::remove_dir_all(&files).unwrap();
+    until("a store that is filled again", is_filled).await;
+
+    stop(founder).await;
+    let run = ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"];
+    let mut waiting = Process::start(&[&run[..], &joining].concat(), &[]);
+    waiting.announced("waiting to join").await;
+    // The founder returns on another port.
+    let moved = start_with("", &first).await;
+    waiting.announced("clients on ").await;
+    assert_eq!(members(&moved, "id").await.len(), 2);
+}
+
 /// Starts a cluster of two nodes, and kills its founder. Returns the founder's address and the node that keeps
 /// calling it.
 async fn lose_a_founder() -> (String, Gateway) {

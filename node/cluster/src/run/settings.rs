@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::identity::token::JoinToken;
 use crate::state::cluster::FORMAT;
@@ -20,6 +21,8 @@ pub struct Settings {
     /// Nodes of the cluster to join, as `host:port`. If empty, the node bootstraps a new cluster. An existing member
     /// uses these addresses only to discover peers.
     pub join: Vec<String>,
+    /// How long a new node retries the addresses in `join`.
+    pub join_timeout: Duration,
     /// The token that authorizes the join.
     pub token: Option<JoinToken>,
     /// The desired number of voters, or `None` to leave it unchanged.
@@ -43,6 +46,9 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The usual `join_timeout`. It is long enough for nodes that start together to find each other.
+    pub const JOIN_TIMEOUT: Duration = Duration::from_mins(2);
+
     /// The newest data format that this node agrees to upgrade to; 0 if it agrees to none.
     pub(super) const fn max_format(&self) -> u32 {
         if self.keep_format { 0 } else { FORMAT }

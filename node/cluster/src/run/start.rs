@@ -29,8 +29,6 @@ use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, peer_r
 
 /// Timeout for writing a new cluster's first entries, which needs disk syncs but no network.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to retry joining. Long enough for nodes that start together to find each other.
-const JOIN_TIMEOUT: Duration = Duration::from_mins(2);
 /// Delay between two rounds of join attempts.
 const JOIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -118,14 +116,14 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
     }
 }
 
-/// Joins the cluster. Retries until `JOIN_TIMEOUT`, because the other nodes may be starting too.
+/// Joins the cluster. Retries until `join_timeout`, because the other nodes may be starting too.
 async fn join_cluster(
     settings: &Settings,
     directory: &Directory,
     member: &Member,
 ) -> Result<Admitted, StartError> {
     let token = settings.token.as_ref().ok_or(StartError::NoToken)?;
-    let deadline = Instant::now() + JOIN_TIMEOUT;
+    let deadline = Instant::now() + settings.join_timeout;
     let mut last_message = String::new();
     loop {
         let joining_node = JoiningNode::load_or_create(directory).map_err(StartError::Directory)?;

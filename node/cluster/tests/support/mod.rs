@@ -49,6 +49,7 @@ impl Member {
             join: seed.iter().map(|node| node.member().address.clone()).collect(),
             token,
             voters: None,
+            join_timeout: Settings::JOIN_TIMEOUT,
             stays_learner: false,
             wants_no_group: false,
             keep_format: false,
