@@ -137,10 +137,16 @@ def classify(request: Request, response: http.client.HTTPResponse, body: str) ->
         return Result.SERVED
     if response.status == 503 and "draining" in body:
         return Result.DRAINING
-    budget = response.getheader("x-tollgate-budget", "")
-    if response.status == 429 and request.user in TIGHT_USERS and budget.endswith(TIGHT_BUDGET):
+    if request.user in TIGHT_USERS and is_ended_by_tight_budget(response, body):
         return Result.EXHAUSTED
     return Result.FAILED
+
+
+def is_ended_by_tight_budget(response: http.client.HTTPResponse, body: str) -> bool:
+    """A budget that runs out refuses new requests, and truncates the streams that are running."""
+    if response.status == 429:
+        return response.getheader("x-tollgate-budget", "").endswith(TIGHT_BUDGET)
+    return response.status == 200 and f": response truncated: Budget default/{TIGHT_BUDGET} " in body
 
 
 def is_complete(request: Request, body: str) -> bool:
