@@ -28,7 +28,7 @@ async fn forty_teams_are_all_listed_with_what_they_have_left() {
         shown.lines().find(|line| line.starts_with(start)).unwrap().split_whitespace().collect::<Vec<_>>()
     };
     assert_eq!(
-        (cells("team=t38")[4], cells("default/teams ")[5]),
+        (cells("team=t38")[5], cells("default/teams ")[6]),
         ("99", "99"),
         "leases are not spent: {shown}"
     );
