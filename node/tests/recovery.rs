@@ -74,9 +74,15 @@ async fn a_node_started_without_a_majority_is_unready_and_recoverable() {
     let data = cluster.data(1).to_str().unwrap();
     let arguments = ["run", "--data", data, "--cluster", "127.0.0.1:0", "--admin", &at, "--listen", &listen];
     let mut node = Process::start(&arguments, &[]);
-    node.announced("this node is starting: ").await;
+    node.announced("cluster on ").await;
     admin.send(&TestRequest::get("/healthz")).await.expect(200);
-    assert!(admin.send(&TestRequest::get("/readyz")).await.expect(503).text().contains("no majority"));
+    // The temporary server gives way to the regular one meanwhile, and the reason must not change with that.
+    until("the end of the start", async || {
+        let response = admin.send(&TestRequest::get("/readyz")).await.expect(503);
+        assert!(response.text().contains("no majority"), "{}", response.text());
+        response.text().contains("cannot renew leases").then_some(())
+    })
+    .await;
     client.send(&TestRequest::chat("sim")).await.expect(503);
 
     let (code, output) = recover(&at, &["--confirm"]).await;

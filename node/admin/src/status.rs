@@ -39,9 +39,10 @@ impl Reply for Metrics {
 pub(super) async fn ready(AdminRequest { admin, .. }: AdminRequest) -> Result<String, ApiError> {
     let config = admin.gateway.config.latest();
 
-    let reason = if *admin.draining.borrow() {
-        "draining: this node is shutting down"
-    } else if config.revision == 0 {
+    if *admin.draining.borrow() {
+        return Err(ApiError::unavailable("draining: this node is shutting down"));
+    }
+    let reason = if config.revision == 0 {
         "no configuration yet"
     } else if !*admin.is_serving.borrow() {
         "starting: this node does not accept clients yet"
@@ -52,7 +53,11 @@ pub(super) async fn ready(AdminRequest { admin, .. }: AdminRequest) -> Result<St
             NodeReadiness::NotReady(reason) => Err(ApiError::unavailable(reason)),
         };
     };
-    Err(ApiError::unavailable(reason))
+    // A node can start without a quorum. That is then the lasting problem, so every phase of the start names it.
+    Err(match admin.gateway.member.node.quorum_problem() {
+        Some(problem) => ApiError::unavailable(format!("{reason}; {problem}")),
+        None => ApiError::unavailable(reason),
+    })
 }
 
 /// The liveness probe. Fails only if the node needs a restart.
