@@ -43,19 +43,13 @@ async fn strict_budgets_are_served_only_on_an_order_which_is_audited_and_charged
     serve(node(&cluster, 2), 20).await;
 
     run(node(&cluster, 2), "budget fail-open --stop", 0).await;
-    // A node applies an order in the background, so it may serve a few more requests.
-    let mut served = 40;
-    until("a refusal", async || {
-        let status = node(&cluster, 1).send(&request()).await.status;
-        served += u64::from(status == 200);
-        (status == 503).then_some(())
-    })
-    .await;
+    node(&cluster, 1).send(&request()).await.expect(503);
+    node(&cluster, 2).send(&request()).await.expect(503);
 
     cluster.restart(0).await;
     let leader = node(&cluster, 0);
-    assert_eq!(leader.ledger_row("tollgate-demo", served).await["requests"], served);
-    wait_for_budget(leader, "all requests", |all| all["spent"] == served).await;
+    assert_eq!(leader.ledger_row("tollgate-demo", 40).await["requests"], 40);
+    wait_for_budget(leader, "all requests", |all| all["spent"] == 40).await;
     until("two orders from two nodes in the audit log", async || {
         (run(leader, "audit", 0).await.matches("fail-open").count() == 4).then_some(())
     })

@@ -5,13 +5,14 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::clock_check::TOLERANCE_MS;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_runtime::clock::format_duration;
@@ -35,6 +36,8 @@ const ACCEPTED: &[u8] = b"accepted";
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Max orders that wait for the audit log.
 const MAX_UNAUDITED: usize = 1_000;
+/// While a node fails open, it computes again at this interval what its buckets have left, because windows begin.
+const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
 /// An operator's order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -63,6 +66,19 @@ pub struct FailOpen {
     stored: Mutex<Stored>,
     /// Held while the file is written, so that `stored` stays readable meanwhile.
     writing: Mutex<()>,
+    conditions: Mutex<Conditions>,
+    /// See [`FailOpen::applies`].
+    applies: AtomicBool,
+    /// See [`FailOpen::changes`].
+    changes: AtomicU64,
+}
+
+/// What decides, besides the order, whether `applies` and `changes` need an update.
+#[derive(Debug)]
+struct Conditions {
+    is_leader_silent: bool,
+    /// When `changes` last grew.
+    changed_at: Instant,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -84,7 +100,43 @@ impl FailOpen {
             }
             Err(_no_order_so_far) => Stored::default(),
         };
-        Self { path, node: node.to_owned(), stored: Mutex::new(stored), writing: Mutex::new(()) }
+        Self {
+            path,
+            node: node.to_owned(),
+            stored: Mutex::new(stored),
+            writing: Mutex::new(()),
+            conditions: Mutex::new(Conditions { is_leader_silent: false, changed_at: Instant::now() }),
+            applies: AtomicBool::new(false),
+            changes: AtomicU64::new(0),
+        }
+    }
+
+    /// Whether there is an order, and the leader is silent. Costs one atomic load.
+    pub(super) fn applies(&self) -> bool {
+        self.applies.load(Ordering::Acquire)
+    }
+
+    /// A number that grows whenever the terms of local buckets must be computed again. Costs one atomic load.
+    pub(super) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
+    /// Records whether the leader is silent. Call this regularly, because it also ends an order whose time is over.
+    pub(super) fn observe_leader(&self, is_silent: bool) {
+        lock(&self.conditions).is_leader_silent = is_silent;
+        self.refresh();
+    }
+
+    /// Updates `applies` and `changes`.
+    fn refresh(&self) {
+        let mut conditions = lock(&self.conditions);
+        let applies = conditions.is_leader_silent && !self.remaining().is_zero();
+        let was_in_force = self.applies.swap(applies, Ordering::AcqRel);
+        let is_refresh_due = applies && conditions.changed_at.elapsed() >= REFRESH_INTERVAL;
+        if applies != was_in_force || is_refresh_due {
+            conditions.changed_at = Instant::now();
+            self.changes.fetch_add(1, Ordering::Release);
+        }
     }
 
     /// For how long the order still holds. A clock that is set back cannot make it longer than it was.
@@ -95,7 +147,7 @@ impl FailOpen {
         if is_clock_behind { Duration::ZERO } else { Duration::from_millis(remaining_ms) }
     }
 
-    /// Stores an order, which then takes effect. Blocks.
+    /// Stores an order. It applies to every request that arrives after this returns. Blocks.
     fn accept(&self, order: &FailOpenOrder) -> io::Result<()> {
         let duration = order.duration.min(MAX_FAIL_OPEN);
         let now = clock::stamp();
@@ -119,7 +171,9 @@ impl FailOpen {
             if stored.unaudited.len() <= MAX_UNAUDITED {
                 stored.unaudited.push(entry.truncated());
             }
-        })
+        })?;
+        self.refresh();
+        Ok(())
     }
 
     /// Changes the order on disk, and then in memory. Blocks.

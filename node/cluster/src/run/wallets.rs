@@ -8,7 +8,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -43,9 +43,6 @@ const GLOBAL_LOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// A starting node waits this long for the global leader before it serves from its regional group alone.
 const GLOBAL_START_WAIT: Duration = Duration::from_secs(3);
 
-/// While a node fails open, it computes again at this interval what its buckets have left, because windows begin.
-const FAIL_OPEN_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
-
 /// A node's global and regional wallets.
 pub struct Wallets {
     /// Empty while a node that started inside a partitioned region has not reached the cluster.
@@ -56,10 +53,8 @@ pub struct Wallets {
     /// The wallet that pays for new requests.
     current: Mutex<NodeWallet>,
     fail_open: Arc<FailOpen>,
-    /// See [`Wallets::is_failing_open`].
-    is_failing_open: AtomicBool,
-    /// See [`Wallets::changes`].
-    changes: AtomicU64,
+    /// How often `current` has changed.
+    switches: AtomicU64,
     /// The latency of the current wallet, so that requests need not lock it.
     latency_ms: AtomicU64,
     /// The number of requests that were refused because no leader could be reached.
@@ -128,8 +123,7 @@ impl Wallets {
             groups,
             current: Mutex::new(first),
             fail_open: Arc::clone(&node.fail_open),
-            is_failing_open: AtomicBool::new(false),
-            changes: AtomicU64::new(0),
+            switches: AtomicU64::new(0),
             latency_ms: AtomicU64::new(0),
             unreachable: AtomicU64::new(0),
             refusals: Mutex::default(),
@@ -151,13 +145,13 @@ impl Wallets {
 
     /// Whether an operator's order to serve strict budgets without a quorum applies now. Costs one atomic load.
     pub fn is_failing_open(&self) -> bool {
-        self.is_failing_open.load(Ordering::Acquire)
+        self.fail_open.applies()
     }
 
     /// Returns a number that grows whenever cached local buckets become outdated: another wallet pays, or they have
-    /// other terms because of `is_failing_open`. Costs one atomic load.
+    /// other terms because of `is_failing_open`. Costs two atomic loads.
     pub fn changes(&self) -> u64 {
-        self.changes.load(Ordering::Acquire)
+        self.switches.load(Ordering::Acquire) + self.fail_open.changes()
     }
 
     /// See [`NodeWallet::latency`]. Costs one atomic load.
@@ -292,18 +286,9 @@ impl Wallets {
         }
     }
 
-    /// Applies an operator's order to fail open while the leader is silent, and suspends it while the leader responds.
-    /// `refreshed_at` is when the terms of the local buckets were last computed.
-    fn update_fail_open(&self, refreshed_at: &mut Instant) {
-        let is_silent =
-            || self.leader_silence() >= FAILOVER_AFTER || !self.current().leases().is_valid(clock::now());
-        let fails_open = !self.fail_open.remaining().is_zero() && is_silent();
-        let failed_open = self.is_failing_open.swap(fails_open, Ordering::AcqRel);
-        let is_refresh_due = fails_open && refreshed_at.elapsed() >= FAIL_OPEN_REFRESH_INTERVAL;
-        if fails_open != failed_open || is_refresh_due {
-            *refreshed_at = Instant::now();
-            self.changes.fetch_add(1, Ordering::Release);
-        }
+    /// Whether the current wallet cannot get leases, which is when an order to fail open applies.
+    fn is_leader_silent(&self) -> bool {
+        self.leader_silence() >= FAILOVER_AFTER || !self.current().leases().is_valid(clock::now())
     }
 
     /// Selects the current wallet. If neither leader responds, keeps the current one, which holds the leases. Also
@@ -329,7 +314,7 @@ impl Wallets {
             let source = if self.is_global(best) { "cluster's leader" } else { "regional group" };
             tracing::info!("leases come from the {source}");
             *lock(&self.current) = best.clone();
-            self.changes.fetch_add(1, Ordering::Release);
+            self.switches.fetch_add(1, Ordering::Release);
         }
     }
 }
@@ -340,10 +325,9 @@ async fn run(wallets: Weak<Wallets>) {
     // When a request last used the wallet of a group that no longer pays for this node's requests. It is reset while
     // there is no such wallet, and after each attempt to drain one.
     let mut used_at = Instant::now();
-    let mut refreshed_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
         wallets.select_current();
-        wallets.update_fail_open(&mut refreshed_at);
+        wallets.fail_open.observe_leader(wallets.is_leader_silent());
         let latency_ms = wallets.current().latency().as_millis().try_into().unwrap_or(u64::MAX);
         wallets.latency_ms.store(latency_ms, Ordering::Relaxed);
         wallets.update_sharing();
