@@ -19,6 +19,7 @@
 //!    replacement.
 //! 6. If node locations allow it, a quorum survives the loss of any one region, and secondly of any one zone.
 //! 7. A lost or stopping voter is replaced if possible. Otherwise it stays, because fewer voters would not be safer.
+//!    A voter that is merely unresponsive is replaced only together with another change.
 //! 8. A node is removed only if it was told to leave, an operator forgot it or it has [expired](absence), and only after
 //!    it has stopped voting.
 

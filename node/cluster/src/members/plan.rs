@@ -98,13 +98,7 @@ impl PlanInput<'_> {
             spare.retain(|node| self.region(*node) == self.region(*stopping));
         }
 
-        // Replace lost voters, as far as there are spares.
-        let lost: Vec<NodeId> =
-            target.iter().filter(|node| self.health(**node) == Health::Lost).copied().collect();
-        for node in lost.into_iter().take(spare.len()) {
-            target.remove(&node);
-            self.add_best(&mut target, &mut spare);
-        }
+        self.replace_all(Health::Lost, &mut target, &mut spare);
 
         // Reach the desired number of voters.
         for _ in 0..self.voters_to_add(target.len(), spare.len()) {
@@ -117,9 +111,25 @@ impl PlanInput<'_> {
         }
         self.keep_stopping_voters(voters, &mut target, &mut spare);
 
+        // An unresponsive voter may come back, so it is no reason for a change. But if the voters change anyway, it
+        // would make the quorum depend on every other voter, including the one that has just been promoted.
+        if target != *voters {
+            self.replace_all(Health::Unresponsive, &mut target, &mut spare);
+        }
+
         self.swap_in_preferred(&mut target, &mut spare);
         self.spread(&mut target, &mut spare);
         target
+    }
+
+    /// Replaces the voters that have this health, as far as there are spares.
+    fn replace_all(&self, health: Health, target: &mut BTreeSet<NodeId>, spare: &mut BTreeSet<NodeId>) {
+        let unhealthy: Vec<NodeId> =
+            target.iter().filter(|node| self.health(**node) == health).copied().collect();
+        for node in unhealthy.into_iter().take(spare.len()) {
+            target.remove(&node);
+            self.add_best(target, spare);
+        }
     }
 
     /// Fills the place of each stopping voter with a spare, or else with that voter itself. A restart therefore never

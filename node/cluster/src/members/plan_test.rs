@@ -212,7 +212,7 @@ fn a_stopping_voter_is_replaced_but_never_dropped() {
 fn plans_the_expected_step() {
     use Step::{TransferLeader, Remove};
     const L: Node = (1, Voter, Ready, Stay, "eu");
-    let cases: [(&[Node], usize, Option<Step>, &str); 31] = [
+    let cases: [(&[Node], usize, Option<Step>, &str); 32] = [
         (&[L], 3, None, "alone, it votes alone"),
         (&[L, (2, Learner, Ready, Stay, "eu")], 3, None, "a second voter would only be one more that must not fail"),
         (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2, 3])), "two at once: the number stays odd"),
@@ -240,6 +240,7 @@ fn plans_the_expected_step() {
         (&[L, (2, Voter, Ready, Stay, "eu"), (3, Learner, Ready, Drain, "eu")], 3, None, "a draining learner stays a member"),
         (&[L, (2, Voter, Unresponsive, Stay, "eu"), (3, Voter, Ready, Leave, "eu")], 3, None, "without it no majority would answer"),
         (&[L, (2, Voter, Unresponsive, Stay, "eu"), (3, Voter, Ready, Leave, "eu"), (4, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2, 4])), "with another in its place one does"),
+        (&[L, (2, Voter, Unresponsive, Stay, "eu"), (3, Voter, Ready, Leave, "eu"), (4, Learner, Ready, Stay, "eu"), (5, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 4, 5])), "a second spare replaces the silent one in the same change"),
         (&[(1, Voter, Ready, Leave, "eu"), (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Stay, "eu")], 3, Some(TransferLeader(2)), "a leaving leader transfers leadership first"),
         (&[(1, Voter, Ready, Leave, "eu"), (2, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2])), "to somebody that votes"),
         (&[(1, Voter, Ready, Leave, "eu"), (2, Learner, Behind, Stay, "eu")], 3, None, "and is ready"),
