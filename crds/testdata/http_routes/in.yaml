@@ -62,3 +62,15 @@ apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIGatewayRoute
 metadata: {name: chat}
 spec: {parentRefs: [{name: g}], rules: [{backendRefs: []}]}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: relative-paths}
+spec:
+  parentRefs: [{name: g}]
+  rules:
+  - matches: [{path: {value: /rewritten}}]
+    filters: [{type: URLRewrite, urlRewrite: {path: {type: ReplaceFullPath, replaceFullPath: relative}}}]
+    backendRefs: [{name: web, port: 80}]
+  - matches: [{path: {value: /redirected}}]
+    filters: [{type: RequestRedirect, requestRedirect: {path: {type: ReplaceFullPath, replaceFullPath: relative}}}]

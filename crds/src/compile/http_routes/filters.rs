@@ -68,7 +68,8 @@ impl Filters {
                 let UrlRewrite { hostname, path } =
                     url_rewrite.as_ref().ok_or_else(|| missing("urlRewrite"))?;
                 self.host = hostname.as_ref().and_then(|host| HeaderValue::from_str(host).ok());
-                self.path = path.as_ref().map(read_path).transpose()?;
+                let path = path.as_ref().map(read_path).transpose();
+                self.path = path.map_err(|expected| (".urlRewrite.path", expected))?;
                 Ok(())
             }
             "RequestRedirect" => {
@@ -113,17 +114,15 @@ fn read_headers(spec: Option<&HeaderModifier>, into: &mut HeaderChanges) -> Resu
     Ok(())
 }
 
-fn read_path(spec: &PathModifier) -> Result<PathChange, (&'static str, String)> {
+/// An error describes what was expected.
+fn read_path(spec: &PathModifier) -> Result<PathChange, String> {
     let PathModifier { modifier_type: _, replace_full_path, replace_prefix_match } = spec;
     match (replace_full_path, replace_prefix_match) {
         (Some(full), None) if full.starts_with('/') => Ok(PathChange::Full(full.clone())),
         (None, Some(prefix)) if prefix.is_empty() || prefix.starts_with('/') => {
             Ok(PathChange::Prefix(prefix.clone()))
         }
-        _ => Err((
-            ".path",
-            "replaceFullPath or replacePrefixMatch, with a path that begins with a slash".to_owned(),
-        )),
+        _ => Err("replaceFullPath or replacePrefixMatch, with a path that begins with a slash".to_owned()),
     }
 }
 
@@ -136,7 +135,8 @@ fn read_redirect(spec: &RequestRedirect) -> Result<Redirect, (&'static str, Stri
     if !REDIRECT_STATUSES.contains(&status) {
         return Err((".requestRedirect.statusCode", "301, 302, 303, 307 or 308".to_owned()));
     }
-    let path = path.as_ref().map(read_path).transpose()?;
+    let path = path.as_ref().map(read_path).transpose();
+    let path = path.map_err(|expected| (".requestRedirect.path", expected))?;
     let host = hostname.as_ref().map(|host| host.to_string());
     Ok(Redirect { scheme: scheme.clone(), host, port: *port, path, status })
 }
