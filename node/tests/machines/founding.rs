@@ -90,6 +90,26 @@ async fn an_emptied_store_is_filled_again_and_a_waiting_machine_reads_it_again()
     assert_eq!(members(&moved, "id").await.len(), 2);
 }
 
+#[tokio::test]
+async fn a_machine_that_finds_the_store_of_a_running_cluster_emptied_joins_it() {
+    let store = tempfile::tempdir().unwrap();
+    let joining = ["--join-store", store.path().to_str().unwrap()];
+    let founder = start_with("", &joining).await;
+    let files = store.path().join("join");
+    until("a filled store", async || files.join("token").exists().then_some(())).await;
+
+    // The pause makes sure that the new machine looks before the founder does.
+    founder.process.signal("-STOP");
+    std::fs::remove_dir_all(&files).unwrap();
+    let run = ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0"];
+    let mut machine = Process::start(&[&run[..], &joining].concat(), &[]);
+    machine.announced("is empty: ").await;
+    founder.process.signal("-CONT");
+
+    machine.announced("clients on ").await;
+    assert_eq!(members(&founder, "id").await.len(), 2);
+}
+
 /// Starts a cluster of two nodes, and kills its founder. Returns the founder's address and the node that keeps
 /// calling it.
 async fn lose_a_founder() -> (String, Gateway) {
