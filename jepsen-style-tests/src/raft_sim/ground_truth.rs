@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_cluster::state::archive::{Replacement, Segment};
+use tollgate_cluster::state::presence::Run;
 use tollgate_ratelimit::budget::BudgetId;
 use tollgate_ratelimit::quota_state::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
@@ -31,6 +32,8 @@ pub(super) struct GroundTruth {
     pub(super) replacements: Vec<Replacement>,
     /// The rows that were moved from the quota state into segments.
     archived: Rows,
+    /// The latest run of the node that keeps going away.
+    pub(super) absentee: Option<Run>,
 }
 
 impl GroundTruth {

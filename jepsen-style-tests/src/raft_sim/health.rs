@@ -6,7 +6,7 @@ use tollgate_cluster::state::{Proposal, State};
 use super::client::propose;
 use super::machine::start;
 use super::world::{Machine, World, sleep};
-use super::{archiver, editor};
+use super::{absentee, archiver, editor};
 use crate::properties::Violation;
 
 const POLL_INTERVAL_MS: u64 = 50;
@@ -91,6 +91,7 @@ fn compare(world: &World) -> Result<(), Violation> {
     first.replica.with_state(|state| {
         editor::compare(world, state)?;
         archiver::compare(world, state)?;
+        absentee::compare(world, state)?;
         world.with(|world| world.truth.compare(state.quota()))
     })
 }

@@ -1,7 +1,8 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
 //! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
-//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires ledger
-//! segments. The *nemesis* injects the faults, and the *observer* checks every entry that a node applies.
+//! partitioned. Spenders spend from budgets, editors edit resources, an archiver closes and expires ledger segments,
+//! and an absentee expires and returns. The *nemesis* injects the faults, and the *observer* checks every entry that a
+//! node applies.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
@@ -15,6 +16,7 @@
 //! budget is exceeded, linearizable reads are never stale, and no node fails fatally. Checked after the faults end: all
 //! nodes have identical state, and the quota state has counted each of the spenders' usage reports exactly once.
 
+mod absentee;
 mod archiver;
 pub mod campaign;
 mod client;
@@ -102,6 +104,8 @@ pub struct RunStats {
     pub replaced: u64,
     /// Quota state segments that expired.
     pub expired: u64,
+    /// Removals of a node for its absence.
+    pub absences: u64,
 }
 
 /// Runs a seed to completion or to the first violation. A panic counts as a violation.
@@ -134,7 +138,8 @@ async fn drive(world: &World) {
     // Two editors compete for the resource "one", and a third has a resource to itself.
     let editors = ["one", "one", "two"].map(|name| SimRuntime::spawn(editor::run(world.clone(), name)));
     let archiver = SimRuntime::spawn(archiver::run(world.clone()));
-    let clients: Vec<_> = spenders.chain(editors).chain([archiver]).collect();
+    let absentee = SimRuntime::spawn(absentee::run(world.clone()));
+    let clients: Vec<_> = spenders.chain(editors).chain([archiver, absentee]).collect();
 
     // If the nemesis destroys a disk, it returns the task in which the operator replaces that node.
     let replacement = nemesis::run(world, LENGTH_MS).await;
@@ -169,6 +174,7 @@ impl RunStats {
             installed,
             replaced,
             expired,
+            absences,
         } = other;
         self.requests += requests;
         self.acknowledged += acknowledged;
@@ -181,5 +187,6 @@ impl RunStats {
         self.installed += installed;
         self.replaced += replaced;
         self.expired += expired;
+        self.absences += absences;
     }
 }

@@ -1,0 +1,114 @@
+//! A simulated node that keeps going away: it starts, may stop cleanly, expires, and may return. The leader's part,
+//! which records the absence and writes off the node's leases, is played here too. While the node is away, a person is
+//! pseudonymized.
+//!
+//! Every step is retried until it is acknowledged, so the log also has late duplicates. Those that name an earlier run
+//! must not remove the node again.
+//!
+//! The functions that return an `Option` return `None` once the run has found a violation.
+
+use std::collections::BTreeMap;
+
+use tollgate_cluster::raft::types::Member;
+use tollgate_cluster::state::erasures::Erasure;
+use tollgate_cluster::state::history::Record;
+use tollgate_cluster::state::nodes::{NodeStart, Registration};
+use tollgate_cluster::state::presence::{PresenceChange, Run};
+use tollgate_cluster::state::{Applied, Proposal, State};
+use tollgate_ratelimit::quota_state::command::{Command, NodeId};
+
+use super::client::propose;
+use super::world::{World, sleep};
+use crate::properties::Violation;
+
+/// Identifies the node's registration. No other client uses this value.
+const REGISTRATION: [u8; 16] = [0xAB; 16];
+const PROPERTY: &str = "a node that has returned stays a member";
+
+/// Goes away and comes back until the run ends. The node is running at the end.
+pub(super) async fn run(world: World) {
+    let Some(node) = register(&world).await else { return };
+    for incarnation in 1.. {
+        let run = Run { node, incarnation };
+        if start(&world, run).await.is_none() {
+            return;
+        }
+        sleep(world.with_rng(|rng| rng.delay_ms(1_000))).await;
+        if !world.is_open() || go_away(&world, run).await.is_none() {
+            return;
+        }
+    }
+}
+
+/// Returns the node's ID.
+async fn register(world: &World) -> Option<u64> {
+    let registration = Registration { request: REGISTRATION, member: member() };
+    let (_, applied) = propose(world, |_| Proposal::Register(Box::new(registration.clone()))).await?;
+    let Applied::Registered { node } = applied else {
+        world.fail(Violation::new(PROPERTY, format!("the registration got {applied:?}")));
+        return None;
+    };
+    Some(node)
+}
+
+/// Announces a run, which readmits the node if it has expired.
+async fn start(world: &World, run: Run) -> Option<()> {
+    let start = NodeStart { node: run.node, incarnation: run.incarnation, member: member() };
+    let (_, applied) = propose(world, |_| Proposal::RecordStart(Box::new(start.clone()))).await?;
+    if applied != Applied::StartRecorded {
+        world.fail(Violation::new(PROPERTY, format!("the start of {run:?} got {applied:?}")));
+        return None;
+    }
+    world.with(|world| world.truth.absentee = Some(run));
+    Some(())
+}
+
+/// Lets the node expire. In half of the cases, the leader then readmits it before it starts again.
+async fn go_away(world: &World, run: Run) -> Option<()> {
+    let node = run.node;
+    if world.with_rng(|rng| rng.chance(1, 2)) {
+        change_presence(world, PresenceChange::Stopped(run)).await?;
+    }
+    let absent_ms = world.with_rng(|rng| rng.between(1, 60_000));
+    change_presence(world, PresenceChange::Absences(BTreeMap::from([(node, absent_ms)]))).await?;
+    change_presence(world, PresenceChange::Expire(run)).await?;
+    propose(world, |at| Proposal::Quota { at, commands: vec![Command::WriteOff { node: NodeId(node) }] })
+        .await?;
+    world.with(|world| world.stats.absences += 1);
+
+    // The erasure's time only serves to identify it.
+    let erasure = Erasure { at_ms: run.incarnation, ..Erasure::default() };
+    propose(world, |_| Proposal::Record(Record::Erasure(erasure.clone()))).await?;
+
+    if world.with_rng(|rng| rng.chance(1, 2)) {
+        change_presence(world, PresenceChange::Return { node }).await?;
+    }
+    Some(())
+}
+
+async fn change_presence(world: &World, change: PresenceChange) -> Option<()> {
+    propose(world, |_| Proposal::Presence(change.clone())).await.map(drop)
+}
+
+fn member() -> Member {
+    Member { name: "absentee".to_owned(), address: "absentee:7000".to_owned(), ..Member::default() }
+}
+
+/// Checks at the end that the node is a running member, and can learn of every erasure that it has missed.
+pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
+    let Some(run) = world.with(|world| world.truth.absentee) else { return Ok(()) };
+    let nodes = state.nodes();
+    let is_member = nodes.node(run.node).is_some_and(|node| node.incarnation == run.incarnation);
+    if !is_member || nodes.is_stopped(run.node) || nodes.is_expired(run.node) {
+        return Err(Violation::new(PROPERTY, format!("{run:?} is running, but the nodes are {nodes:?}")));
+    }
+
+    let erasures = state.history().erasures.after(0);
+    for incarnation in 1..run.incarnation {
+        if !erasures.iter().any(|erasure| erasure.at_ms == incarnation) {
+            let detail = format!("the erasure after run {incarnation} is missing");
+            return Err(Violation::new("erasures are kept", detail));
+        }
+    }
+    Ok(())
+}
