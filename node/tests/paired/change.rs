@@ -52,6 +52,10 @@ pub(super) enum Change {
     StalledDisks,
     /// An operator applies manifests that take seconds to reach a far node.
     LargeApply,
+    /// An autoscaler ends a voter, which has `--leave-on-stop`.
+    LeavingVoter,
+    /// An operator orders `budget fail-open`, although the cluster has a quorum.
+    NeedlessFailOpen,
 }
 
 /// How much worse off one team may be. Calls that were running on a lost machine may always fail.
@@ -113,7 +117,9 @@ impl Change {
             | Self::Restart
             | Self::MistypedRestart
             | Self::StalledDisks
-            | Self::LargeApply => none,
+            | Self::LargeApply
+            | Self::LeavingVoter
+            | Self::NeedlessFailOpen => none,
         }
     }
 }

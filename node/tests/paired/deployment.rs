@@ -33,7 +33,8 @@ pub(super) struct Node {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    Starting,
+    /// The node is stopping, stopped or starting.
+    Down,
     Serving,
     Lost,
 }
@@ -41,6 +42,16 @@ pub(super) enum State {
 impl Node {
     pub(super) fn pid(&self) -> u32 {
         self.process.borrow().as_ref().unwrap().id()
+    }
+
+    /// Takes the node out of the load balancer, and sends it SIGTERM.
+    pub(super) async fn stop(&self) {
+        self.state.set(State::Down);
+        until("the load balancer to drain the node", async || (self.open_calls.get() == 0).then_some(()))
+            .await;
+        let mut process = self.process.take().unwrap();
+        process.terminate();
+        assert!(process.exited().await.success(), "{}", process.output());
     }
 
     /// Kills the node for good.
@@ -59,14 +70,15 @@ impl Node {
 }
 
 impl Deployment {
-    /// Starts three voters.
-    pub(super) async fn start(manifest: &str, variables: &[(&str, &str)]) -> Self {
+    /// Starts three voters. The two that join get `joiner_arguments`.
+    pub(super) async fn start(manifest: &str, variables: &[(&str, &str)], joiner_arguments: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join(FILE), manifest).unwrap();
         let variables = variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
         let mut deployment = Self { nodes: Vec::new(), directory, variables };
-        for _ in 0..VOTERS {
-            deployment.add(ports::reserve(), &[]).await;
+        deployment.add(ports::reserve(), &[]).await;
+        for _ in 1..VOTERS {
+            deployment.add(ports::reserve(), joiner_arguments).await;
         }
         until("three voters", async || {
             let nodes = deployment.admin_json("/v1/nodes").await;
@@ -103,7 +115,7 @@ impl Deployment {
             cluster_port,
             arguments,
             process: RefCell::default(),
-            state: Cell::new(State::Starting),
+            state: Cell::new(State::Down),
             open_calls: Cell::new(0),
         };
         self.launch(&node, self.nodes.is_empty().then_some(FILE)).await.unwrap();
@@ -133,26 +145,16 @@ impl Deployment {
 
     /// Restarts the node that has the file.
     pub(super) async fn restart(&self) {
-        self.stop_first().await;
+        self.nodes[0].stop().await;
         self.launch(&self.nodes[0], Some(FILE)).await.unwrap();
     }
 
     /// Restarts that node with a path that does not exist. If the node exits, it stays down.
     pub(super) async fn restart_with_typo(&self) {
-        self.stop_first().await;
+        self.nodes[0].stop().await;
         if let Err(output) = self.launch(&self.nodes[0], Some("tolgate.yaml")).await {
             println!("{output}");
         }
-    }
-
-    async fn stop_first(&self) {
-        let node = &self.nodes[0];
-        node.state.set(State::Starting);
-        until("the load balancer to drain the node", async || (node.open_calls.get() == 0).then_some(()))
-            .await;
-        let mut process = node.process.take().unwrap();
-        process.terminate();
-        assert!(process.exited().await.success(), "{}", process.output());
     }
 
     /// The nodes that the load balancer sends calls to.
@@ -192,7 +194,7 @@ impl Deployment {
     }
 
     /// Runs a command until it succeeds, as an operator would during an election.
-    async fn command(&self, arguments: &[&str]) {
+    pub(super) async fn command(&self, arguments: &[&str]) {
         let admin = format!("--admin={}", self.serving()[0].admin.address);
         let arguments = [arguments, &[&admin]].concat();
         until(&arguments.join(" "), async || {

@@ -73,6 +73,16 @@ async fn a_lost_leader_under_a_small_budget() {
 }
 
 #[tokio::test]
+async fn a_voter_that_leaves_under_a_small_budget() {
+    row(&[Change::SmallBudget, Change::AnotherNode], Change::LeavingVoter).await;
+}
+
+#[tokio::test]
+async fn a_needless_fail_open_under_a_small_budget() {
+    row(&[Change::SmallBudget], Change::NeedlessFailOpen).await;
+}
+
+#[tokio::test]
 async fn stalled_disks_under_a_small_budget() {
     row(&[Change::SmallBudget], Change::StalledDisks).await;
 }

@@ -75,7 +75,7 @@ async fn the_sdks_are_served_through_a_mistyped_restart_and_a_lost_machine() {
         ("ANTHROPIC_API_KEY", "any"),
         ("ANTHROPIC_BASE_URL", &url),
     ];
-    let deployment = Deployment::start(readme_configuration(), &variables).await;
+    let deployment = Deployment::start(readme_configuration(), &variables, &[]).await;
     let mut on_second = Application::start(&venv, &deployment.nodes[1]);
     on_second.complete_rounds(1).await;
     let mut on_third = Application::start(&venv, &deployment.nodes[2]);

@@ -67,7 +67,10 @@ impl Run {
     pub(super) async fn start(changes: &[Change]) -> Self {
         let provider = Provider::start(changes).await;
         let disks = SlowDisks::build();
-        let mut deployment = Deployment::start(&manifest::file(&provider, changes), &disks.variables()).await;
+        let joiner_arguments: &[&str] =
+            if changes.contains(&Change::LeavingVoter) { &["--leave-on-stop"] } else { &[] };
+        let file = manifest::file(&provider, changes);
+        let mut deployment = Deployment::start(&file, &disks.variables(), joiner_arguments).await;
         if changes.contains(&Change::AnotherNode) {
             deployment.add(ports::reserve(), &[]).await;
         }
@@ -162,6 +165,12 @@ impl Run {
         }
         if has(Change::MistypedRestart) {
             self.deployment.restart_with_typo().await;
+        }
+        if has(Change::NeedlessFailOpen) {
+            self.deployment.command(&["budget", "fail-open", "--for", "1h"]).await;
+        }
+        if has(Change::LeavingVoter) {
+            self.deployment.follower().await.stop().await;
         }
         if has(Change::LostLeader) {
             self.deployment.leader().await.lose();
