@@ -94,7 +94,7 @@ pub(super) async fn pseudonymize(
     let mut incidents = None;
     let mut logs = None;
     if confirm {
-        let asked_ms = tollgate_logs::clock::now_ms();
+        let asked_ms = tollgate_runtime::clock::unix_ms();
         incidents = Some(change_files(history, &person, &mut missed)?);
         logs = Some(change_logs(history, &person, &mut missed)?);
         store_erasure(history, &person, asked_ms, &mut missed);

@@ -1,6 +1,6 @@
 //! Online rotation of the join token and the gossip key.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::secrets::{GossipKeyRotated, NewJoinToken};
@@ -9,6 +9,7 @@ use tollgate_cluster::member::Member;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::{Applied, Proposal, Refused};
+use tollgate_runtime::clock;
 
 use super::admin_request::AdminRequest;
 use super::consensus::{ClusterError, catch_up, wait_until, write};
@@ -30,7 +31,7 @@ pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [Parameter::new(
 pub(super) async fn join_token(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<NewJoinToken> {
     let member = &admin.gateway.member;
     let hours = params::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
-    let expires = hours.and_then(|hours| SystemTime::now().checked_add(HOUR.checked_mul(hours)?));
+    let expires = hours.and_then(|hours| clock::system_time().checked_add(HOUR.checked_mul(hours)?));
     if hours.is_some() && expires.is_none() {
         return Err(ApiError::bad_request("valid_hours: value is too large"));
     }

@@ -5,12 +5,11 @@
 //! *offset* is a Unix time minus the boot clock, so it stays constant while no clock is set.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
 use tollgate_ratelimit::clock_check::{Reading, TOLERANCE_MS};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
+use tollgate_runtime::clock::{boot_ms, correct, wall_ms};
 
 use crate::state::State;
 use crate::sync::lock;
@@ -18,19 +17,9 @@ use crate::sync::lock;
 /// Cluster time that is ahead runs 5 % slowly, so it makes up for this lead within twenty minutes.
 const MAX_HARMLESS_LEAD: Duration = Duration::from_mins(1);
 
-/// Linux stops its monotonic clock during suspend, so leases use the boot-time clock.
-#[cfg(not(target_os = "macos"))]
-const BOOT_CLOCK: ClockId = ClockId::Boottime;
-/// On macOS, this clock "will continue to increment while the system is asleep" (`man 3 clock_gettime`).
-#[cfg(target_os = "macos")]
-const BOOT_CLOCK: ClockId = ClockId::Monotonic;
-
 /// Milliseconds since boot.
 pub fn now() -> NodeTime {
-    let now = clock_gettime(BOOT_CLOCK);
-    let seconds = now.tv_sec.unsigned_abs();
-    let nanos = now.tv_nsec.unsigned_abs();
-    NodeTime(seconds * 1_000 + nanos / 1_000_000)
+    NodeTime(boot_ms())
 }
 
 static CLOCK: Mutex<ClusterClock> = Mutex::new(ClusterClock {
@@ -39,9 +28,6 @@ static CLOCK: Mutex<ClusterClock> = Mutex::new(ClusterClock {
     is_verified: false,
     responses: 0,
 });
-
-/// Whether the peers' time replaces the wall clock. Requests read this instead of locking `CLOCK`.
-static IS_CORRECTED: AtomicBool = AtomicBool::new(false);
 
 /// The source of this process's cluster time.
 struct ClusterClock {
@@ -58,12 +44,6 @@ struct ClusterClock {
 /// it. The leader uses it to timestamp log entries. If it goes backwards, the quota state uses the previous timestamp.
 pub fn stamp() -> Timestamp {
     reading().cluster
-}
-
-/// Unix milliseconds for a request: the wall clock, or the peers' time while they disagree with it. Unlike [`stamp`],
-/// this takes no lock as long as the wall clock is right.
-pub fn corrected_ms() -> u64 {
-    if IS_CORRECTED.load(Ordering::Relaxed) { stamp().0 } else { tollgate_runtime::clock::unix_ms() }
 }
 
 /// The same as [`stamp`], for certificates and tokens.
@@ -99,8 +79,7 @@ pub fn correction_ms() -> i64 {
 
 /// Reads this node's wall clock and cluster time.
 pub(crate) fn reading() -> Reading {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let wall_ms = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
+    let wall_ms = i64::try_from(wall_ms()).unwrap_or(i64::MAX);
     let uptime_ms = i64::try_from(now().0).unwrap_or(i64::MAX);
     let mut clock = lock(&CLOCK);
     let filtered = clock.filter.read(uptime_ms, wall_ms);
@@ -120,13 +99,13 @@ pub(crate) fn is_in_doubt() -> bool {
 }
 
 /// Uses the result of a comparison with the clocks of `responses` peers, made at the boot-clock time `at`. The result's
-/// `cluster` is the time to use, and equals `wall` if the wall clock needs no correction.
+/// `cluster` is the time to use, and equals `wall` if the wall clock needs no correction. A correction applies to the
+/// whole process.
 pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTime, responses: usize) {
     let offset_ms = cluster.0.cast_signed() - at.0.cast_signed();
     let mut clock = lock(&CLOCK);
     clock.is_verified = is_verified;
     clock.responses = responses;
-    IS_CORRECTED.store(cluster != wall, Ordering::Relaxed);
     // The comparison either replaces the wall clock with the peers' time, or ends an earlier replacement.
     if cluster != wall {
         clock.peer_offset_ms = Some(offset_ms);
@@ -137,6 +116,7 @@ pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTim
         clock.filter =
             JumpFilter { offset_ms: Some(if is_close { offset_ms } else { before_ms }), pending_jump: None };
     }
+    correct(clock.peer_offset_ms);
 }
 
 /// Filters wall-clock jumps by comparing with the boot clock. Cluster time never goes backwards, so a clock that is

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
-use tollgate_cluster::clock::corrected_ms;
 use tollgate_cluster::state::State;
 use tollgate_logs::session_spend::{SessionSpend, Subject, largest};
 use tollgate_ratelimit::money::format_usd;
@@ -76,7 +75,7 @@ impl Watcher {
         if !self.cluster.node().is_leader() {
             return Ok(());
         }
-        let hour = clock::unix_hour(corrected_ms());
+        let hour = clock::unix_hour(clock::unix_ms());
         let started = Instant::now();
         if self.hour != hour {
             self.hour = hour;
@@ -174,7 +173,7 @@ impl Watcher {
             "id": format!("{cluster:032x}-spike-{}-{hash}", self.hour),
             "type": "spend_spike",
             "text": Webhook::plain_text(&text),
-            "at_ms": corrected_ms(),
+            "at_ms": clock::unix_ms(),
             "since_ms": u64::from(self.hour) * HOUR_MS,
             "for": name,
             "counts": "cost",

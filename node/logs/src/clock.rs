@@ -1,6 +1,6 @@
 //! The time of the three logs, and the one rule by which they delete a file for its age.
 //!
-//! Hiding a record can be undone, so reads use the current time, [`now_ms`]. Deleting cannot, so it uses the *trusted*
+//! Hiding a record can be undone, so reads use the current time, [`unix_ms`]. Deleting cannot, so it uses the *trusted*
 //! time. That is the current time if other nodes have confirmed it. Otherwise it advances only while the node runs, and
 //! a *gap* (downtime, or a jump of the clock) is added after the node has run with it for an hour.
 //!
@@ -8,13 +8,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
-use tollgate_runtime::clock::unix_ms;
+use tollgate_runtime::clock::{unix_ms, wall_ms};
 
 use crate::disk;
 
@@ -26,14 +25,6 @@ const TOLERANCE_MS: u64 = 1_000;
 const PROBATION_MS: u64 = HOUR_MS;
 /// A file whose date is further ahead than this was dated by a wrong clock.
 const MAX_AHEAD_MS: u64 = DAY_MS;
-
-/// What is added to the wall clock, because other nodes have confirmed a different time.
-static CORRECTION_MS: AtomicI64 = AtomicI64::new(0);
-
-/// The time that dates new records and hides expired ones, in Unix milliseconds.
-pub fn now_ms() -> u64 {
-    unix_ms().saturating_add_signed(CORRECTION_MS.load(Ordering::Relaxed))
-}
 
 /// Tracks the trusted time of a data directory. The default tracks nothing, and trusts any time that it is given.
 #[derive(Clone, Default)]
@@ -108,7 +99,7 @@ impl LogClock {
 
     /// The time before which records with this retention are hidden. The default clock hides none.
     pub(crate) fn hidden_before_ms(&self, retention_ms: u64) -> u64 {
-        if self.0.is_some() { now_ms().saturating_sub(retention_ms) } else { 0 }
+        if self.0.is_some() { unix_ms().saturating_sub(retention_ms) } else { 0 }
     }
 
     /// Takes note of a file from another node. If it is dated in the future, its age is counted from now.
@@ -143,12 +134,9 @@ impl Expiry {
 }
 
 impl Tracker {
-    /// Reads the clocks, and updates the correction and the trusted time.
+    /// Reads the clocks, and updates the trusted time.
     fn read(&mut self) -> Expiry {
-        let reading = Reading { wall_ms: unix_ms(), confirmed_ms: (self.confirmed_ms)() };
-        let difference_ms = reading.now_ms().cast_signed() - reading.wall_ms.cast_signed();
-        let is_wrong = difference_ms.unsigned_abs() > TOLERANCE_MS;
-        CORRECTION_MS.store(if is_wrong { difference_ms } else { 0 }, Ordering::Relaxed);
+        let reading = Reading { wall_ms: wall_ms(), confirmed_ms: (self.confirmed_ms)() };
 
         // Only whole milliseconds are counted. The rest is left for the next reading.
         let elapsed_ms = u64::try_from(self.counted.elapsed().as_millis()).unwrap_or(0);

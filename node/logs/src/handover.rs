@@ -81,7 +81,7 @@ impl Logs {
     pub fn close(&self) -> io::Result<()> {
         self.incidents.flush();
         // A full store fails this call although it loses nothing.
-        let _reported_by_the_writer = self.content.write(crate::clock::now_ms());
+        let _reported_by_the_writer = self.content.write(tollgate_runtime::clock::unix_ms());
         self.requests.seal()
     }
 

@@ -4,11 +4,11 @@ use tempfile::TempDir;
 use tollgate_ratelimit::time::DAY_MS;
 
 use super::*;
-use crate::clock::now_ms;
 use crate::content;
 use crate::incidents::{self, Incident};
 use crate::pseudonym::{Person, Pseudonymizer};
 use crate::requests::{self, Limits, Request};
+use tollgate_runtime::clock::unix_ms;
 
 struct Node {
     logs: Logs,
@@ -72,7 +72,7 @@ fn search(node: &Node, at_ms: u64) -> requests::Found {
 
 #[test]
 fn records_keep_their_node_and_their_retention_across_two_handovers() {
-    let start_ms = now_ms();
+    let start_ms = unix_ms();
     let first = node(1, 20 * DAY_MS);
     let second = node(2, 5 * DAY_MS);
     let third = node(3, 10 * DAY_MS);

@@ -11,7 +11,6 @@ use http::{HeaderValue, Method, Response, header};
 use serde::Serialize;
 use serde_json::Number;
 use tollgate_api::error::Malformed;
-use tollgate_cluster::clock;
 use tollgate_cluster::member::Member;
 use tollgate_crds::{BudgetRequest, CompiledBudget, ReservationMode, Rule};
 use tollgate_identity::consumer::key_name;
@@ -19,6 +18,7 @@ use tollgate_ratelimit::budget::{Enforcement, Key};
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::selector::Dimension;
 use tollgate_ratelimit::unit::{Amount, Unit};
+use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
 use super::json;
@@ -183,8 +183,7 @@ fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) 
     let resets_at = |until_ms: u64| {
         // `until_ms` is the time from now until the reset. Windows end on whole seconds. Rounding hides the time
         // between the two reads of the clock.
-        let at_s =
-            i64::try_from(clock::corrected_ms().checked_add(until_ms)?.checked_add(500)? / 1_000).ok()?;
+        let at_s = i64::try_from(clock::unix_ms().checked_add(until_ms)?.checked_add(500)? / 1_000).ok()?;
         Some(jiff::Timestamp::from_second(at_s).ok()?.to_string())
     };
     BucketInfo {

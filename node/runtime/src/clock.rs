@@ -1,17 +1,65 @@
-//! Wall-clock access, and parsing and formatting of durations. Other modules take the time as an argument.
+//! Clocks, and parsing and formatting of durations. Other modules take the time as an argument.
+//!
+//! The *wall clock* is the system's Unix time, which can be wrong. The *current time* is the wall clock, unless the
+//! cluster has found that to be wrong and has called [`correct`]. Everything that dates or expires something uses the
+//! current time.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustix::time::{ClockId, clock_gettime};
 
 /// Seconds in an hour.
 const HOUR_S: u64 = 3_600;
 
-/// Milliseconds since the Unix epoch. Use for logs and ledger hours, never for ordering or timeouts.
-pub fn unix_ms() -> u64 {
+/// Linux stops its monotonic clock during suspend, unlike this one.
+#[cfg(not(target_os = "macos"))]
+const BOOT_CLOCK: ClockId = ClockId::Boottime;
+/// On macOS, this clock "will continue to increment while the system is asleep" (`man 3 clock_gettime`).
+#[cfg(target_os = "macos")]
+const BOOT_CLOCK: ClockId = ClockId::Monotonic;
+
+/// The value of `BOOT_OFFSET_MS` while the wall clock is right.
+const UNCORRECTED: i64 = i64::MIN;
+/// The current time minus the time since boot. This stays right when somebody sets the wall clock.
+static BOOT_OFFSET_MS: AtomicI64 = AtomicI64::new(UNCORRECTED);
+
+/// Milliseconds since boot, including time in suspend. This clock cannot be set.
+pub fn boot_ms() -> u64 {
+    let now = clock_gettime(BOOT_CLOCK);
+    now.tv_sec.unsigned_abs() * 1_000 + now.tv_nsec.unsigned_abs() / 1_000_000
+}
+
+/// The wall clock in Unix milliseconds. Only code that checks the clock needs this; use [`unix_ms`] otherwise.
+pub fn wall_ms() -> u64 {
     let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The current wall-clock time.
+/// Makes the current time [`boot_ms`] plus this offset. `None` returns to the wall clock.
+pub fn correct(boot_offset_ms: Option<i64>) {
+    BOOT_OFFSET_MS.store(boot_offset_ms.unwrap_or(UNCORRECTED), Ordering::Relaxed);
+}
+
+/// The current time in Unix milliseconds, if it is not that of the wall clock.
+fn corrected_ms() -> Option<u64> {
+    match BOOT_OFFSET_MS.load(Ordering::Relaxed) {
+        UNCORRECTED => None,
+        offset_ms => Some(boot_ms().saturating_add_signed(offset_ms)),
+    }
+}
+
+/// The current time in Unix milliseconds. It can jump, so never use it for ordering or timeouts.
+pub fn unix_ms() -> u64 {
+    corrected_ms().unwrap_or_else(wall_ms)
+}
+
+/// The current time, in the standard library's type.
+pub fn system_time() -> SystemTime {
+    corrected_ms().map_or_else(SystemTime::now, |unix_ms| UNIX_EPOCH + Duration::from_millis(unix_ms))
+}
+
+/// The current time, in the calendar library's type.
 pub fn now() -> jiff::Timestamp {
     let milliseconds = i64::try_from(unix_ms()).unwrap_or(i64::MAX);
     jiff::Timestamp::from_millisecond(milliseconds).unwrap_or(jiff::Timestamp::MAX)

@@ -179,7 +179,7 @@ impl Node {
         end_requests(&self.gateway, &self.drain, self.tasks, limit).await;
         self.workers.stop();
         self.telemetry.flush();
-        if let Err(error) = self.gateway.history.content.write(tollgate_logs::clock::now_ms()) {
+        if let Err(error) = self.gateway.history.content.write(tollgate_runtime::clock::unix_ms()) {
             tracing::warn!("content log: {error}");
         }
         self.gateway.history.finish().await;

@@ -106,7 +106,7 @@ impl Telemetry {
     pub fn flush(&self) {
         self.access_log.flush();
         self.incidents.flush();
-        if let Err(error) = self.requests.write(tollgate_logs::clock::now_ms()) {
+        if let Err(error) = self.requests.write(tollgate_runtime::clock::unix_ms()) {
             tracing::warn!("request log: {error}");
         }
         if let Some(traces) = &self.traces {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tollgate_crds::{NO_SESSION, ResourceName};
 use tollgate_identity::consumer::{Consumer, key_name};
-use tollgate_logs::clock;
 use tollgate_logs::requests::{self, GuardrailResult, Request, Tokens};
 use tollgate_ratelimit::Certainty;
+use tollgate_runtime::clock;
 
 use super::capacity::CapacityWait;
 use super::context::{EndReason, FailedAttempt, RequestContext};
@@ -102,7 +102,7 @@ fn record<'a>(
     };
 
     Request {
-        time_ms: clock::now_ms(),
+        time_ms: clock::unix_ms(),
         request_id: context.request_id().into(),
         upstream_request_id: text(context.upstream_request_id.as_deref()),
         consumer: text(Some(consumer)),

@@ -61,15 +61,19 @@ async fn a_cluster_founded_with_a_wrong_date_admits_nodes() {
 }
 
 #[tokio::test]
-async fn a_node_whose_clock_is_behind_books_its_usage_today() {
-    let Some(faketime) = faketime() else { return skip("a clock must be set back", "libfaketime") };
-    let mut cluster = Cluster::with_voters(1, 1, &budget(10)).await;
-    cluster.variables =
-        shifted_clock(&faketime, "-400d").map(|(name, value)| (name.into(), value.into())).into();
-    cluster.add_learner().await;
-    serve_one(super::node(&cluster, 1)).await;
+async fn a_node_with_a_wrong_clock_books_and_reports_by_the_clusters_date() {
+    let Some(faketime) = faketime() else { return skip("a clock must be shifted", "libfaketime") };
+    for shift in ["-400d", "+200d"] {
+        let mut cluster = Cluster::with_voters(1, 1, &budget(10)).await;
+        cluster.variables =
+            shifted_clock(&faketime, shift).map(|(name, value)| (name.into(), value.into())).into();
+        cluster.add_learner().await;
+        serve_one(super::node(&cluster, 1)).await;
 
-    let leader = super::node(&cluster, 0);
-    leader.ledger_row("tollgate-demo", 1).await;
-    assert!(run(leader, "ledger --since yesterday", 0).await.contains("tollgate-demo"));
+        for node in cluster.running() {
+            node.ledger_row("tollgate-demo", 1).await;
+            let report = node.admin_json("/v1/ledger?since=yesterday").await;
+            assert_eq!(report["rows"][0]["requests"], 1, "{shift}: {report}");
+        }
+    }
 }

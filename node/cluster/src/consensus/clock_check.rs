@@ -132,7 +132,7 @@ fn decide(responses: &[PeerReading], asked: usize) {
         0 if was_corrected => tracing::info!("this node's clock agrees with its peers' clocks again"),
         correction_ms if correction_ms != 0 && !was_corrected => tracing::error!(
             correction_ms,
-            "this node's clock differs from its peers' clocks: budgets use the peers' time until it is set right"
+            "this node's clock differs from its peers' clocks: it uses the peers' time until it is set right"
         ),
         _ => {}
     }

@@ -29,14 +29,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tollgate_crds::ContentLog;
-use tollgate_runtime::threads;
+use tollgate_runtime::{clock, threads};
 
 pub use self::entry::{Cipher, Direction, Extent, Header, split};
 pub use self::export::ContentExport;
 use self::log_file::{LogFile, Slot};
 pub use self::queue::{Allowance, Share};
 use self::writer::Writer;
-use crate::clock::{self, LogClock};
+use crate::clock::LogClock;
 use crate::disk;
 use crate::pseudonym::Pseudonymizer;
 
@@ -133,7 +133,7 @@ impl ContentStore {
         let store = Arc::new(self);
         let writing = Arc::clone(&store);
         threads::spawn_periodic("content log", WRITE_INTERVAL, move || {
-            writing.write(clock::now_ms()).map_err(|error| error.to_string())
+            writing.write(clock::unix_ms()).map_err(|error| error.to_string())
         })?;
         Ok(store)
     }
@@ -247,7 +247,7 @@ impl ContentStore {
 
     /// The log files that await an export and have not expired, oldest first.
     fn unexported(&self) -> Vec<LogFile> {
-        let now_ms = clock::now_ms();
+        let now_ms = clock::unix_ms();
         let all = LogFile::list(&self.setup.directory).into_iter().map(|(log_file, _)| log_file);
         all.filter(|log_file| log_file.awaits_export() && !self.setup.is_hidden(log_file, now_ms)).collect()
     }

@@ -16,11 +16,11 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::selector::{matches, matches_name};
-use tollgate_runtime::threads;
+use tollgate_runtime::{clock, threads};
 
 use self::files::{IncidentFiles, RETENTION_MS};
 use crate::bundle::Origin;
-use crate::clock::{self, LogClock};
+use crate::clock::LogClock;
 use crate::disk;
 use crate::pseudonym::Pseudonymizer;
 use crate::requests::Request;
@@ -199,7 +199,7 @@ impl Incidents {
     pub fn start_with_clock(data: &Path, clock: LogClock) -> Result<Arc<Self>, String> {
         let incidents = Arc::new(Self::new(data, clock));
         let shared = Arc::clone(&incidents);
-        threads::spawn_periodic("incidents", WRITE_INTERVAL, move || shared.write(clock::now_ms()))?;
+        threads::spawn_periodic("incidents", WRITE_INTERVAL, move || shared.write(clock::unix_ms()))?;
         Ok(incidents)
     }
 
@@ -248,7 +248,7 @@ impl Incidents {
     /// Writes all pending records. Called at shutdown.
     pub fn flush(&self) {
         // Passing a time in the next minute ends the current one, so that its overflow records are written too.
-        if let Err(error) = self.write(clock::now_ms() + MINUTE_MS) {
+        if let Err(error) = self.write(clock::unix_ms() + MINUTE_MS) {
             tracing::warn!("incidents: {error}");
         }
     }
@@ -274,7 +274,7 @@ impl Incidents {
     /// Replaces a person's names in all records. Returns the number of records that named them.
     pub fn pseudonymize(&self, names: &Pseudonymizer) -> Result<u64, String> {
         // As in `flush`, a time in the next minute also writes the overflow records.
-        self.write(clock::now_ms() + MINUTE_MS)?;
+        self.write(clock::unix_ms() + MINUTE_MS)?;
         let mut changed = 0;
         for (name, _) in self.files.list() {
             let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);

@@ -23,14 +23,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tollgate_runtime::{threads, workers};
+use tollgate_runtime::{clock, threads, workers};
 
 use self::files::Files;
 pub use self::record::{COLUMNS, FailedAttempt, GuardrailResult, Request, Tokens};
 use self::sealed::{Name, SealedFile};
 pub use self::search::{Found, MAX_RESULTS, Position, Search};
 use self::search::{Page, Source};
-use crate::clock::{self, LogClock};
+use crate::clock::LogClock;
 use crate::disk;
 use crate::pseudonym::Pseudonymizer;
 
@@ -93,7 +93,7 @@ impl RequestLog {
     pub fn start(self) -> Result<Arc<Self>, threads::SpawnError> {
         let log = Arc::new(self);
         let shared = Arc::clone(&log);
-        let write = move || shared.write(clock::now_ms()).map_err(|error| error.to_string());
+        let write = move || shared.write(clock::unix_ms()).map_err(|error| error.to_string());
         threads::spawn_periodic("request log", WRITE_INTERVAL, write)?;
         Ok(log)
     }
@@ -133,7 +133,7 @@ impl RequestLog {
 
     /// Puts all records into sealed files. Those on disk are sealed even if the buffered ones cannot be written.
     pub(crate) fn seal(&self) -> io::Result<()> {
-        let written = self.write(clock::now_ms());
+        let written = self.write(clock::unix_ms());
         let sealed = lock(&self.writer).files.seal();
         written.and(sealed)
     }

@@ -137,7 +137,7 @@ fn damage_loses_only_its_part_and_never_changes_a_record() {
 #[test]
 fn a_person_is_replaced_and_the_others_stay() {
     let data = tempfile::tempdir().unwrap();
-    let now_ms = clock::now_ms();
+    let now_ms = clock::unix_ms();
     let log = RequestLog::new(data.path(), LIMITS);
     for number in 0..14 {
         let message = format!("the API key default/c{}/laptop has expired", number % 7).into();

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use tollgate_cluster::clock::corrected_ms;
-use tollgate_runtime::clock::unix_hour;
+use tollgate_runtime::clock::{unix_hour, unix_ms};
 use tollgate_upstream::credentials;
 
 use crate::call::plan::Routed;
@@ -15,7 +14,7 @@ use crate::refusal::budget::{BudgetRefusal, Unavailable};
 pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Account>, Refusal> {
     let Routed { gateway, plan, call } = routed;
     let facts = routed.budget_request(candidate);
-    let hour = unix_hour(corrected_ms());
+    let hour = unix_hour(unix_ms());
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
     let row = quota::RowContext { hour, region, is_model_call: call.kind.endpoint().is_some() };
     let source = quota::AccountSource {

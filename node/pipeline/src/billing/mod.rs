@@ -25,7 +25,6 @@ use std::time::{Duration, Instant};
 use smallvec::SmallVec;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::terms::BillingTerms;
-use tollgate_cluster::clock;
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::PendingWrite;
 use tollgate_config::ActiveConfig;
@@ -36,6 +35,7 @@ use tollgate_ratelimit::capacity::Ending;
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::{Certainty, Row};
+use tollgate_runtime::clock;
 use tollgate_telemetry::billing;
 use tollgate_telemetry::context::ExhaustedBudget;
 use tollgate_telemetry::timing::OutputTiming;
@@ -296,7 +296,7 @@ impl Admission {
         let growing = growing.as_ref()?;
         let bucket = account.buckets.get(growing.exhausted_budget?)?;
         let CompiledBudget { resource, budget, .. } = &*bucket.budget;
-        let now = Timestamp(clock::corrected_ms());
+        let now = Timestamp(clock::unix_ms());
         // A window that lasts forever never refills.
         let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
         let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use tollgate_api::endpoint::Dialect;
-use tollgate_cluster::clock;
 use tollgate_cluster::member::Member;
 use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Refill;
+use tollgate_runtime::clock;
 
 use crate::quota::{self, RequestBuckets};
 use crate::refusal::budget_state::{self, Limit, Reader};
@@ -31,7 +31,7 @@ impl BudgetReport {
     /// closest of all.
     pub(crate) fn write(&self, dialect: Dialect, charged: Charged, headers: &mut HeaderMap) {
         let member = &*self.member;
-        let now_ms = clock::corrected_ms();
+        let now_ms = clock::unix_ms();
         let mut closest = None;
         for (index, mut budget_status) in quota::reported_budgets(member, &self.buckets) {
             let budget @ Budget { unit, limit, .. } = &self.buckets[index].budget.budget;

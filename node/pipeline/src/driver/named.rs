@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use http::{HeaderValue, header};
-use tollgate_cluster::clock;
 use tollgate_crds::{Consumer, ConsumerTable, KeyRecord, RequestScope};
+use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
 use super::identify::{self, Identified};
@@ -92,7 +92,7 @@ fn check_key(
     if !consumers.hash_of(&key.key).is_some_and(|hash| clients.unwrap_or(consumers).is_enabled(&hash)) {
         return Err(Refusal::UnknownKey);
     }
-    if clients.is_none() && key.not_after_s.is_some_and(|end_s| end_s <= clock::corrected_ms() / 1_000) {
+    if clients.is_none() && key.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) {
         return Err(Refusal::ExpiredKey(Box::new(key.clone())));
     }
     Ok(())

@@ -196,7 +196,7 @@ impl Job {
         self.gateway.member.node.replica().with_state(|state| {
             // The quota state's clock advances only when it applies a command, so use this node's clock if that is
             // later.
-            let now = state.quota().now().max(Timestamp(clock::corrected_ms()));
+            let now = state.quota().now().max(Timestamp(tollgate_runtime::clock::unix_ms()));
             state.quota().jobs().open.get(&self.id).map_or(0, |job| now.since(job.at))
         })
     }

@@ -18,9 +18,9 @@ use tollgate_api::endpoint::Dialect;
 use tollgate_api::error::{ApiError, ErrorKind, Malformed, Untranslatable};
 use tollgate_api::limit_refusal::LimitRefusal;
 use tollgate_api::mcp::JsonRpcError;
-use tollgate_cluster::clock;
 use tollgate_config::people::Inactive;
 use tollgate_crds::{Forbidden, KeyRecord};
+use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
 use crate::pools::{Full, Resource, Shortage};
@@ -230,7 +230,7 @@ impl Refusal {
         *response.status_mut() = status;
         *response.headers_mut() = headers;
         if let Some(state) = state {
-            state.write_headers(dialect, clock::corrected_ms(), response.headers_mut());
+            state.write_headers(dialect, clock::unix_ms(), response.headers_mut());
         }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
@@ -33,7 +33,7 @@ pub async fn run(gateway: Arc<Gateway>, breakers: Breakers) {
             match update {
                 HealthUpdate::Unhealthy { name, for_ms } => {
                     tracing::info!(upstream = %name, "circuit breaker opened, notifying other nodes");
-                    gossip.announce_unhealthy(&name, SystemTime::now() + Duration::from_millis(for_ms));
+                    gossip.announce_unhealthy(&name, clock::system_time() + Duration::from_millis(for_ms));
                 }
                 HealthUpdate::Healthy { name } => gossip.announce_healthy(&name),
             }
@@ -98,11 +98,11 @@ fn apply_peer_reports(reports: &mut watch::Receiver<HealthReports>, breakers: &B
     if !reports.has_changed().unwrap_or(false) {
         return;
     }
-    let wall_ms = clock::unix_ms();
+    let unix_ms = clock::unix_ms();
     let breakers = breakers.lock().unwrap_or_else(PoisonError::into_inner);
     for (name, report) in &*reports.borrow_and_update() {
-        // A report expires by the wall clock, but breakers count milliseconds since this node started.
-        let until_ms = now_ms + report.until_ms.saturating_sub(wall_ms);
+        // A report expires at a Unix time, but breakers count milliseconds since this node started.
+        let until_ms = now_ms + report.until_ms.saturating_sub(unix_ms);
         if let Some(breaker) = breakers.get(name) {
             breaker.mark_suspect(until_ms);
         } else if let Some((address, model)) = name.split_once(MODEL_SEPARATOR)

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::ContentLog;
-use tollgate_logs::clock;
 use tollgate_logs::content::{Allowance, ContentStore, Direction, Extent, Header, Share};
+use tollgate_runtime::clock;
 use tollgate_telemetry::guardrails::PendingCheck;
 
 use crate::refusal::Refusal;
@@ -102,7 +102,7 @@ impl Recorder {
             });
         }
 
-        let header = Header { time_ms: clock::now_ms(), direction, extent, ..self.header.clone() };
+        let header = Header { time_ms: clock::unix_ms(), direction, extent, ..self.header.clone() };
         let mut is_taken = false;
         for policy in &self.policies {
             is_taken |= self.store.push(policy, header.clone(), body.clone());

@@ -9,6 +9,7 @@ use opentelemetry::{InstrumentationScope, KeyValue};
 use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
 use tollgate_api::providers::provider;
 use tollgate_identity::consumer::Consumer;
+use tollgate_runtime::clock;
 
 use super::{SpanContent, SpanIds};
 use crate::attributes::{Attributes, Signal};
@@ -32,7 +33,7 @@ pub(super) struct Span {
 
 impl Span {
     pub(super) fn new(ids: SpanIds, context: &RequestContext) -> Self {
-        let now = SystemTime::now();
+        let now = clock::system_time();
         let time_of = |instant: Instant| now.checked_sub(instant.elapsed()).unwrap_or(now);
         let backend = context.backend();
         let has_failed = context.end != EndReason::Complete;

@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 use tollgate_cluster::state::erasures::Erasure;
 use tollgate_cluster::state::history::Record;
 use tollgate_ledger::cluster::Cluster;
-use tollgate_logs::clock::now_ms;
 use tollgate_logs::handover::Logs;
 use tollgate_logs::pseudonym::{HashedPerson, Pseudonymizer};
 use tollgate_ratelimit::time::HOUR_MS;
+use tollgate_runtime::clock::unix_ms;
 
 /// How often a node looks for new erasures.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -95,7 +95,7 @@ impl Eraser {
             cluster,
             logs,
             file,
-            started_ms: now_ms(),
+            started_ms: unix_ms(),
             applied: AtomicU64::new(applied),
             has_caught_up: AtomicBool::new(false),
             work: Mutex::default(),
@@ -105,7 +105,7 @@ impl Eraser {
     /// Changes the logs because `tollgate pseudonymize` asks for it.
     pub(super) fn erase(&self, scope: Scope, names: &Pseudonymizer) -> io::Result<Changed> {
         let mut work = self.work();
-        let started_ms = now_ms();
+        let started_ms = unix_ms();
         let changed = self.change(scope, names)?;
         // A file may have moved between the receiver's pass and this one. Only a stored erasure would reach it.
         if work.is_closed && !can_store_erasures(&self.cluster) {
@@ -234,7 +234,7 @@ impl Eraser {
             all.consumers.extend(erasure.consumers.iter().cloned());
         }
         // Newer records belong to whoever has the name now. Those from the future were dated by a wrong clock.
-        let spared_ms = self.concerned_before_ms(erasures.iter().copied())..now_ms() + HOUR_MS;
+        let spared_ms = self.concerned_before_ms(erasures.iter().copied())..unix_ms() + HOUR_MS;
         Pseudonymizer::from_hashes(&self.cluster.node().object_key(), all, spared_ms)
     }
 

@@ -31,13 +31,14 @@ use tollgate_ledger::segment::Consumers;
 use tollgate_ledger::spikes::{self, SpikeRule};
 use tollgate_ledger::warn;
 use tollgate_ledger::webhook::Webhook;
-use tollgate_logs::clock::{LogClock, now_ms};
+use tollgate_logs::clock::LogClock;
 use tollgate_logs::content::{self, ContentExport, ContentStore};
 use tollgate_logs::handover::{Logs, OpenBundle};
 use tollgate_logs::incidents::{self, Incidents};
 use tollgate_logs::pseudonym::{HashedPerson, Person, Pseudonymizer};
 use tollgate_logs::requests::{self, RequestLog};
 use tollgate_logs::session_spend::SessionSpend;
+use tollgate_runtime::clock::unix_ms;
 use tollgate_runtime::threads::{SpawnError, spawn_periodic};
 
 use self::eraser::{Eraser, Scope};
@@ -210,12 +211,12 @@ impl History {
     /// Searches this node's request log. Blocks.
     pub fn search_requests(&self, search: &requests::Search) -> requests::Found {
         let Some(withheld_ms) = self.eraser.withheld_before_ms() else {
-            return self.requests.search(search, now_ms());
+            return self.requests.search(search, unix_ms());
         };
         let search = requests::Search { since_ms: search.since_ms.max(withheld_ms), ..search.clone() };
         requests::Found {
             incomplete: Some(NOT_CURRENT.to_owned()),
-            ..self.requests.search(&search, now_ms())
+            ..self.requests.search(&search, unix_ms())
         }
     }
 
@@ -236,7 +237,7 @@ impl History {
         if !self.eraser.wait_until_current() {
             return Err(io::Error::other(NOT_CURRENT));
         }
-        self.content.read(request_id, (offset, CONTENT_CHUNK_BYTES), now_ms())
+        self.content.read(request_id, (offset, CONTENT_CHUNK_BYTES), unix_ms())
     }
 
     /// Responds to another node's ledger query.

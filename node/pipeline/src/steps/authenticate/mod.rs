@@ -15,7 +15,6 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use serde_json::Value;
 use smallvec::SmallVec;
-use tollgate_cluster::clock;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{
     Access, ApiKeyAccess, ConsumerTable, Issuer, KeyRecord, KeyRejection, KeySource, RequestScope,
@@ -25,6 +24,7 @@ use tollgate_identity::consumer::Consumer;
 use tollgate_identity::extract::{CredentialFinder, default_sources, remove_credential};
 use tollgate_identity::person;
 use tollgate_identity::token::{Token, TokenError};
+use tollgate_runtime::clock;
 
 use self::jwt::{authenticate_jwt, check_person, consumer_of_token, verify_jwt};
 use crate::call::caller::Caller;
@@ -295,7 +295,7 @@ fn find_consumer_key(
 }
 
 fn now_s() -> u64 {
-    clock::corrected_ms() / 1_000
+    clock::unix_ms() / 1_000
 }
 
 fn token_refusal(error: TokenError) -> Refusal {
