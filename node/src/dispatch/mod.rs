@@ -17,6 +17,7 @@ use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
 use tollgate_pipeline::pools::{Full, Resource};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_pipeline::{ResponseBody, filter, path};
 use tollgate_protocols::objects::endpoint;
 use tollgate_protocols::{http_route, key_info, model, models, websocket};
@@ -44,8 +45,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
 
     // If a trusted proxy has not reported the client's address, that refusal replaces the target.
     let target = listener::detect_address(gateway, settings, &mut incoming).and(target);
-    let is_unconfirmed = gateway.member.node.probation().is_unconfirmed();
-    let target = if is_unconfirmed { Err(Refusal::Unconfirmed) } else { target };
+    let target = check_node_serves(gateway, &config).and(target);
     let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
     context.client = incoming.remote.address;
     context.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
@@ -113,6 +113,17 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     }
     tollgate_pipeline::disable_proxy_buffering(&mut response, &context);
     context.finish(response)
+}
+
+/// Fails if this node can serve no request at all, so that clients try another one.
+fn check_node_serves(gateway: &Gateway, config: &ActiveConfig) -> Result<(), Refusal> {
+    if gateway.member.node.probation().is_unconfirmed() {
+        return Err(Refusal::Unconfirmed);
+    }
+    if config.revision == 0 {
+        return Err(Refusal::NoConfiguration);
+    }
+    Ok(())
 }
 
 /// Applies the listener's early header changes. They can change the route, so the request is then classified again.

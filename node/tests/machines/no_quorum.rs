@@ -1,7 +1,7 @@
 //! What nodes serve without a quorum. The first node is the only voter, so killing it loses the quorum.
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::until;
+use tollgate_harness::{TestRequest, until};
 
 use super::{
     budget, node, request, run, serve, wait_for_budget, wait_for_status, wait_until_not_ready,
@@ -73,4 +73,18 @@ async fn an_order_ends_by_itself_and_does_not_lift_the_limit_also_after_a_restar
 
     run(survivor, "budget fail-open --for 1s", 0).await;
     wait_until_not_ready(survivor, "").await;
+}
+
+#[tokio::test]
+async fn a_node_without_a_configuration_asks_clients_to_try_again() {
+    let mut cluster = Cluster::with_voters(2, 1, "").await;
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.restart(1).await;
+    let response = node(&cluster, 1).send(&request()).await.expect(503);
+    assert!(response.text().contains("no configuration yet"), "{response:?}");
+    node(&cluster, 1).send(&TestRequest::get("/readyz")).await.expect(503);
+
+    cluster.restart(0).await;
+    serve(node(&cluster, 1), 1).await;
 }

@@ -124,6 +124,9 @@ pub enum Refusal {
     /// The node has founded a cluster, perhaps by accident, and waits for an operator.
     #[error("this node does not serve until an operator confirms its new cluster; try again")]
     Unconfirmed,
+    /// The node has not received the cluster's configuration yet.
+    #[error("this node has no configuration yet; try again")]
+    NoConfiguration,
     #[error("ContentLog {policy} must store this request, and cannot now; try again")]
     NotRecorded { policy: String },
     #[error("backend {backend} could not be reached: {reason}")]
@@ -297,6 +300,7 @@ impl Refusal {
             Self::NoCapacity(_) => "no_capacity",
             Self::Draining => "draining",
             Self::Unconfirmed => "unconfirmed_cluster",
+            Self::NoConfiguration => "no_configuration",
             Self::NotRecorded { .. } => "content_log_full",
             Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
             Self::CredentialRejected { .. } => "credential_not_taken",
@@ -384,7 +388,8 @@ impl Refusal {
             | Self::JwksUnavailable { .. }
             | Self::NotRecorded { .. }
             | Self::Draining
-            | Self::Unconfirmed => {
+            | Self::Unconfirmed
+            | Self::NoConfiguration => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))
             }
             Self::Guardrail(refusal) => refusal.status_kind_and_retry(),

@@ -21,6 +21,9 @@ impl Gateway {
             let mut budgets = config.snapshot.quota.budgets.all();
             budgets.any(|kept| kept.budget.enforcement == Enforcement::Strict && kept.budget.is_listed())
         };
+        if config.revision == 0 {
+            return Readiness::NotReady("no configuration yet".to_owned());
+        }
         if self.slots.used() >= self.slots.limit() {
             return Readiness::NotReady("at the limit of concurrent requests".to_owned());
         }
