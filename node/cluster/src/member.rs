@@ -194,8 +194,10 @@ impl Member {
                 self.wallet.abandon().await;
             } else if self.node.failure().is_some() {
                 self.wallet.abandon().await; // A failed node reports its usage at the next start.
-                if self.is_leaving() {
-                    self.leave().await;
+                // An operator may want to be rid of a failed node. An autoscaler does not know that it has failed.
+                let is_requested = self.is_leaving() && !self.leaves_on_stop.load(Ordering::Relaxed);
+                if is_requested && self.give_up_votes().await {
+                    self.remove_from_cluster().await;
                 }
             } else {
                 self.stop_cleanly(timeout).await;
@@ -206,6 +208,8 @@ impl Member {
 
     /// Reports the remaining usage, and then leaves the cluster or gives up this node's votes.
     async fn stop_cleanly(&self, timeout: Duration) {
+        // A node that leaves is not expected to start again, so it waits longer, for example for a new leader.
+        let timeout = if self.is_leaving() { timeout.max(LEAVE_TIMEOUT) } else { timeout };
         let is_reported = self.wallet.drain(timeout).await;
         if !is_reported {
             tracing::warn!(
@@ -213,7 +217,7 @@ impl Member {
             );
         }
         if self.is_leaving() {
-            return self.leave().await;
+            return self.leave(is_reported).await;
         }
         if is_reported {
             self.record_stop().await;
@@ -240,9 +244,30 @@ impl Member {
         self.node.has_presumed_quorum() && !(is_only_voter && self.node.possible_voters(None).is_empty())
     }
 
+    /// Gives up this node's votes, and removes it from the cluster. It stays a member if its data directory has usage
+    /// or logs that only a restart can deliver.
+    async fn leave(&self, is_usage_reported: bool) {
+        if !self.give_up_votes().await {
+            return;
+        }
+        if !is_usage_reported {
+            tracing::error!(
+                "stopping without leaving the cluster, so that a restart can report the usage in the data folder"
+            );
+            return;
+        }
+        if self.has_last_logs.load(Ordering::Relaxed) && self.leaves_on_stop.load(Ordering::Relaxed) {
+            tracing::warn!(
+                "stopping without leaving the cluster, so that the logs in the data folder can be read after a restart"
+            );
+            return self.record_stop().await;
+        }
+        self.remove_from_cluster().await;
+    }
+
     /// Announces through gossip that this node is leaving, which makes the leader take it out of the voters. Waits for
-    /// that, then removes the node from the cluster.
-    async fn leave(&self) {
+    /// that, and returns whether it has happened.
+    async fn give_up_votes(&self) -> bool {
         self.node.gossip().announce_serving_state(ServingState::Leaving);
         self.node.transfer_leadership().await;
         let deadline = Instant::now() + LEAVE_TIMEOUT;
@@ -253,15 +278,14 @@ impl Member {
             tracing::error!(
                 "this node is still a voter, so it has not left the cluster. Keep the data folder, or run `tollgate node remove` when another node can replace it"
             );
-            return;
+            return false;
         }
+        true
+    }
+
+    /// Removes this node from the cluster for good.
+    async fn remove_from_cluster(&self) {
         let has_last_logs = self.has_last_logs.load(Ordering::Relaxed);
-        if has_last_logs && self.leaves_on_stop.load(Ordering::Relaxed) {
-            tracing::warn!(
-                "stopping without leaving the cluster, so that the logs in the data folder can be read after a restart"
-            );
-            return self.record_stop().await;
-        }
         let removal = NodeRemoval { node: self.node.id(), at: clock::stamp() };
         match self.node.forward().write_idempotent(Proposal::Forget(removal), LEAVE_TIMEOUT).await {
             Ok(_) => {
@@ -295,7 +319,7 @@ const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Covers a leader election, but does not hold up the stop of a whole cluster for long.
 const RECORD_STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for each step of leaving: losing the vote, and being removed.
+/// Timeout for each step of leaving: reporting usage, losing the vote, and being removed.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a leaving node checks whether it is still a voter.
 const VOTER_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,7 +1,7 @@
 //! SIGTERM is enough to replace a machine, also a voter.
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::until;
+use tollgate_harness::{WAIT_TIMEOUT, until, until_within};
 
 use super::{budget, members, node, serve, serve_one, wait_for_budget};
 
@@ -66,4 +66,27 @@ async fn a_node_whose_logs_nobody_takes_stays_a_member_with_them() {
         (found["requests"].as_array()?.len() == 1).then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_report_its_usage_stays_a_member_with_it() {
+    let mut cluster = Cluster::with_voters(1, 1, "").await;
+    cluster.arguments.push("--leave-on-stop");
+    cluster.add_learner().await;
+    // This node takes the logs, so that those are no reason to stay.
+    cluster.add_learner().await;
+    serve_one(node(&cluster, 1)).await;
+
+    node(&cluster, 0).process.signal("-STOP");
+    serve(node(&cluster, 1), 3).await;
+    let mut leaving = cluster.nodes[1].take().unwrap();
+    leaving.process.terminate();
+    let has_given_up = async || leaving.process.output().contains("usage was not reported").then_some(());
+    until_within(2 * WAIT_TIMEOUT, "the node to give up reporting", has_given_up).await;
+    node(&cluster, 0).process.signal("-CONT");
+    leaving.process.exited().await;
+    assert_eq!(members(node(&cluster, 0), "name").await, ["node-0", "node-1", "node-2"]);
+
+    cluster.restart(1).await;
+    assert_eq!(node(&cluster, 0).ledger_row("tollgate-demo", 4).await["requests"], 4);
 }
