@@ -74,3 +74,35 @@ async fn absent_nodes_are_removed_and_return_with_their_usage() {
     wait_for_budget(leader, "the real usage", |all| all["spent"] == 10 && all["forfeited"] == 0).await;
     assert_eq!(members(leader, "name").await, ["node-0", "node-1", "node-2", "node-3"]);
 }
+
+#[tokio::test]
+async fn a_voter_of_a_regional_group_without_a_successor_stays_and_forfeits_nothing() {
+    let mut cluster = Cluster::in_regions(&["eu", "us", "us", "us"], &budget(1_000_000)).await;
+    cluster.regions.push("eu");
+    cluster.arguments.extend(["--remove-after", "1s", "--partition-timeout", "1m"]);
+    cluster.add_learner().await;
+    let [voter, learner] = [3, 4];
+    until("a group of three that grants leases", async || {
+        let status = node(&cluster, voter).admin_json("/v1/status").await;
+        let regions = node(&cluster, 0).admin_json("/v1/regions").await;
+        let has_three_voters = regions[1]["quota_voters"].as_array()?.len() == 3;
+        (has_three_voters && status["cluster"]["wallet"]["from"] == "region").then_some(())
+    })
+    .await;
+    serve(node(&cluster, voter), 3).await;
+
+    // Overdue nodes are removed in the order of their IDs, so the learner's removal shows that the voter is spared.
+    cluster.kill(voter);
+    let leader = node(&cluster, 0);
+    until("the voter to be missed", async || (members(leader, "seen").await[voter] == false).then_some(()))
+        .await;
+    cluster.kill(learner);
+    let leader = node(&cluster, 0);
+    let lacks_learner = async || (!members(leader, "name").await.contains(&"node-4".into())).then_some(());
+    until_within(EXPIRY_TIMEOUT, "the removal of the learner", lacks_learner).await;
+    assert_eq!(members(leader, "name").await, ["node-0", "node-1", "node-2", "node-3"]);
+
+    cluster.restart(voter).await;
+    let leader = node(&cluster, 0);
+    wait_for_budget(leader, "the real usage", |all| all["spent"] == 3 && all["forfeited"] == 0).await;
+}

@@ -29,7 +29,7 @@ pub struct Attendance<'a> {
     pub region: &'a str,
     /// Whether the node is there.
     pub whereabouts: Whereabouts,
-    /// Whether the node votes in the global group.
+    /// Whether the node votes in the global group, or in a regional group that works.
     pub is_voter: bool,
 }
 

@@ -8,6 +8,8 @@ use openraft::Raft;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::Command;
+use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::regions::Phase;
 
 use super::{Node, RETRY_DELAY, WRITE_TIMEOUT};
 use crate::clock::stamp;
@@ -115,11 +117,20 @@ impl Sight {
                 run: presence::Run { node: id, incarnation: node.incarnation },
                 region: &node.member.region,
                 whereabouts,
-                is_voter: self.voters.contains(&id),
+                is_voter: self.voters.contains(&id) || votes_in_working_group(state, id),
             }
         });
         members.collect()
     }
+}
+
+/// Whether a node votes in a regional group that still reports. Removing it before another node has taken its vote
+/// would close the group. The voters of a group without a quorum do expire, so that the group is given up.
+fn votes_in_working_group(state: &State, node: u64) -> bool {
+    let quota_state = state.quota();
+    quota_state.groups().iter().any(|(id, group)| {
+        group.phase == Phase::Open && quota_state.is_active(*id) && group.voters.contains(&NodeId(node))
+    })
 }
 
 /// The proposals that are due now.
