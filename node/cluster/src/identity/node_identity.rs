@@ -44,7 +44,7 @@ pub struct NodeIdentity {
     stored: StoredIdentity,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct StoredIdentity {
     cluster: ClusterId,
     node: u64,
@@ -221,13 +221,17 @@ impl NodeIdentity {
         UNIX_EPOCH + Duration::from_secs(self.stored.issued_s) + LEAF_LIFETIME
     }
 
-    /// Generates a new key and issues a certificate that is valid for another year.
+    /// Generates a new key and issues a certificate that is valid for another year. If that cannot be stored, nothing
+    /// changes, so the renewal stays due.
     pub fn renew(&mut self, authority: &Authority, now: SystemTime) -> Result<(), DirectoryError> {
         let key = new_key();
-        self.stored.certificate = issue_certificate(authority, self.stored.node, &key, now).to_vec();
-        self.stored.key = key.serialize_der();
-        self.stored.issued_s = unix_seconds(now);
-        FILE.replace(&self.directory, &self.stored)
+        let mut renewed = self.stored.clone();
+        renewed.certificate = issue_certificate(authority, renewed.node, &key, now).to_vec();
+        renewed.key = key.serialize_der();
+        renewed.issued_s = unix_seconds(now);
+        FILE.replace(&self.directory, &renewed)?;
+        self.stored = renewed;
+        Ok(())
     }
 
     /// Reads the join token from the directory. Only the node that bootstrapped the cluster or rotated the token has

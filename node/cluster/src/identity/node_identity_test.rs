@@ -146,6 +146,24 @@ fn a_certificate_is_renewed_before_two_thirds_of_its_life() {
 }
 
 #[test]
+fn a_renewal_that_cannot_be_stored_stays_due() {
+    let data = tempfile::tempdir().unwrap();
+    let mut identity = bootstrapped(data.path());
+    let encrypted_key = identity.encrypted_authority_key().unwrap().to_vec();
+    let authority =
+        Authority::open(identity.name().cluster, &identity.authority(), &encrypted_key, identity.secret())
+            .unwrap();
+    let expires_at = identity.certificate_expires_at();
+    let later = now() + Duration::from_hours(243 * 24);
+
+    // A directory in the place of the temporary file makes the write fail.
+    fs::create_dir(data.path().join("identity.new")).unwrap();
+    identity.renew(&authority, later).unwrap_err();
+    assert!(identity.renewal_is_due(later));
+    assert_eq!(identity.certificate_expires_at(), expires_at);
+}
+
+#[test]
 fn a_token_is_replaced() {
     let data = tempfile::tempdir().unwrap();
     let identity = bootstrapped(data.path());
