@@ -1,6 +1,9 @@
-//! Apart from overruns, the actual spend in a strict bucket never exceeds its limit plus operator credits. A bounded
-//! bucket may exceed that sum by the per-node allowance, once for each session that spends. An agent session gets its
-//! limit again only after it has been idle. A forfeited amount that an operator returns counts as a credit.
+//! No bucket pays for more than its limit, plus what an operator has added to it: top-ups, and returned leases of lost
+//! nodes.
+//!
+//! There are two exceptions. A bounded budget lets each run of a node spend an *allowance* without a lease, which comes
+//! on top of the limit. And an *overrun*, which is what a request costs beyond the most that could be reserved for it,
+//! is not counted here.
 
 use tollgate_ratelimit::budget::{Budget, Enforcement};
 use tollgate_ratelimit::time::Timestamp;
@@ -16,21 +19,23 @@ const CLOCK_ERROR_MS: u64 = 10_000;
 pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, now: Timestamp) -> Result<(), Violation> {
     let Some(budget) = truth.budgets.get(&bucket.name.budget) else { return Ok(()) };
     let Some(spent) = truth.spent.get(bucket) else { return Ok(()) };
-    let sessions = truth.spenders.get(bucket).map_or(0, |sessions| sessions.len() as u64);
+    let node_runs = truth.spenders.get(bucket).map_or(0, |node_runs| node_runs.len() as u64);
     let allowance = match budget.enforcement {
         Enforcement::Strict => 0,
-        Enforcement::Bounded { per_node } => sessions * per_node,
+        Enforcement::Bounded { per_node } => node_runs * per_node,
         Enforcement::Shadow => return Ok(()),
     };
 
     let credits = truth.credits.get(bucket).copied().unwrap_or_default() + truth.returned_to(bucket);
     let allowed = limit_until(now, bucket, budget, truth) + i128::from(credits + allowance);
+    // `lent` is the spend from allowances. Overruns are in a third field.
     let actual = spent.leased + spent.lent;
     if i128::from(actual) <= allowed {
         return Ok(());
     }
-    let detail =
-        format!("{sessions} sessions spent {actual} from {bucket:?}, expected at most {allowed}: {spent:?}");
+    let detail = format!(
+        "{node_runs} runs of nodes spent {actual} from {bucket:?}, expected at most {allowed}: {spent:?}"
+    );
     Err(Violation::new("never overspent", detail))
 }
 
@@ -45,6 +50,7 @@ fn limit_until(now: Timestamp, bucket: &Bucket, budget: &Budget, truth: &GroundT
             i128::from(burst) + limit * i128::from(passed_ms) / i128::from(rolling.period_ms)
         }
         Window::Fixed(_) | Window::Lifetime => {
+            // The bucket of an agent session expires when it is idle, and then starts again with the full limit.
             let expiries = truth.expiries.get(bucket).map_or(0, |expiry| expiry.count);
             limit * i128::from(1 + expiries)
         }
@@ -54,7 +60,8 @@ fn limit_until(now: Timestamp, bucket: &Bucket, budget: &Budget, truth: &GroundT
 /// The limits that may have applied to a bucket's window.
 fn limits_of<'a>(bucket: &Bucket, truth: &'a GroundTruth) -> &'a [LimitChange] {
     let limits = &truth.limits[&bucket.name.budget];
-    // A partitioned group keeps spending its advances, however often the limit has changed since.
+    // A regional group may have been partitioned, and have kept spending under a limit that was lowered long before.
+    // So if a group has paid from this bucket, all earlier limits count.
     if truth.leased_in_groups.contains_key(bucket) {
         return limits;
     }

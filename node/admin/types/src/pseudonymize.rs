@@ -22,13 +22,14 @@ pub struct PseudonymizeRequest {
 #[serde(default)]
 pub struct PseudonymizeReport {
     pub confirmed: bool,
-    /// The pseudonym of each name as a user, end user or key.
+    /// The pseudonym that replaces each name where it is that of a user, an end user or a key.
     pub pseudonyms: BTreeMap<String, String>,
-    /// The person's consumers.
+    /// The person's consumers under their real names, including those that were deleted but still have ledger rows.
     #[schemars(with = "Vec<String>")]
     pub consumers: BTreeSet<String>,
-    /// The ledger rows that named the person, and the volumes that had some.
+    /// The number of ledger rows that named the person.
     pub rows: u64,
+    /// The number of segments, which are the ledger's files, that had such rows.
     #[serde(rename = "volumes")]
     pub segments: usize,
     /// The incidents that named the person. Null without `confirm`.
@@ -37,11 +38,11 @@ pub struct PseudonymizeReport {
     pub requests: Option<u64>,
     /// The person's prompts and responses that were erased. Null without `confirm`.
     pub content: Option<u64>,
-    /// The nodes, regions and volumes for which the operation must be repeated.
+    /// The nodes, regions and segments for which the operation must be repeated.
     pub unreached: Vec<String>,
     /// The nodes that have stopped cleanly. Each changes its logs when it starts, before it shows any of them.
     pub stopped: Vec<String>,
-    /// The person's Consumer resources. Their next requests are recorded under the real names.
+    /// Those of `consumers` that still exist as resources. Their next requests are recorded under the real names.
     pub configured: Vec<String>,
     /// The places that the operation never changes.
     pub out_of_scope: Vec<String>,

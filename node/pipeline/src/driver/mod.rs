@@ -61,7 +61,7 @@ pub use dry_run::DryRun;
 pub use grants::{Wanted, named_model};
 pub use identify::ExternalCheck;
 pub use named::Named;
-pub use realtime::{Cleared, LinkLost, RealtimeLink, RealtimeTurn, TurnSize, session_content};
+pub use realtime::{EventPass, LinkLost, RealtimeLink, RealtimeTurn, TurnSize, session_content};
 pub use sample::Sample;
 pub use watch::{Verdict, Watch, Watched};
 

@@ -77,8 +77,8 @@ pub struct RealtimeLink {
     pub(super) guarding: SessionGuard,
 }
 
-/// Proof that a client's event has passed the driver. [`RealtimeLink::send`] requires it.
-pub struct Cleared(());
+/// Proof that a client's event has been authorized. [`RealtimeLink::send`] requires it.
+pub struct EventPass(());
 
 /// The connection to the provider has failed.
 pub struct LinkLost;
@@ -88,8 +88,8 @@ pub struct RealtimeTurn {
     settlement: SettlementGuard,
 }
 
-/// The attempts to open a session.
-struct Handshake<'a> {
+/// The attempts to open the provider's WebSocket.
+struct Connecting<'a> {
     state: &'a State,
     protocol: RealtimeProtocol,
     admission: &'a mut Admission,
@@ -128,8 +128,8 @@ impl Authorized {
 
         let client = ClientLink::default();
         let failover = Failover::new(state.routed(), &client, admission.candidate, admission.skipped.clone());
-        let mut handshake = Handshake { state: &state, protocol, admission: &mut admission, context };
-        let socket = match attempts::run(&mut handshake, failover).await {
+        let mut connecting = Connecting { state: &state, protocol, admission: &mut admission, context };
+        let socket = match attempts::run(&mut connecting, failover).await {
             Ok(socket) => socket,
             Err(error) => {
                 remove_from_failovers(&error.refusal, context);
@@ -166,7 +166,7 @@ fn remove_from_failovers(refusal: &Refusal, context: &mut RequestContext) {
     }
 }
 
-impl<'a> Handshake<'a> {
+impl<'a> Connecting<'a> {
     /// Moves the reservation to the candidate at `index`, and opens a WebSocket with one of its keys.
     async fn open(&mut self, index: usize) -> Result<ProviderSocket, Refusal> {
         let State { gateway, call, plan, .. } = self.state;
@@ -213,7 +213,7 @@ impl<'a> Handshake<'a> {
     }
 }
 
-impl Exchange for Handshake<'_> {
+impl Exchange for Connecting<'_> {
     type Output = ProviderSocket;
 
     async fn send(&mut self, failover: &Failover<'_>) -> Result<ProviderSocket, AttemptError> {
@@ -263,21 +263,23 @@ impl RealtimeLink {
     }
 
     /// Authorizes an event that starts no response, and returns the proof that `send` requires. Unlike `authorize`,
-    /// this reuses the last authentication if it still applies. `handshake` has the client's credentials.
-    pub async fn clear(
+    /// this reuses the last authentication if it still applies. `handshake` is the client's opening request, which has
+    /// its credentials.
+    pub async fn authorize_event(
         &mut self,
         ingress: Ingress<'_>,
         handshake: &Call,
         event: Bytes,
         context: &mut RequestContext,
-    ) -> Result<Cleared, Refusal> {
+    ) -> Result<EventPass, Refusal> {
         let next = session_content(self.model(), event);
         let result = self.latest.authorize_next(ingress, handshake, next, context).await;
-        // A fork has no body, so this frees the event, even if it was refused.
+        // `authorize_next` has stored the event in `latest`. `fork` makes a copy without it, which frees its memory.
+        // That must also happen if the event was refused.
         self.latest = self.latest.fork();
         result?;
         self.pin()?;
-        Ok(Cleared(()))
+        Ok(EventPass(()))
     }
 
     /// Authorizes the session again from the start, with the credentials in `handshake`. The client must still be
@@ -289,7 +291,7 @@ impl RealtimeLink {
         handshake: &Call,
         event: Bytes,
         context: &mut RequestContext,
-    ) -> Result<Cleared, Refusal> {
+    ) -> Result<EventPass, Refusal> {
         let mut call = handshake.without_body();
         call.listener = ingress.listener;
         call.set_content(session_content(self.model(), event))?;
@@ -299,13 +301,13 @@ impl RealtimeLink {
         self.latest = ingress.authorize(call, context).await?.fork();
         self.pin()?;
         self.guarding.update(&self.latest.0, context)?;
-        Ok(Cleared(()))
+        Ok(EventPass(()))
     }
 
     /// Reserves for one response to the event that was just authorized.
     pub async fn admit(
         &mut self,
-        _: &Cleared,
+        _: &EventPass,
         size: TurnSize,
         context: &mut RequestContext,
     ) -> Result<RealtimeTurn, Refusal> {
@@ -313,10 +315,12 @@ impl RealtimeLink {
         let mut turn = self.latest.fork();
         size.apply(&mut turn.0.call);
 
-        // `scarce` is the index of a budget that is nearly exhausted, if there is one. The response is then capped, so
-        // that less has to be reserved.
+        // `scarce` is the index of a budget that is nearly exhausted. It is `None` if the client has set a limit.
+        // A response without a limit is capped under such a budget, so that less has to be reserved.
         let scarce = admit::scarce_budget(turn.0.routed(), index, MAX_CAP).await?;
-        turn.0.call.peek.output_cap = if scarce.is_some() { Some(MAX_CAP) } else { size.output_tokens };
+        if scarce.is_some() {
+            turn.0.call.peek.output_cap = Some(MAX_CAP);
+        }
         let Admitted { state, mut admission } = turn.admit(context).await?;
         admission.delivery = self.delivery;
         if let Some(budget) = scarce {
@@ -327,7 +331,7 @@ impl RealtimeLink {
     }
 
     /// Forwards a client's event.
-    pub async fn send(&mut self, _: Cleared, event: String) -> Result<(), LinkLost> {
+    pub async fn send(&mut self, _: EventPass, event: String) -> Result<(), LinkLost> {
         self.write(event).await
     }
 

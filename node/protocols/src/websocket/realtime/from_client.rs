@@ -1,7 +1,7 @@
 //! Checks each event of the client, and admits those that lead to a response.
 //!
 //! A *turn* is one response with its reservation. The *standby* is a reservation for the response that the provider may
-//! start by itself when speech ends. `Cleared` is the proof that an event was authorized.
+//! start by itself when speech ends. `EventPass` is the proof that an event was authorized.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -13,7 +13,7 @@ use super::Session;
 use super::conversation::transcription_models;
 use super::turn::Turn;
 use crate::websocket::event::{Failure, Object, invalid};
-use tollgate_pipeline::driver::{Cleared, TurnSize};
+use tollgate_pipeline::driver::{EventPass, TurnSize};
 use tollgate_pipeline::refusal::Refusal;
 
 /// The max number of requested and running responses in one session.
@@ -23,7 +23,7 @@ const STANDBY_TOKENS: u64 = 600;
 
 /// What to send to the provider.
 pub(super) enum Forward {
-    Event(Cleared, String),
+    Event(EventPass, String),
     /// Cancels a response, by its ID if the client gave one. A closing session forwards nothing else.
     Cancel(Option<String>),
 }
@@ -38,7 +38,7 @@ impl Session<'_> {
         let event_id: Value = event.get("event_id").unwrap_or_default();
         let text: Bytes = text.clone().into();
 
-        let cleared = match &*kind {
+        let pass = match &*kind {
             "response.cancel" if self.ending.is_some() => {
                 return Ok(Forward::Cancel(event.get("response_id")));
             }
@@ -50,7 +50,7 @@ impl Session<'_> {
             "response.create" => self.on_create(&mut event, text, event_id.clone()).await,
             _ => self.on_other(&kind, &mut event, text).await,
         };
-        cleared.map(|cleared| Forward::Event(cleared, event.to_json())).map_err(|mut failure| {
+        pass.map(|pass| Forward::Event(pass, event.to_json())).map_err(|mut failure| {
             // An error names the client's event that caused it.
             failure.event["error"]["event_id"] = event_id;
             failure
@@ -78,13 +78,14 @@ impl Session<'_> {
     }
 
     /// Handles an event that requests no response.
-    async fn on_other(&mut self, kind: &str, event: &mut Object, text: Bytes) -> Result<Cleared, Failure> {
+    async fn on_other(&mut self, kind: &str, event: &mut Object, text: Bytes) -> Result<EventPass, Failure> {
         let mut context = self.context();
         let config = self.client.gateway.config.latest();
         let ingress = self.client.ingress(&config);
-        // `clear` authorizes the event. Only a refused event is logged, so the context is discarded otherwise.
-        let cleared = match self.link.clear(ingress, &self.client.handshake, text, &mut context).await {
-            Ok(cleared) => cleared,
+        // Only a refused event is logged, so the context is discarded otherwise.
+        let pass = match self.link.authorize_event(ingress, &self.client.handshake, text, &mut context).await
+        {
+            Ok(pass) => pass,
             Err(refusal) => return Err(Failure::of_turn(refusal, context)),
         };
         context.discard();
@@ -98,7 +99,7 @@ impl Session<'_> {
             "session.update" | "transcription_session.update" => self.on_update(event)?,
             _ => self.conversation.add_content("", &event.get("item").unwrap_or_default()),
         }
-        Ok(cleared)
+        Ok(pass)
     }
 
     /// Handles `response.create`: reserves for the response, and limits its output to what was reserved.
@@ -107,7 +108,7 @@ impl Session<'_> {
         event: &mut Object,
         text: Bytes,
         event_id: Value,
-    ) -> Result<Cleared, Failure> {
+    ) -> Result<EventPass, Failure> {
         if self.turns.len() >= MAX_TURNS {
             let message = format!("a session can have at most {MAX_TURNS} unfinished responses");
             return Err(Failure::with_code(StatusCode::TOO_MANY_REQUESTS, "too_many_responses", message));
@@ -123,7 +124,7 @@ impl Session<'_> {
         self.conversation.new_tokens = earlier_tokens;
         self.release_standby();
 
-        let (mut turn, cleared) = self.admit(demand, text).await?;
+        let (mut turn, pass) = self.admit(demand, text).await?;
         // `start` marks the request as sent, and returns the output limit if a budget imposes one.
         if let Some(max_output) = turn.start() {
             response.set("max_output_tokens", &max_output);
@@ -136,7 +137,7 @@ impl Session<'_> {
         event.set("event_id", &turn.call.context().request_id());
         event.set("response", &response);
         self.turns.push(turn);
-        Ok(cleared)
+        Ok(pass)
     }
 
     /// Handles `session.update`, which may name models for transcription.
@@ -191,7 +192,7 @@ impl Session<'_> {
         self.release_standby();
 
         let demand = TurnSize { input_tokens: demand.input_tokens.saturating_add(STANDBY_TOKENS), ..demand };
-        // No client event requests this turn, so its body is empty, and the `Cleared` for sending it is not needed.
+        // No client event requests this turn, so its body is empty, and the `EventPass` for sending it is not needed.
         let standby = self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn);
         self.standby = Some(standby.map_err(|failure| failure.closing(CloseCode::Policy))?);
         Ok(())

@@ -142,7 +142,7 @@ impl Session<'_> {
     async fn unrequested_turn(&mut self, demand: TurnSize) -> Result<Turn, End> {
         let turn = match self.standby.take() {
             Some(standby) => Ok(standby),
-            // No client event is sent, so the body is empty and the `Cleared` is not needed.
+            // No client event is sent, so the body is empty and the `EventPass` is not needed.
             None => self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn),
         };
         let mut turn = turn.map_err(|failure| End::Local(Some(failure.closing(CloseCode::Policy))))?;

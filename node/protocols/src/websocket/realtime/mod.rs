@@ -33,7 +33,7 @@ use super::socket::{Input, Socket};
 use conversation::Conversation;
 use from_client::Forward;
 pub(super) use link::open;
-use tollgate_pipeline::driver::{Cleared, LinkLost, RealtimeLink, TurnSize};
+use tollgate_pipeline::driver::{EventPass, LinkLost, RealtimeLink, TurnSize};
 use tollgate_pipeline::jobs::unreserved::Payer;
 use tollgate_pipeline::refusal::Refusal;
 use turn::Turn;
@@ -125,7 +125,7 @@ impl Session<'_> {
             },
             input = socket.next() => match input {
                 Input::Text(text) => match self.on_client_event(&text).await {
-                    Ok(Forward::Event(cleared, event)) => self.link.send(cleared, event).await?,
+                    Ok(Forward::Event(pass, event)) => self.link.send(pass, event).await?,
                     Ok(Forward::Cancel(id)) => self.link.cancel(id.as_deref()).await?,
                     Err(failure) if failure.close.is_some() => self.end_after_turns(failure),
                     Err(failure) => socket.send(failure.event.to_string()).await,
@@ -198,22 +198,22 @@ impl Session<'_> {
         context
     }
 
-    async fn authorize(&mut self, event: Bytes, context: &mut RequestContext) -> Result<Cleared, Refusal> {
+    async fn authorize(&mut self, event: Bytes, context: &mut RequestContext) -> Result<EventPass, Refusal> {
         let config = self.client.gateway.config.latest();
         self.link.authorize(self.client.ingress(&config), &self.client.handshake, event, context).await
     }
 
     /// Reserves for one response. `event` is the client's request for it, and is empty for a standby.
-    async fn admit(&mut self, demand: TurnSize, event: Bytes) -> Result<(Turn, Cleared), Failure> {
+    async fn admit(&mut self, demand: TurnSize, event: Bytes) -> Result<(Turn, EventPass), Failure> {
         let mut context = self.context();
         context.request_bytes = event.len();
         let admitted = async {
-            let cleared = self.authorize(event, &mut context).await?;
-            Ok((self.link.admit(&cleared, demand, &mut context).await?, cleared))
+            let pass = self.authorize(event, &mut context).await?;
+            Ok((self.link.admit(&pass, demand, &mut context).await?, pass))
         };
-        let (call, cleared) = admitted.await.map_err(|refusal| Failure::of_turn(refusal, context))?;
+        let (call, pass) = admitted.await.map_err(|refusal| Failure::of_turn(refusal, context))?;
         self.payer = call.payer(&self.client.gateway);
-        Ok((Turn::new(call, demand), cleared))
+        Ok((Turn::new(call, demand), pass))
     }
 
     /// Settles every turn: with the provider's usage if it still arrives, and otherwise with an estimate.
