@@ -187,6 +187,9 @@ impl Socket {
 
     /// Sends the error, if any, and closes the connection.
     pub(super) async fn close(mut self, failure: Option<Failure>) {
+        if self.stream.get_ref().full.is_some() {
+            self.stream = discard_message(self.stream).await;
+        }
         let code = failure.as_ref().and_then(|failure| failure.close).unwrap_or(CloseCode::Normal);
         let reason = failure.as_ref().and_then(|failure| failure.event["error"]["code"].as_str());
         let reason = reason.unwrap_or_default().into();
@@ -227,6 +230,15 @@ impl Socket {
         };
         Failure::new(&refusal.into_error()).closing(code)
     }
+}
+
+/// Frees the part of a message that has used up the node's memory. Otherwise other requests would be refused until the
+/// connection has closed, which the client can delay by not reading.
+async fn discard_message(stream: WebSocketStream<CountedIo>) -> WebSocketStream<CountedIo> {
+    let mut io = stream.into_inner();
+    io.read_buffer.shrink_to(0);
+    let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
+    WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await
 }
 
 /// The error that closes the connections of a draining node.
