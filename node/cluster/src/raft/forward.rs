@@ -367,6 +367,8 @@ fn with_leader_time(mut proposal: Proposal) -> Proposal {
         | Proposal::RecordStart(_)
         | Proposal::Edit(_)
         | Proposal::AuditedEdit(..)
+        | Proposal::RecordedEdit(_)
+        | Proposal::FilesLoaded(_)
         | Proposal::Record(_)
         | Proposal::Presence(_) => {}
     }

@@ -2,6 +2,7 @@
 
 use super::ciphertext::Ciphertext;
 use super::cluster::Secrets;
+use super::file_versions::FileVersions;
 use super::history::AuditEntry;
 use super::nodes::{FIRST_NODE, Member, Nodes, Registration};
 use super::resources::ResourceKey;
@@ -15,12 +16,13 @@ impl State {
         }
     }
 
-    /// Replaces the text of each encrypted resource. Revisions do not change.
+    /// Replaces the text of each encrypted resource, and of its earlier versions.
     pub(crate) fn reencrypt(
         &mut self,
         convert: impl Fn(&ResourceKey, &Ciphertext) -> Result<Ciphertext, String>,
     ) -> Result<(), String> {
-        self.resources.reencrypt(convert)
+        self.resources.reencrypt(&convert)?;
+        self.revisions.reencrypt(&convert)
     }
 
     /// The encrypted key of the IDs of stored objects, if it is inherited from another cluster.
@@ -41,6 +43,8 @@ impl State {
             cluster.preferred = Vec::new();
         }
         self.nodes = Nodes::default();
+        // The files may be newer than the backup, so they apply in full.
+        self.file_versions = FileVersions::default();
         self.quota.release_all();
         if let Some(closing) = &mut self.history.archive.closing {
             closing.offered = None; // A backup has the rows but not the file, so the new leader writes it again.

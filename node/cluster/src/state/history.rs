@@ -136,11 +136,16 @@ impl AuditEntry {
     #[must_use]
     pub fn truncated(mut self) -> Self {
         for text in [&mut self.by, &mut self.action, &mut self.resource, &mut self.detail] {
-            if text.len() > MAX_TEXT_BYTES {
-                *text = format!("{}…", &text[..text.floor_char_boundary(MAX_TEXT_BYTES - '…'.len_utf8())]);
-            }
+            truncate(text);
         }
         self
+    }
+}
+
+/// Truncates a string to the length that the state stores.
+pub(super) fn truncate(text: &mut String) {
+    if text.len() > MAX_TEXT_BYTES {
+        *text = format!("{}…", &text[..text.floor_char_boundary(MAX_TEXT_BYTES - '…'.len_utf8())]);
     }
 }
 

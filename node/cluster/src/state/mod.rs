@@ -5,7 +5,9 @@
 //!                         ├──▶ nodes       registered nodes
 //!                         ├──▶ quota       budgets and spending (tollgate-ratelimit's `QuotaState`)
 //!                         ├──▶ history     segments, audit log, warnings
-//!                         └──▶ resources   configuration written by operators
+//!                         ├──▶ resources   configuration written by operators
+//!                         ├──▶ revisions   the latest changes to the resources
+//!                         └──▶ files       the versions of the nodes' configuration files
 //! ```
 //!
 //! The code is pure: no clock, disk or randomness. A proposal is validated and then applied atomically, and never
@@ -19,6 +21,7 @@ mod backup;
 pub mod ciphertext;
 pub mod cluster;
 pub mod erasures;
+pub mod file_versions;
 pub mod history;
 pub mod nodes;
 pub mod presence;
@@ -27,6 +30,7 @@ pub mod quota;
 pub mod refused;
 pub mod resources;
 pub mod retention;
+pub mod revisions;
 pub mod snapshot;
 pub mod warnings;
 
@@ -38,9 +42,11 @@ use tollgate_ratelimit::quota_state::{Resizing, TimeAhead};
 use tollgate_ratelimit::{Command, QuotaState};
 
 use self::cluster::{Bootstrap, Cluster};
+use self::file_versions::FileVersions;
 use self::history::History;
 use self::nodes::{NodeRemoval, Nodes, Registration};
 use self::resources::{Capacity, Resources};
+use self::revisions::{RecordedEdit, Revisions};
 
 pub use self::proposal::{Applied, Proposal};
 pub use self::refused::Refused;
@@ -52,6 +58,8 @@ pub struct State {
     nodes: Nodes,
     quota: QuotaState,
     resources: Resources,
+    revisions: Revisions,
+    file_versions: FileVersions,
     history: History,
     /// The encrypted key that protects the IDs which clients get for objects stored at providers, such as files. It is
     /// set only in a backup and in a restored cluster, so that those IDs stay valid.
@@ -100,6 +108,8 @@ impl State {
             nodes: Nodes::default(),
             quota: QuotaState::new(seed),
             resources: Resources::default(),
+            revisions: Revisions::default(),
+            file_versions: FileVersions::default(),
             history: History::default(),
             object_key: None,
         }
@@ -161,6 +171,20 @@ impl State {
                 }
                 (applied, Part::Resources)
             }
+            Proposal::RecordedEdit(edit) => (self.apply_recorded_edit(index, edit)?, Part::Resources),
+            Proposal::FilesLoaded(_) if !self.has_format(file_versions::SINCE_FORMAT) => {
+                return Err(Refused::invalid(
+                    "format",
+                    "a data format with versions of files",
+                    "an older one",
+                ));
+            }
+            Proposal::FilesLoaded(loaded) => {
+                let nodes = &self.nodes;
+                self.file_versions
+                    .record(*loaded, |node| nodes.node(node).is_some() || nodes.is_expired(node));
+                (Applied::Nothing, Part::Resources)
+            }
             Proposal::Record(record) => {
                 record.check(self.cluster.as_ref().map_or(0, |cluster| cluster.format))?;
                 self.history.record(index, &mut self.quota, record);
@@ -169,6 +193,20 @@ impl State {
         };
         self.configure_quota_state();
         Ok(Effect::new(applied, Some(part)))
+    }
+
+    /// Changes resources, and adds the change to the revisions and to the audit log.
+    fn apply_recorded_edit(&mut self, index: u64, edit: &RecordedEdit) -> Result<Applied, Refused> {
+        if !self.has_format(revisions::SINCE_FORMAT) {
+            return Err(Refused::invalid("format", "a data format with revisions", "an older one"));
+        }
+        let revision = edit.revision(index, &self.resources);
+        let applied = self.resources.edit(index, &edit.edits, self.capacity())?;
+        self.revisions.push(revision);
+        for entry in &edit.audit {
+            self.history.audit(entry);
+        }
+        Ok(applied)
     }
 
     /// Fails if a command needs a newer data format than the cluster's.
@@ -314,6 +352,16 @@ impl State {
     /// The configuration resources.
     pub const fn resources(&self) -> &Resources {
         &self.resources
+    }
+
+    /// The latest changes to the resources.
+    pub const fn revisions(&self) -> &Revisions {
+        &self.revisions
+    }
+
+    /// The versions of the nodes' configuration files.
+    pub const fn file_versions(&self) -> &FileVersions {
+        &self.file_versions
     }
 }
 

@@ -9,11 +9,13 @@ use tollgate_ratelimit::quota_state::outcome::Outcome;
 use tollgate_ratelimit::time::Timestamp;
 
 use super::cluster::{Bootstrap, Change};
+use super::file_versions::FilesLoaded;
 use super::history::{AuditEntry, Record};
 use super::nodes::{NodeRemoval, NodeStart, Registration};
 use super::presence::PresenceChange;
 use super::refused::Refused;
 use super::resources::Edit;
+use super::revisions::RecordedEdit;
 
 /// The payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +45,10 @@ pub enum Proposal {
     Record(Record),
     /// Records that a node has stopped, is absent, has expired or has returned. Since format 9.
     Presence(PresenceChange),
+    /// Like `AuditedEdit`, but also adds a revision that can be undone. Since format 9.
+    RecordedEdit(Box<RecordedEdit>),
+    /// Records which configuration files a node has. Since format 9.
+    FilesLoaded(FilesLoaded),
 }
 
 impl fmt::Display for Proposal {
@@ -59,6 +65,8 @@ impl fmt::Display for Proposal {
             Self::Presence(_) => f.write_str("a change to the presence of nodes"),
             Self::Record(_) => f.write_str("a history record"),
             Self::Edit(edits) | Self::AuditedEdit(edits, _) => write!(f, "{} resource edits", edits.len()),
+            Self::RecordedEdit(edit) => write!(f, "{} resource edits", edit.edits.len()),
+            Self::FilesLoaded(loaded) => write!(f, "the files of node {}", loaded.node),
         }
     }
 }
@@ -66,7 +74,7 @@ impl fmt::Display for Proposal {
 /// The outcome of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Applied {
-    /// There is no result: the entry was internal to Raft, a history record, or about a node's presence.
+    /// There is no result: the entry was internal to Raft, a history record, or about a node's presence or files.
     Nothing,
     /// One outcome per command.
     Quota(Vec<Outcome>),

@@ -232,7 +232,7 @@ impl Manifest {
         }
     }
 
-    fn size(&self) -> u64 {
+    pub(super) fn size(&self) -> u64 {
         self.as_bytes().len() as u64
     }
 }

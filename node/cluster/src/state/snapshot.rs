@@ -14,10 +14,11 @@ use tollgate_ratelimit::quota_state::{QuotaStateRestorer, SECTIONS, Violation};
 use tollgate_ratelimit::wire::snapshot::{Chunk, Reader, SnapshotError, SnapshotErrorKind, Writer};
 
 use super::cluster::{self, Cluster, FORMAT};
+use super::file_versions::FileVersions;
 use super::nodes::{Forgotten, Node};
 use super::presence::Presence;
 use super::resources::{Resource, ResourceKey};
-use super::{State, UnsupportedFormat};
+use super::{State, UnsupportedFormat, revisions};
 
 /// Section numbers in write order, which must never change. Lower numbers belong to the quota state.
 const METADATA: u8 = SECTIONS;
@@ -31,6 +32,8 @@ const OBJECT_KEY: u8 = 150;
 /// Since data format 9. Both are omitted if they are empty.
 const EXPIRED: u8 = 151;
 const PRESENCE: u8 = 152;
+/// Since data format 9, and omitted if it is empty. The revisions have the sections 153 and 154.
+const FILE_VERSIONS: u8 = 155;
 
 /// The first section, so that a newer format is detected before the rest is parsed.
 #[derive(Serialize, Deserialize)]
@@ -84,7 +87,7 @@ impl RestoreError {
 impl State {
     /// Writes the whole state. `position` is the caller's encoding of the log position.
     pub fn write<W: Write>(&self, position: Vec<u8>, output: W) -> Result<W, SnapshotError> {
-        let Self { cluster, nodes, quota, resources, history, object_key } = self;
+        let Self { cluster, nodes, quota, resources, revisions, file_versions, history, object_key } = self;
         let mut out = Writer::begin(self.cluster_id(), output)?;
         let format = cluster.as_ref().map_or(FORMAT, |cluster| cluster.format);
         out.item(METADATA, &Metadata { format, position })?;
@@ -99,6 +102,10 @@ impl State {
         }
         resources.all().try_for_each(|(key, resource)| out.item(RESOURCES, &(key, resource.as_ref())))?;
         out.item(REVISION, &resources.revision())?;
+        revisions.write(&mut out)?;
+        if *file_versions != FileVersions::default() {
+            out.item(FILE_VERSIONS, file_versions)?;
+        }
         history.write(&mut out)?;
         if let Some(key) = object_key {
             out.item(OBJECT_KEY, key)?;
@@ -145,6 +152,8 @@ impl State {
                 }
             }
             REVISION => self.resources.revision = chunk.items::<u64>()?.pop().unwrap_or_default(),
+            revisions::HEADERS | revisions::CHANGES => self.revisions.restore_chunk(chunk)?,
+            FILE_VERSIONS => self.file_versions = chunk.items()?.pop().unwrap_or_default(),
             OBJECT_KEY => self.object_key = chunk.items()?.pop(),
             _ => self.history.restore_chunk(chunk)?,
         }

@@ -1,0 +1,154 @@
+//! The versions of the configuration files that nodes have loaded, in the order in which they took effect.
+//!
+//! Files have no order of their own. This list gives them one, so that a node with old files cannot undo newer ones,
+//! and it shows which nodes have other files than the newest.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+/// The first data format that keeps these versions.
+pub const SINCE_FORMAT: u32 = 9;
+/// The oldest versions are forgotten beyond this number.
+const MAX_VERSIONS: usize = 10_000;
+
+/// Identifies the contents of a node's files, whatever their names. Both values are keyed hashes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digest {
+    /// Covers the text of the documents.
+    pub text: u64,
+    /// Covers the text and the values of its variables.
+    pub content: u64,
+}
+
+/// A proposal: a node has loaded its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilesLoaded {
+    /// The node's ID.
+    pub node: u64,
+    /// `None` if the node no longer has files.
+    pub digest: Option<Digest>,
+    /// Whether the files have taken effect, which makes them the newest version.
+    pub is_applied: bool,
+}
+
+/// The files that one node has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct NodeFiles {
+    digest: Digest,
+    /// The number of the version up to which the node has come.
+    position: u64,
+}
+
+/// The versions, and each node's place among them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileVersions {
+    /// Each version with its number, oldest first. A revert repeats a digest.
+    versions: VecDeque<(u64, Digest)>,
+    nodes: BTreeMap<u64, NodeFiles>,
+}
+
+impl FileVersions {
+    /// The version that took effect last.
+    pub fn newest(&self) -> Option<Digest> {
+        self.versions.back().map(|(_, digest)| *digest)
+    }
+
+    /// The files that a node has last reported.
+    pub fn of_node(&self, node: u64) -> Option<Digest> {
+        self.nodes.get(&node).map(|files| files.digest)
+    }
+
+    /// Whether `node` is only catching up if it loads these files: other nodes have already gone past them. Files that
+    /// the node itself has gone past are a revert instead.
+    pub fn is_superseded(&self, node: u64, digest: Digest) -> bool {
+        let Some(newest) = self.newest() else { return false };
+        let position = self.nodes.get(&node).map_or(0, |files| files.position);
+        let mut later = self.versions.iter().filter(|(number, _)| *number > position);
+        if digest.text == newest.text {
+            // Only the variables can be old. Values that no node has had are a change, such as a rotated key.
+            digest != newest && later.any(|(_, version)| *version == digest)
+        } else {
+            later.any(|(_, version)| version.text == digest.text)
+        }
+    }
+
+    /// The nodes whose files are not the newest.
+    pub fn differing_nodes(&self) -> impl Iterator<Item = u64> {
+        // Variables are left out, because some nodes may lack a provider's key on purpose.
+        let newest = self.newest().map(|digest| digest.text);
+        let differing = self.nodes.iter().filter(move |(_, files)| Some(files.digest.text) != newest);
+        differing.map(|(node, _)| *node)
+    }
+
+    /// Applies a report. `is_known` tells the nodes that have not been removed.
+    pub(super) fn record(&mut self, loaded: FilesLoaded, is_known: impl Fn(u64) -> bool) {
+        self.nodes.retain(|node, _| is_known(*node));
+        let Some(digest) = loaded.digest else {
+            self.nodes.remove(&loaded.node);
+            return;
+        };
+        if loaded.is_applied && self.newest() != Some(digest) {
+            self.versions.push_back((self.newest_number() + 1, digest));
+            if self.versions.len() > MAX_VERSIONS {
+                self.versions.pop_front();
+            }
+        }
+        let position = self.position_after(loaded.node, digest);
+        self.nodes.insert(loaded.node, NodeFiles { digest, position });
+    }
+
+    /// Where a node is once it has loaded these files. If they occur several times, it has reached only the first.
+    fn position_after(&self, node: u64, digest: Digest) -> u64 {
+        if self.newest() == Some(digest) {
+            return self.newest_number();
+        }
+        let earlier = self.nodes.get(&node);
+        let position = earlier.map_or(0, |files| files.position);
+        if earlier.is_some_and(|files| files.digest == digest) {
+            return position;
+        }
+        let later = || self.versions.iter().filter(|(number, _)| *number > position);
+        let exact = later().find(|(_, version)| *version == digest);
+        let found = exact.or_else(|| later().find(|(_, version)| version.text == digest.text));
+        found.map_or(position, |(number, _)| *number)
+    }
+
+    fn newest_number(&self) -> u64 {
+        self.versions.back().map_or(0, |(number, _)| *number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollout_moves_only_forward_and_a_revert_applies() {
+        #[rustfmt::skip]
+        let steps = [
+            // node  text  variable  superseded  differing      why
+            (1,      1,    0,        false,      vec![],        "the first files"),
+            (2,      1,    0,        false,      vec![],        "the same files"),
+            (1,      2,    0,        false,      vec![2],       "a rollout begins"),
+            (1,      3,    0,        false,      vec![2],       "the next one overtakes it"),
+            (2,      2,    0,        true,       vec![2],       "the first rollout arrives late"),
+            (3,      1,    0,        true,       vec![2, 3],    "a new node with old files"),
+            (4,      1,    7,        true,       vec![2, 3, 4], "also with other variables"),
+            (2,      3,    0,        false,      vec![3, 4],    "the second rollout arrives"),
+            (2,      2,    0,        false,      vec![1, 3, 4], "a revert"),
+            (2,      2,    8,        false,      vec![1, 3, 4], "a rotated key"),
+            (1,      2,    0,        true,       vec![3, 4],    "the revert arrives with the old key"),
+        ];
+        let mut versions = FileVersions::default();
+        for (node, text, variable, is_superseded, differing, why) in steps {
+            let digest = Digest { text, content: text * 100 + variable };
+            assert_eq!(versions.is_superseded(node, digest), is_superseded, "{why}");
+            versions.record(FilesLoaded { node, digest: Some(digest), is_applied: !is_superseded }, |_| true);
+            assert_eq!(versions.differing_nodes().collect::<Vec<_>>(), differing, "{why}");
+        }
+
+        versions.record(FilesLoaded { node: 3, digest: None, is_applied: false }, |node| node != 4);
+        assert_eq!(versions.differing_nodes().count(), 0, "one has no files, and one was removed");
+    }
+}
