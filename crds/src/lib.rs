@@ -29,10 +29,10 @@ pub use compile::{
     google_account, read_amount, stages,
 };
 pub use load::{
-    API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, parse, parse_as_is, parse_foreign,
-    secret_fields,
+    API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, json_schema, parse, parse_as_is,
+    parse_foreign, secret_fields,
 };
-pub use problem::{Problem, Severity, SourceLocation};
+pub use problem::{Problem, Severity, SourceLocation, without_consequences};
 pub use resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
     BackendTlsPolicySpec, BackendTrafficPolicySpec, BillingAccountSpec, BudgetSpec, CapacitySpec,

@@ -3,6 +3,7 @@
 //!
 //! Loading and compiling never fail as a whole. Each error becomes a [`Problem`], and the rest is served.
 
+use std::collections::HashSet;
 use std::fmt;
 
 /// A configuration error or warning, displayed to operators on one line.
@@ -76,6 +77,44 @@ pub(crate) fn report_once(problems: &mut Vec<Problem>, problem: Problem) {
     if !problems.contains(&problem) {
         problems.push(problem);
     }
+}
+
+/// Ends the `expected` text of the warning about a name that nothing has.
+pub(crate) const MATCHES_NOTHING: &str = "(this pattern matches nothing)";
+/// Is part of the `expected` text of a problem that only follows from another resource's.
+pub(crate) const SEE_OTHER_PROBLEMS: &str = "see the problems reported for";
+/// Follows the name of a resource that a reference expects.
+pub(crate) const NOT_FOUND: &str = "was not found";
+
+impl Problem {
+    /// Whether it says that a name matches nothing.
+    pub fn is_unmatched_name(&self) -> bool {
+        self.expected.ends_with(MATCHES_NOTHING)
+    }
+}
+
+/// Leaves out the problems that probably follow from another one, so that one mistake gives one error.
+pub fn without_consequences(mut problems: Vec<Problem>) -> Vec<Problem> {
+    let is_error = |problem: &&Problem| problem.severity == Severity::Rejected;
+    let is_cause = |problem: &&Problem| is_error(problem) && !problem.expected.contains(SEE_OTHER_PROBLEMS);
+    // A resource is named `Kind namespace/name`. A document that cannot be read may define any.
+    let invalid: HashSet<String> =
+        problems.iter().filter(is_cause).map(|problem| problem.resource.clone()).collect();
+    if invalid.is_empty() {
+        return problems;
+    }
+    let has_unread_document = invalid.iter().any(|resource| resource.starts_with("document "));
+    let is_invalid_target = |problem: &Problem| {
+        let Some((reference, _)) = problem.expected.split_once(NOT_FOUND) else { return false };
+        // The text is `an existing Kind (namespace/name was not found)`.
+        let target = reference.trim_start_matches("an existing ").replace('(', "");
+        has_unread_document || invalid.contains(target.trim())
+    };
+    problems.retain(|problem| {
+        let is_unmatched = problem.is_unmatched_name() && problem.severity == Severity::Ignored;
+        !(is_unmatched || problem.expected.contains(SEE_OTHER_PROBLEMS) || is_invalid_target(problem))
+    });
+    problems
 }
 
 impl fmt::Display for Severity {

@@ -36,6 +36,10 @@ pub(super) struct PreparedBackend<'a> {
     fallback: bool,
 }
 
+/// Azure refuses requests without an `api-version`. This is the newest dated one in Microsoft's "Azure OpenAI API
+/// lifecycle". Unlike the newest stable one, it has the Responses API.
+const DEFAULT_AZURE_VERSION: &str = "2025-04-01-preview";
+
 /// A backend that route rules can use.
 #[derive(Debug)]
 pub(super) struct UsableBackend {
@@ -154,7 +158,11 @@ fn prepare_one<'a>(
     }
     // The errors of `upstream` and `edits` were reported above, and disable the backend here.
     let prepared = PreparedBackend::new(loaded, loaded.name.clone(), upstream.ok()?, auth);
-    let version = if uses_version { version.clone() } else { None };
+    let version = match version {
+        Some(version) if uses_version && !version.is_empty() => Some(version.clone()),
+        Some(_) | None if schema == Schema::AzureOpenAi => Some(DEFAULT_AZURE_VERSION.to_owned()),
+        Some(_) | None => None,
+    };
     let backend =
         Backend { schema, version, prefix: prefix.clone(), beta_filters, is_chat_only, ..prepared.backend };
     Some(PreparedBackend { loaded, backend, edits: edits?, fallback: prepared.fallback })

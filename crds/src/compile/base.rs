@@ -9,10 +9,10 @@
 //!
 //! A tenant is a Kubernetes namespace that is not one of the platform's namespaces, and is isolated from the others.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use super::consumers::ConsumerCheck;
+use super::consumers::{ConsumerCheck, KnownNames};
 use super::content::{content_logs, guardrails};
 use super::context::Context;
 use super::endpoints::UpstreamResolver;
@@ -27,7 +27,8 @@ use super::{
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::snapshot::{
-    Backend, CompiledBudget, Guardrail, IssuerTable, ListenerTable, Quota, Snapshot, TableBuilder,
+    Backend, CompiledBudget, Guardrail, IssuerTable, ListenerTable, Quota, ResourceName, Snapshot,
+    TableBuilder,
 };
 
 /// The part of a configuration that Consumers and Budgets refer to.
@@ -39,8 +40,12 @@ pub(super) struct Base {
     pub(super) budgets: Box<[Arc<CompiledBudget>]>,
     /// What the compilation of a Budget needs to know about routes and prices.
     pub(super) reach: Reach,
+    /// What the names in the `limitedTo` of Consumers can match.
+    pub(super) known_names: KnownNames,
     /// The patterns of Capacities, Guardrails and ContentLogs that should match a Consumer.
     pub(super) checks: Vec<ConsumerCheck>,
+    /// The kind and name of each invalid policy that refuses all requests, because it does not say which it is for.
+    pub(super) blanket_refusals: BTreeSet<(&'static str, ResourceName)>,
     pub(super) problems: Vec<Problem>,
 }
 
@@ -77,6 +82,8 @@ impl Base {
 
         let reach = Reach::new(&index, &snapshot);
         Self {
+            blanket_refusals: blanket_refusals(&index, &snapshot),
+            known_names: KnownNames::new(&index, &snapshot),
             // The references record which Secrets, ConfigMaps, Services and similar objects were looked up.
             snapshot: Snapshot { references: index.into_references(), ..snapshot },
             budgets,
@@ -85,6 +92,25 @@ impl Base {
             problems,
         }
     }
+}
+
+/// Finds the invalid policies that refuse all requests of the platform, or of their tenant.
+fn blanket_refusals(index: &Index<'_>, snapshot: &Snapshot) -> BTreeSet<(&'static str, ResourceName)> {
+    // An invalid Guardrail has no rules, and an invalid ContentLog no retention.
+    let guardrails = snapshot.guardrails.iter().filter(|guardrail| guardrail.rules.is_empty());
+    let guardrails = guardrails.map(|guardrail| ("Guardrail", &guardrail.name, &guardrail.coverage));
+    let logs = snapshot.content_logs.iter().filter(|log| log.retention.is_none() && log.is_required);
+    let logs = logs.map(|log| ("ContentLog", &log.name, &log.coverage));
+
+    let mut found = index.untargeted.clone();
+    for (kind, name, coverage) in guardrails.chain(logs) {
+        if coverage.selector.matchers.is_empty()
+            && let Some((namespace, name)) = name.split_once('/')
+        {
+            found.insert((kind, ResourceName::new(namespace, name)));
+        }
+    }
+    found
 }
 
 /// Returns `backends`, followed by the backends that only the services of Guardrails use.

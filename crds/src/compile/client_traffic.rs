@@ -117,7 +117,7 @@ impl ClientSettings {
 /// any other policy, `RejectedPolicy::read` returns `None` and the targets stay open.
 fn disable_targets(index: &mut Index<'_>, loaded: &Loaded) {
     if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
-        index.disable_targets(&loaded.name.namespace, &rejected);
+        index.disable_targets(loaded, &rejected);
     }
 }
 

@@ -153,12 +153,14 @@ impl Compilation {
     /// The problems that compilation found, such as unresolved references. Those of parsing and schema validation are
     /// not included.
     pub fn problems(&self) -> Vec<Problem> {
+        let unmatched_limits = self.consumers.unmatched_limits(&self.base.known_names);
         let all = self
             .shared
             .warnings()
             .chain(&self.base.problems)
             .chain(self.base.checks.iter().filter_map(|check| check.problem(&self.consumers)))
             .chain(self.consumers.problems())
+            .chain(&unmatched_limits)
             .chain(self.budgets.problems());
 
         // Each resource that uses an invalid Secret reports it, so the duplicates are removed.
@@ -166,6 +168,17 @@ impl Compilation {
         all.filter(|problem| !problem.resource.starts_with("Secret ") || secret_problems.insert(*problem))
             .cloned()
             .collect()
+    }
+
+    /// The invalid policies that refuse all requests of the platform or of their tenant, because nothing readable says
+    /// which requests they are for.
+    pub fn blanket_refusals(&self) -> Vec<Arc<Loaded>> {
+        let mut found: Vec<_> = self.budgets.blanket_refusals().cloned().collect();
+        for (kind, name) in &self.base.blanket_refusals {
+            found
+                .extend(self.others.iter().find(|other| other.kind == *kind && other.name == *name).cloned());
+        }
+        found
     }
 
     /// Finds a resource that can define budgets by its name as in [`Problem::resource`].

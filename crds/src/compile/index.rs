@@ -11,7 +11,7 @@ use imbl::OrdMap;
 
 use super::settings::CompileSettings;
 use crate::load::Loaded;
-use crate::problem::Problem;
+use crate::problem::{NOT_FOUND, Problem, SEE_OTHER_PROBLEMS};
 use crate::resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
     BackendTlsPolicySpec, BackendTrafficPolicySpec, BillingAccountSpec, CapacitySpec,
@@ -103,6 +103,8 @@ pub(super) struct Index<'a> {
     /// The kind and name of each Gateway or route whose access policy cannot be enforced. An empty kind and name cover
     /// the whole namespace.
     without_access: BTreeSet<(String, ResourceName)>,
+    /// The kind and name of each policy that has disabled a whole namespace, because its targets are unknown.
+    pub(super) untargeted: BTreeSet<(&'static str, ResourceName)>,
 }
 
 impl<'a> Index<'a> {
@@ -159,7 +161,7 @@ impl<'a> Index<'a> {
                     true
                 }
                 Resource::RejectedPolicy(policy) => {
-                    index.disable_targets(&loaded.name.namespace, policy);
+                    index.disable_targets(loaded, policy);
                     true
                 }
             };
@@ -298,7 +300,7 @@ impl<'a> Index<'a> {
                 Some((_, variable)) => format!("; set {variable} in the node's environment to create it"),
                 None => String::new(),
             };
-            format!("an existing {kind} ({name} was not found{hint})")
+            format!("an existing {kind} ({name} {NOT_FOUND}{hint})")
         }
     }
 
@@ -315,10 +317,12 @@ impl<'a> Index<'a> {
     }
 
     /// Disables the targets of a policy that cannot be enforced, so that they are never served without its protection.
-    pub(super) fn disable_targets(&mut self, namespace: &str, policy: &RejectedPolicy) {
+    pub(super) fn disable_targets(&mut self, loaded: &Loaded, policy: &RejectedPolicy) {
+        let namespace = loaded.name.namespace.as_str();
         if policy.kind == Protection::Access && policy.targets.is_empty() {
             // The targets are selectors or unreadable, so they could be anything in the namespace.
             self.without_access.insert((String::new(), ResourceName::new(namespace, "")));
+            self.untargeted.insert((loaded.kind, loaded.name.clone()));
         }
         for (kind, name) in &policy.targets {
             let name = ResourceName::new(namespace, name);
@@ -341,7 +345,7 @@ pub(super) fn duplicate(loaded: &Loaded) -> Problem {
 }
 
 fn expected_valid(kind: &str, name: &ResourceName) -> String {
-    format!("a valid {kind} (see the problems reported for {name})")
+    format!("a valid {kind} ({SEE_OTHER_PROBLEMS} {name})")
 }
 
 /// The label that Kubernetes sets to the name of each namespace.

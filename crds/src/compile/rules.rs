@@ -19,7 +19,7 @@ use super::security::AccessPolicies;
 use super::traffic_policies::TrafficPolicies;
 use super::{costs, edits, timeouts};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Problem, SEE_OTHER_PROBLEMS, excerpt};
 use crate::resources::{
     AI_GROUP, AiGatewayRouteSpec, BackendRef, GatewayDuration, HeaderMatchType, HttpHeaderMatch, POOL_GROUP,
     RouteMatch, RouteRule, Timeouts,
@@ -272,7 +272,7 @@ fn candidate(
             return Err(context.index.missing(target_kind, &target));
         }
         let usable = context.backends.get(&backends::backend_name(loaded, reference));
-        usable.ok_or_else(|| format!("a valid {target_kind} (see the problems reported for {target})"))
+        usable.ok_or_else(|| format!("a valid {target_kind} ({SEE_OTHER_PROBLEMS} {target})"))
     });
     // The edits are read before any early return, so that their problems are reported too.
     let edits = edits::read(loaded, path, header_mutation.as_ref(), body_mutation.as_ref(), problems);

@@ -46,7 +46,7 @@ fn by_fields(spec: &Value) -> Option<&'static str> {
     }
 }
 
-fn is_near(actual: &str, known: &str, max_edits: usize) -> bool {
+pub(super) fn is_near(actual: &str, known: &str, max_edits: usize) -> bool {
     actual.len().abs_diff(known.len()) <= max_edits
         && osa_distance(&actual.to_lowercase(), &known.to_lowercase()) <= max_edits
 }

@@ -13,6 +13,7 @@
 mod foreign;
 mod inline_backend;
 mod intended;
+mod json_schema;
 mod lines;
 mod object;
 mod placeholder;
@@ -20,6 +21,7 @@ mod provider;
 mod redact;
 mod scalar;
 mod secret_variables;
+mod short_fields;
 mod shorthand;
 mod source;
 mod split;
@@ -33,7 +35,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
-use crate::problem::{Problem, Severity, SourceLocation};
+use crate::problem::{MATCHES_NOTHING, Problem, Severity, SourceLocation, excerpt};
 use crate::resources::{HttpHeaderMatch, Metadata, Resource, kinds};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{MatchSyntax, ResourceName};
@@ -42,6 +44,7 @@ use inline_backend::InlineBackend;
 use lines::Lines;
 
 pub use foreign::{ForeignYaml, parse_foreign};
+pub use json_schema::json_schema;
 pub use redact::secret_fields;
 pub use source::ResourceSource;
 
@@ -334,6 +337,13 @@ impl Loaded {
         matches!(self.resource, Resource::Rejected | Resource::RejectedPolicy(_))
     }
 
+    /// Returns an invalid resource with the same kind and name. For a Consumer or a SignIn, it grants no access and
+    /// still keeps authentication mandatory.
+    #[must_use]
+    pub fn to_placeholder(&self) -> Self {
+        Self { resource: Resource::Rejected, ..self.clone() }
+    }
+
     /// The source text, which can be stored and loaded again.
     pub fn source(&self) -> &ResourceSource {
         &self.source
@@ -365,8 +375,15 @@ impl Loaded {
         }
     }
 
+    /// Creates the warning for a name that matches nothing. `what` is what it should match, such as `an existing
+    /// Consumer`. It is no error, because that may be created later.
+    pub(crate) fn unmatched(&self, field: &str, pattern: &str, what: &str) -> Problem {
+        let problem = self.problem(field, excerpt(pattern), format!("{what} {MATCHES_NOTHING}"));
+        Problem { severity: Severity::Ignored, ..problem }
+    }
+
     /// Creates a warning for a field that is valid but has no effect in Tollgate.
-    pub(crate) fn ignored(&self, field: &str, expected: impl Into<String>) -> Problem {
+    pub fn ignored(&self, field: &str, expected: impl Into<String>) -> Problem {
         Problem { severity: Severity::Ignored, ..self.problem(field, "", expected) }
     }
 }

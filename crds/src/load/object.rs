@@ -5,6 +5,7 @@
 //! *placeholder*, which has only its kind and name, so that whatever depends on it can fail safely. *Shorthands*, or
 //! short forms, are abbreviations that only an operator's files may use.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use serde_json::{Map, Value};
@@ -13,6 +14,7 @@ use super::inline_backend::{self, InlineBackend};
 use super::intended;
 use super::lines::Lines;
 use super::placeholder;
+use super::short_fields;
 use super::shorthand;
 use super::source::ListItem;
 use super::unexpanded;
@@ -22,7 +24,7 @@ use crate::resources::{
     Definition, Kind, Metadata, RejectedPolicy, Resource, definitions, kinds, metadata_schema,
     unsupported_kind_message,
 };
-use crate::schema::{SchemaError, Shape, check, summarize};
+use crate::schema::{SchemaError, Shape, Spelling, check, summarize};
 
 /// The source of a document, used in problems before the object's name is known.
 #[derive(Clone, Debug)]
@@ -69,6 +71,24 @@ static KIND_VERSIONS: LazyLock<Vec<KindVersion>> = LazyLock::new(|| {
 static METADATA: LazyLock<Shape> =
     LazyLock::new(|| Shape::read(&metadata_schema()).expect("a test parses every built-in schema"));
 
+/// The number of rules that the CRD of an AIGatewayRoute allows.
+const MAX_KUBERNETES_RULES: usize = 15;
+/// The number of rules that an AIGatewayRoute in a file may have.
+pub(super) const MAX_FILE_RULES: usize = 1_000;
+const ONLY_IN_FILES: &str = "the full form (short forms work only in files and with `tollgate apply`)";
+
+/// The shape of a route with more rules than Kubernetes allows. It lacks the CEL rule for unique rule names, whose time
+/// grows with the square of their number.
+static LONG_ROUTE: LazyLock<Shape> = LazyLock::new(|| {
+    let route = KIND_VERSIONS.iter().find(|known| known.definition.kind == "AIGatewayRoute");
+    let route = route.expect("AIGatewayRoute is a supported kind");
+    let mut schema = route.definition.schema_for(route.version);
+    let rules = &mut schema["properties"]["spec"]["properties"]["rules"];
+    rules["maxItems"] = MAX_FILE_RULES.into();
+    rules["x-kubernetes-validations"] = Value::Array(Vec::new());
+    Shape::read(&schema).expect("a test parses every built-in schema")
+});
+
 /// The shape of a kind's storage version, which is listed first.
 pub(super) fn shape_of(kind: &str) -> Option<&'static Shape> {
     KIND_VERSIONS.iter().find(|known| known.definition.kind == kind).map(KindVersion::shape)
@@ -76,6 +96,8 @@ pub(super) fn shape_of(kind: &str) -> Option<&'static Shape> {
 
 /// The namespace of an object that sets none.
 pub(super) const DEFAULT_NAMESPACE: &str = "default";
+/// The top-level fields by which a configuration file of LiteLLM is recognized.
+const LITELLM_SECTIONS: [&str; 4] = ["model_list", "litellm_settings", "router_settings", "general_settings"];
 /// The problem text for a document that is not a mapping.
 const EXPECTED_OBJECT: &str = "a mapping with apiVersion, kind and metadata";
 
@@ -191,6 +213,12 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     let Value::Object(mut fields) = json.clone() else {
         return Err(vec![origin.problem(lines, "", summarize(json), EXPECTED_OBJECT)]);
     };
+    if let Some(section) = LITELLM_SECTIONS.iter().find(|section| fields.contains_key(**section))
+        && !fields.contains_key("kind")
+    {
+        let expected = "Tollgate manifests, but this is a LiteLLM configuration: convert it with `tollgate import litellm`";
+        return Err(vec![origin.problem(lines, section, String::new(), expected)]);
+    }
     if let Some(problem) = mistyped(origin, json, lines) {
         return Err(vec![problem]);
     }
@@ -205,6 +233,10 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     };
     let api_version = text("apiVersion");
     let kind = text("kind");
+    // In a file, a known kind implies the `apiVersion`, so only the kind is missing.
+    if origin.source.variables.is_some() && json.get("apiVersion").is_none() && errors.len() > 1 {
+        errors.remove(0);
+    }
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -215,6 +247,12 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     let metadata = match metadata(&origin, lines, fields.remove("metadata")) {
         Ok(metadata) => metadata,
         Err(mut errors) => {
+            // `metadata` may be misspelled, which the content's unknown field then says.
+            if json.get("metadata").is_none()
+                && fields.keys().any(|name| intended::is_near(name, "metadata", 2))
+            {
+                errors.clear();
+            }
             // The content is checked too, so that all errors are reported at once.
             errors.extend(content(&origin, lines, known, fields).err().into_iter().flatten());
             return Err(errors);
@@ -282,12 +320,52 @@ fn find(
 
 fn metadata(origin: &Origin<'_>, lines: &Lines, value: Option<Value>) -> Result<Metadata, Vec<Problem>> {
     let mut value = value.unwrap_or_else(|| Value::Object(Map::new()));
-    let errors = check(&mut value, &METADATA, "metadata", &|path| lines.text(path));
+    let spelling = Spelling { texts: &|path| lines.text(path), short_forms: &|_| Vec::new() };
+    let errors = check(&mut value, &METADATA, "metadata", spelling);
     if !errors.is_empty() {
         return Err(origin.problems(lines, errors));
     }
     serde_json::from_value(value)
         .map_err(|error| vec![origin.problem(lines, "metadata", String::new(), &error.to_string())])
+}
+
+/// Validates the fields other than the kind and metadata. An operator's files may have short forms and longer routes.
+fn check_content(
+    origin: &Origin<'_>,
+    lines: &Lines,
+    known: &KindVersion,
+    value: &mut Value,
+) -> Vec<SchemaError> {
+    let kind = known.definition.kind;
+    let is_file = origin.source.variables.is_some();
+    let short_forms = |path: &str| {
+        let usage = |field: &short_fields::ShortField| if is_file { field.usage } else { ONLY_IN_FILES };
+        // Elsewhere, only a short form that is really there is mentioned.
+        let mentioned =
+            short_fields::at(kind, path).filter(|field| is_file || origin.source.contains(field.name));
+        mentioned.map(|field| (field.name, usage(field))).collect()
+    };
+    let spelling = Spelling { texts: &|path| lines.text(path), short_forms: &short_forms };
+    let rules = value["spec"]["rules"].as_array().map_or(0, Vec::len);
+    if !(is_file && kind == "AIGatewayRoute" && rules > MAX_KUBERNETES_RULES) {
+        return check(value, known.shape(), "", spelling);
+    }
+
+    let mut errors = check(value, &LONG_ROUTE, "", spelling);
+    let mut names = BTreeSet::new();
+    for (index, rule) in value["spec"]["rules"].as_array().into_iter().flatten().enumerate() {
+        if let Some(name) = rule["name"].as_str()
+            && !names.insert(name)
+        {
+            let path = format!("spec.rules[{index}].name");
+            errors.push(SchemaError {
+                path,
+                value: excerpt(name),
+                expected: "a unique rule name".to_owned(),
+            });
+        }
+    }
+    errors
 }
 
 /// Validates the fields other than the kind and metadata, and deserializes them. Secrets in errors are redacted.
@@ -307,7 +385,7 @@ fn content(
         None => InlineBackend::default(),
     };
 
-    let mut errors = check(&mut value, known.shape(), "", &|path| lines.text(path));
+    let mut errors = check_content(origin, lines, known, &mut value);
     // A Budget's unit is a name or a CEL mapping, so the schema's own message is replaced by one with examples.
     let is_unit = |error: &&mut SchemaError| known.definition.kind == "Budget" && error.path == "spec.unit";
     for error in errors.iter_mut().filter(is_unit) {

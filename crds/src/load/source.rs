@@ -86,6 +86,21 @@ impl ResourceSource {
         Some(value)
     }
 
+    /// Whether both have the same text and variables, wherever they are.
+    pub fn has_same_content(&self, other: &Self) -> bool {
+        self.text == other.text && self.variables == other.variables && self.item == other.item
+    }
+
+    /// The text, without substitution. It may contain secrets.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// The name and value of each variable that the text uses. The values may be secret.
+    pub fn variables(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.variables.iter().flatten()
+    }
+
     /// Whether the source text equals `text`.
     pub fn has_text(&self, text: &str) -> bool {
         *self.text == *text

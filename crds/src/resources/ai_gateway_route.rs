@@ -27,7 +27,7 @@ pub struct AiGatewayRouteSpec {
     #[schemars(length(max = 16))]
     pub(crate) hostnames: Vec<Hostname>,
     /// The routing rules. If several rules match, the most specific name in `models` wins. Among rules with `matches`,
-    /// the match with the most headers wins, then the first rule. At most 15.
+    /// the match with the most headers wins, then the first rule. At most 15 in Kubernetes, and 1,000 in a file.
     #[schemars(length(max = 15), extend("x-kubernetes-validations" = [{
         "rule": "self.all(a, !has(a.name) || self.exists_one(b, has(b.name) && b.name == a.name))",
         "message": "rule names must be unique",

@@ -29,6 +29,20 @@ static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()
 /// something other than a string.
 pub(crate) type SourceTexts<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 
+/// The short forms that the mapping at a path allows: each field's name, and the `expected` text in case it is still
+/// there, because it could not be expanded.
+pub(crate) type ShortForms<'a> = &'a dyn Fn(&str) -> Vec<(&'static str, &'static str)>;
+
+/// What the checker needs to know about the text that a value came from.
+#[derive(Clone, Copy)]
+pub(crate) struct Spelling<'a> {
+    pub(crate) texts: SourceTexts<'a>,
+    pub(crate) short_forms: ShortForms<'a>,
+}
+
+/// The max edit distance at which a message suggests a field.
+const MAX_TYPO_EDITS: usize = 2;
+
 /// Validates `value` and applies its defaults. `path` is its location in the document.
 ///
 /// If the schema expects a string and `texts` has the original text, that text replaces the value. This is needed
@@ -37,9 +51,9 @@ pub(crate) fn check(
     value: &mut Value,
     shape: &Shape,
     path: &str,
-    texts: SourceTexts<'_>,
+    Spelling { texts, short_forms }: Spelling<'_>,
 ) -> Vec<SchemaError> {
-    let mut checker = Checker { path: path.to_owned(), errors: Vec::new(), texts };
+    let mut checker = Checker { path: path.to_owned(), errors: Vec::new(), texts, short_forms };
     checker.value(value, shape);
     checker.errors
 }
@@ -49,6 +63,7 @@ struct Checker<'t> {
     path: String,
     errors: Vec<SchemaError>,
     texts: SourceTexts<'t>,
+    short_forms: ShortForms<'t>,
 }
 
 impl Checker<'_> {
@@ -120,7 +135,10 @@ impl Checker<'_> {
                 fields.insert(name.clone(), default.clone());
             }
         }
-        for name in shape.required.iter().filter(|name| !fields.contains_key(*name)) {
+        // An unknown field is usually the missing one misspelled, and one mistake should give one error.
+        let has_unknown =
+            shape.additional.is_none() && fields.keys().any(|name| !shape.fields.contains_key(name));
+        for name in shape.required.iter().filter(|name| !has_unknown && !fields.contains_key(*name)) {
             self.at_key(name, |checker| {
                 checker.report(String::new(), "a value: the field is required".to_owned());
             });
@@ -132,11 +150,35 @@ impl Checker<'_> {
             if let Some(field) = shape.fields.get(name).or(shape.additional.as_deref()) {
                 self.at_key(name, |checker| checker.value(value, field));
             } else {
-                let known: Vec<&str> = shape.fields.keys().map(String::as_str).collect();
-                let expected = format!("a known field name ({})", known.join(", "));
+                let expected = self.expected_field(name, shape);
                 self.at_key(name, |checker| checker.report(name.clone(), expected));
             }
         }
+    }
+
+    /// The `expected` text for a field that the current mapping does not know.
+    fn expected_field(&self, name: &str, shape: &ObjectShape) -> String {
+        let short_forms = (self.short_forms)(&self.path);
+        if let Some((_, usage)) = short_forms.iter().find(|(short, _)| *short == name) {
+            return (*usage).to_owned();
+        }
+        let known: BTreeSet<&str> = shape
+            .fields
+            .keys()
+            .map(String::as_str)
+            .chain(short_forms.iter().map(|(short, _)| *short))
+            .collect();
+        let typed = name.to_lowercase().replace(['_', '-'], "");
+        let similar = known.iter().filter(|known| known.len().abs_diff(typed.len()) <= MAX_TYPO_EDITS);
+        let nearest = similar.map(|known| (strsim::osa_distance(&typed, &known.to_lowercase()), known)).min();
+        let hint = match nearest {
+            // Two edits can turn any short word into another.
+            Some((edits, known)) if edits <= MAX_TYPO_EDITS && 2 * edits < known.len() => {
+                format!(", probably {known}")
+            }
+            Some(_) | None => String::new(),
+        };
+        format!("a known field name ({}){hint}", known.into_iter().collect::<Vec<_>>().join(", "))
     }
 
     fn list(&mut self, items: &mut [Value], shape: &ListShape) {

@@ -15,7 +15,7 @@ mod yaml;
 pub use secrecy::{Audience, REDACTED, may_be_key, redact_url};
 pub use yaml::write as yaml_of;
 
-pub(crate) use check::{SchemaError, check, push_index, push_key, summarize};
+pub(crate) use check::{SchemaError, Spelling, check, push_index, push_key, summarize};
 pub(crate) use date_time::{parse_unix_day, parse_unix_seconds};
 pub(crate) use secrecy::{Secrecy, remove_marks};
 pub(crate) use shape::{Shape, ShapeKind};

@@ -12,6 +12,7 @@ use imbl::{OrdMap, OrdSet};
 use tollgate_ratelimit::selector::{self, Dimension};
 
 use super::consumer::{self, Credential, Prepared};
+use super::limit_names::{KnownNames, LimitNames};
 use crate::compile::base::Base;
 use crate::compile::changes::Changes;
 use crate::compile::index::{Entry, Index};
@@ -51,6 +52,7 @@ pub(in crate::compile) struct ConsumerSet {
     losers: imbl::HashMap<Credential, OrdSet<Arc<str>>>,
     /// The number of Consumers with each attribute. Consumer names are not counted here, because `table` has them.
     attribute_counts: OrdMap<Attribute, u32>,
+    limit_names: LimitNames,
     /// Each Consumer's problems, in the order of files and lines.
     problems: OrdMap<Position, Arc<[Problem]>>,
 }
@@ -96,6 +98,11 @@ impl ConsumerSet {
 
     pub(in crate::compile) fn problems(&self) -> impl Iterator<Item = &Problem> {
         self.problems.values().flat_map(|problems| problems.iter())
+    }
+
+    /// The warnings about names in `limitedTo` that match nothing.
+    pub(in crate::compile) fn unmatched_limits(&self, known: &KnownNames) -> Vec<Problem> {
+        self.limit_names.warnings(known, |name| self.get(name).map(Arc::as_ref))
     }
 
     /// Whether the pattern matches this attribute of any Consumer.
@@ -220,6 +227,9 @@ impl ConsumerSet {
     /// again.
     fn remove(&mut self, name: &Arc<str>, old: &Compiled, toggled: &mut BTreeSet<Attribute>) {
         self.by_name.remove(name);
+        if let Some(entry) = entry(&old.loaded) {
+            self.limit_names.remove(name, entry);
+        }
         self.problems.remove(&Position(Arc::clone(&old.loaded)));
         for credential in &old.credentials {
             self.losers.remove(credential);
@@ -257,6 +267,7 @@ impl ConsumerSet {
         if let Some(prepared) = prepared
             && let Some(entry) = entry(&loaded)
         {
+            self.limit_names.add(&name, entry);
             toggle(toggled, Attribute::new(Dimension::Consumer, &*name));
             for attribute in attributes(&prepared.consumer) {
                 if let Some(count) = self.attribute_counts.get_mut(&attribute) {

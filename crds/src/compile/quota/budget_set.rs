@@ -11,7 +11,7 @@ use imbl::{OrdMap, OrdSet};
 use tollgate_ratelimit::selector::{self, Dimension, Matcher};
 
 use super::budgets::{self, BudgetContext};
-use super::covers;
+use super::{covers, overrides};
 use crate::compile::base::Base;
 use crate::compile::changes::Changes;
 use crate::compile::consumers::{Attribute, is_consumer_attribute};
@@ -34,6 +34,8 @@ pub(in crate::compile) struct BudgetSet {
     routed: OrdSet<Arc<str>>,
     /// The problems of each Budget, in the order of files and lines.
     problems: OrdMap<Position, Arc<[Problem]>>,
+    /// The invalid Budgets that refuse all requests, because they have no readable `match`.
+    blanket_refusals: OrdSet<Arc<str>>,
     /// The tenants that have a Budget. A tenant stays in the set after its last Budget is removed.
     tenants: OrdSet<String>,
 }
@@ -52,6 +54,11 @@ impl BudgetSet {
 
     pub(in crate::compile) fn resources(&self) -> impl Iterator<Item = &Arc<Loaded>> {
         self.by_name.values().map(|compiled| &compiled.loaded)
+    }
+
+    /// The invalid Budgets that refuse all requests of the platform, or of their tenant.
+    pub(in crate::compile) fn blanket_refusals(&self) -> impl Iterator<Item = &Arc<Loaded>> {
+        self.blanket_refusals.iter().filter_map(|name| self.get(name))
     }
 
     pub(in crate::compile) fn problems(&self) -> impl Iterator<Item = &Problem> {
@@ -164,12 +171,15 @@ impl BudgetSet {
         if !problems.is_empty() {
             self.problems.insert(position, problems.into());
         }
+        if budget.as_ref().is_some_and(|one| one.is_invalid && one.budget.covers.matchers.is_empty()) {
+            self.blanket_refusals.insert(Arc::clone(name));
+        }
         if context.index.is_tenant(loaded) && !self.tenants.contains(&loaded.name.namespace) {
             self.tenants.insert(loaded.name.namespace.clone());
         }
 
-        let Dependencies { patterns, is_routed } = Dependencies::of(loaded, context.index);
-        for pattern in patterns {
+        let Dependencies { patterns, overridden, is_routed } = Dependencies::of(loaded, context.index);
+        for pattern in patterns.into_iter().chain(overridden) {
             let set = if pattern.is_wildcard() { &mut self.wildcards } else { &mut self.exact };
             set.insert((pattern, Arc::clone(name)));
         }
@@ -184,7 +194,9 @@ impl BudgetSet {
         let old = self.by_name.remove(name)?;
         self.problems.remove(&Position(Arc::clone(&old.loaded)));
         self.routed.remove(name);
-        for pattern in Dependencies::of(&old.loaded, index).patterns {
+        self.blanket_refusals.remove(name);
+        let Dependencies { patterns, overridden, .. } = Dependencies::of(&old.loaded, index);
+        for pattern in patterns.into_iter().chain(overridden) {
             let set = if pattern.is_wildcard() { &mut self.wildcards } else { &mut self.exact };
             set.remove(&(pattern, Arc::clone(name)));
         }
@@ -195,8 +207,10 @@ impl BudgetSet {
 /// What the problems of a Budget depend on.
 #[derive(Default)]
 pub(in crate::compile) struct Dependencies {
-    /// The patterns that must match a Consumer.
+    /// The patterns in `match` that should match a Consumer.
     pub(in crate::compile) patterns: Vec<Attribute>,
+    /// The values in `overrides` that a Consumer should have.
+    overridden: Vec<Attribute>,
     /// Whether the Budget depends on the routes and backends.
     is_routed: bool,
 }
@@ -206,13 +220,19 @@ impl Dependencies {
         let Resource::Budget(spec) = &loaded.resource else { return Self::default() };
         // `NextPriority` fails over to a backend of lower priority, so it is checked against the routes.
         let mut found =
-            Self { patterns: Vec::new(), is_routed: spec.on_exhausted == OnExhaustedSpec::NextPriority };
+            Self { is_routed: spec.on_exhausted == OnExhaustedSpec::NextPriority, ..Self::default() };
         for Matcher { dimension, patterns } in covers::matchers(index, loaded, &spec.covers) {
             found.is_routed |= matches!(dimension, Dimension::Route | Dimension::Backend);
             if is_consumer_attribute(&dimension) {
                 for pattern in patterns {
                     found.patterns.push(Attribute::new(dimension.clone(), pattern));
                 }
+            }
+        }
+        for overrides::Selection { dimension, value, .. } in overrides::selections(index, loaded, spec) {
+            found.is_routed |= matches!(dimension, Dimension::Route | Dimension::Backend);
+            if is_consumer_attribute(&dimension) {
+                found.overridden.push(Attribute::new(dimension, value));
             }
         }
         found

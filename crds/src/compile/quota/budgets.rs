@@ -70,6 +70,7 @@ pub(super) fn compile(
     };
     match read(context, Entry { loaded, spec }, problems) {
         Ok(compiled) => {
+            overrides::report_unmatched(context, loaded, spec, problems);
             report_single_priority(context, loaded, &compiled, problems);
             let unpriced = unpriced(context, loaded, &compiled);
             let before = problems.len();

@@ -226,8 +226,8 @@ fn backends(
         // A configuration without routes has no backends yet, because each node generates them from its environment.
         // The pattern is then checked on the node.
         if found.len() == before && !context.rules.is_empty() {
-            let expected = "a valid AIServiceBackend, or an InferencePool that a route uses (this pattern matches nothing)";
-            problems.push(loaded.problem(&format!("spec.match.backends[{i}]"), excerpt(pattern), expected));
+            let expected = "a valid AIServiceBackend, or an InferencePool that a route uses";
+            problems.push(loaded.unmatched(&format!("spec.match.backends[{i}]"), pattern, expected));
         }
     }
 
@@ -260,8 +260,8 @@ fn report_unserved_models(
             rule.any_model || rule.models.iter().any(|model| matches(pattern, &candidate.model(model)))
         });
         if !is_served {
-            let expected = "a model name that a route sends to these backends (this pattern matches nothing)";
-            problems.push(loaded.problem(&format!("spec.match.models[{i}]"), excerpt(pattern), expected));
+            let expected = "a model name that a route sends to these backends";
+            problems.push(loaded.unmatched(&format!("spec.match.models[{i}]"), pattern, expected));
         }
     }
 }

@@ -9,7 +9,7 @@ use super::budgets::BudgetContext;
 use crate::compile::index::Index;
 use crate::compile::tenants;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::Problem;
 use crate::resources::{BudgetMatch, DimensionSpec, HeaderPattern, Pattern};
 use crate::snapshot::MODEL_HEADER;
 
@@ -119,55 +119,59 @@ pub(super) fn parse_dimension(text: &str) -> Option<Dimension> {
     })
 }
 
-/// Reports patterns that match no resource, because a typo would make the budget limit nothing.
+/// Warns about patterns that match no resource, because a typo would make the budget limit nothing.
 fn report_unmatched(
     context: &BudgetContext<'_>,
     loaded: &Loaded,
     matchers: &[Matcher],
     problems: &mut Vec<Problem>,
 ) {
-    // `reach` has the names of all routes and backends.
-    let reach = &context.base.reach;
     for Matcher { dimension, patterns } in matchers {
-        // `names` are the existing names. If it is `None`, the pattern is compared with the Consumers instead.
-        let (field, subject, names) = match dimension {
-            // People who sign in bring these values in their claims.
-            Dimension::Organization | Dimension::Team | Dimension::User if reach.has_sign_in => continue,
-            Dimension::Organization => ("organization", "Consumer's organization", None),
-            Dimension::Team => ("team", "Consumer's team", None),
-            Dimension::User => ("user", "Consumer's user", None),
-            Dimension::Consumer => ("consumer", "Consumer", None),
-            Dimension::Label(_) => ("labels", "Consumer's label value", None),
-            Dimension::Route => ("routes", "AIGatewayRoute", Some(&reach.routing.routes)),
-            Dimension::Backend => ("backends", "AIServiceBackend", Some(&reach.routing.backends)),
-            // These values come from requests, so the configuration cannot confirm them.
-            Dimension::ApiKey
-            | Dimension::Model
-            | Dimension::Header(_)
-            | Dimension::Source
-            | Dimension::Session { .. }
-            | Dimension::Capacity
-            | Dimension::EndUser => continue,
-        };
         for (i, pattern) in patterns.iter().enumerate() {
-            let is_known = match names {
-                Some(names) => {
-                    names.contains(pattern) || names.iter().any(|name| selector::matches(pattern, name))
-                }
-                None => context.consumers.has_match(dimension, pattern),
-            };
-            if is_known {
-                continue;
-            }
+            let Some(expected) = find_unmatched(context, dimension, pattern) else { continue };
             let field = if let Dimension::Label(name) = dimension {
-                format!("spec.match.{field}.{name}")
+                format!("spec.match.labels.{name}")
             } else if matches!(dimension, Dimension::Route | Dimension::Backend) {
-                format!("spec.match.{field}[{i}]")
+                format!("spec.match.{dimension}s[{i}]")
             } else {
-                format!("spec.match.{field}")
+                format!("spec.match.{dimension}")
             };
-            let expected = format!("an existing {subject} (this pattern matches nothing)");
-            problems.push(loaded.problem(&field, excerpt(pattern), expected));
+            problems.push(loaded.unmatched(&field, pattern, expected));
         }
     }
+}
+
+/// If a pattern matches no resource, returns what it should match.
+pub(super) fn find_unmatched(
+    context: &BudgetContext<'_>,
+    dimension: &Dimension,
+    pattern: &str,
+) -> Option<&'static str> {
+    // `reach` has the names of all routes and backends.
+    let reach = &context.base.reach;
+    // `names` are the existing names. If it is `None`, the pattern is compared with the Consumers instead.
+    let (expected, names) = match dimension {
+        // People who sign in bring these values in their claims.
+        Dimension::Organization | Dimension::Team | Dimension::User if reach.has_sign_in => return None,
+        Dimension::Organization => ("an existing Consumer's organization", None),
+        Dimension::Team => ("an existing Consumer's team", None),
+        Dimension::User => ("an existing Consumer's user", None),
+        Dimension::Consumer => ("an existing Consumer", None),
+        Dimension::Label(_) => ("an existing Consumer's label value", None),
+        Dimension::Route => ("an existing AIGatewayRoute", Some(&reach.routing.routes)),
+        Dimension::Backend => ("an existing AIServiceBackend", Some(&reach.routing.backends)),
+        // These values come from requests, so the configuration cannot confirm them.
+        Dimension::ApiKey
+        | Dimension::Model
+        | Dimension::Header(_)
+        | Dimension::Source
+        | Dimension::Session { .. }
+        | Dimension::Capacity
+        | Dimension::EndUser => return None,
+    };
+    let is_known = match names {
+        Some(names) => names.contains(pattern) || names.iter().any(|name| selector::matches(pattern, name)),
+        None => context.consumers.has_match(dimension, pattern),
+    };
+    if is_known { None } else { Some(expected) }
 }

@@ -8,12 +8,16 @@ use tollgate_ratelimit::selector::Dimension;
 use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT};
 use tollgate_ratelimit::window::Window;
 
+use super::budgets::BudgetContext;
 use super::{amount, covers};
 use crate::compile::index::Index;
 use crate::compile::tenants;
 use crate::load::Loaded;
-use crate::problem::{FieldError, excerpt};
-use crate::resources::BudgetOverride;
+use crate::problem::{FieldError, Problem, excerpt};
+use crate::resources::{BudgetOverride, BudgetSpec};
+
+/// The number of overrides of one Budget that get a warning. Each warning reads the manifest again.
+const MAX_WARNINGS: usize = 20;
 
 /// Compiles the overrides of `budget`, whose regional reserves total `reserved`. An error's field is below `spec`.
 pub(super) fn read(
@@ -77,34 +81,7 @@ fn scaled_burst(burst: Amount, limit: Amount, default_limit: Amount) -> Amount {
 
 /// The key that requests with the override's values have. An error describes what was expected.
 fn key(index: &Index<'_>, loaded: &Loaded, spec: &BudgetOverride, per: &[Dimension]) -> Result<Key, String> {
-    // Returns the override's value for a dimension, with the namespace prefix that the values of requests have.
-    let value_of = |dimension: &Dimension| {
-        let is_named =
-            |name: &str| covers::parse_dimension(name).is_some_and(|named| named.is_same(dimension));
-        let (_, value) = spec.bucket.iter().find(|(name, _)| is_named(name))?;
-        let namespace = loaded.name.namespace.as_str();
-        Some(match dimension {
-            _ if value.is_empty() => String::new(), // The bucket of requests that lack the value.
-            Dimension::Organization
-            | Dimension::Team
-            | Dimension::User
-            | Dimension::EndUser
-            | Dimension::Label(_) => tenants::qualify(index, loaded, value),
-            Dimension::Consumer | Dimension::Route | Dimension::Backend => {
-                covers::qualified(namespace, value)
-            }
-            // These values are `namespace/consumer/name`. With only one slash, the namespace was left out.
-            Dimension::ApiKey | Dimension::Session { .. } if value.matches('/').count() == 1 => {
-                format!("{namespace}/{value}")
-            }
-            Dimension::ApiKey
-            | Dimension::Session { .. }
-            | Dimension::Capacity
-            | Dimension::Model
-            | Dimension::Header(_)
-            | Dimension::Source => value.clone(),
-        })
-    };
+    let value_of = |dimension| value_of(index, loaded, spec, dimension);
     if per.is_empty() {
         return Err("no overrides in a Budget without `per`".to_owned());
     }
@@ -119,4 +96,78 @@ fn key(index: &Index<'_>, loaded: &Loaded, spec: &BudgetOverride, per: &[Dimensi
         return Err("exact values, without wildcards".to_owned());
     }
     Key::from_values(values.iter().map(String::as_str)).map_err(|error| format!("shorter values ({error})"))
+}
+
+/// The override's value for a dimension, with the namespace prefix that the values of requests have.
+fn value_of(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    spec: &BudgetOverride,
+    dimension: &Dimension,
+) -> Option<String> {
+    let is_named = |name: &str| covers::parse_dimension(name).is_some_and(|named| named.is_same(dimension));
+    let (_, value) = spec.bucket.iter().find(|(name, _)| is_named(name))?;
+    let namespace = loaded.name.namespace.as_str();
+    Some(match dimension {
+        _ if value.is_empty() => String::new(), // The bucket of requests that lack the value.
+        Dimension::Organization
+        | Dimension::Team
+        | Dimension::User
+        | Dimension::EndUser
+        | Dimension::Label(_) => tenants::qualify(index, loaded, value),
+        Dimension::Consumer | Dimension::Route | Dimension::Backend => covers::qualified(namespace, value),
+        // These values are `namespace/consumer/name`. With only one slash, the namespace was left out.
+        Dimension::ApiKey | Dimension::Session { .. } if value.matches('/').count() == 1 => {
+            format!("{namespace}/{value}")
+        }
+        Dimension::ApiKey
+        | Dimension::Session { .. }
+        | Dimension::Capacity
+        | Dimension::Model
+        | Dimension::Header(_)
+        | Dimension::Source => value.clone(),
+    })
+}
+
+/// A value by which an override selects its bucket.
+pub(super) struct Selection {
+    /// The override's position in the list.
+    position: usize,
+    pub(super) dimension: Dimension,
+    pub(super) value: String,
+}
+
+/// The values of all overrides, except for the empty ones, which select the requests that lack a value.
+pub(super) fn selections(index: &Index<'_>, loaded: &Loaded, budget: &BudgetSpec) -> Vec<Selection> {
+    let mut all = Vec::new();
+    for (position, spec) in budget.overrides.iter().enumerate() {
+        for dimension in covers::dimensions(&budget.per) {
+            if let Some(value) = value_of(index, loaded, spec, &dimension)
+                && !value.is_empty()
+            {
+                all.push(Selection { position, dimension, value });
+            }
+        }
+    }
+    all
+}
+
+/// Warns about the first overrides that name something unknown, because a typo would leave a bucket at the Budget's
+/// limit.
+pub(super) fn report_unmatched(
+    context: &BudgetContext<'_>,
+    loaded: &Loaded,
+    budget: &BudgetSpec,
+    problems: &mut Vec<Problem>,
+) {
+    let warnings = selections(context.index, loaded, budget).into_iter().filter_map(|selection| {
+        let Selection { position, dimension, value } = selection;
+        // A person who signs in has a consumer without a resource.
+        if dimension == Dimension::Consumer && context.base.reach.has_sign_in {
+            return None;
+        }
+        let expected = covers::find_unmatched(context, &dimension, &value)?;
+        Some(loaded.unmatched(&format!("spec.overrides[{position}].for"), &value, expected))
+    });
+    problems.extend(warnings.take(MAX_WARNINGS));
 }

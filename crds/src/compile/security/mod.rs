@@ -76,7 +76,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
     drop(upstreams);
     for loaded in unenforced {
         if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
-            index.disable_targets(&loaded.name.namespace, &rejected);
+            index.disable_targets(loaded, &rejected);
         }
     }
     compiled
@@ -201,7 +201,7 @@ fn disable_extension_targets(index: &mut Index<'_>, problems: &mut Vec<Problem>)
         // not for one whose selectors currently match nothing.
         if !targets.is_empty() || refs.is_empty() {
             let rejected = RejectedPolicy { kind: Protection::Access, targets: named.collect() };
-            index.disable_targets(&loaded.name.namespace, &rejected);
+            index.disable_targets(loaded, &rejected);
         }
     }
 }

@@ -1,0 +1,192 @@
+//! Warns about names in a Consumer's `limitedTo` that match nothing, because a typo would lock the caller out.
+//!
+//! Consumers are not compiled again when routes change. So their names are indexed, and each distinct one is checked
+//! whenever the problems are listed.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+use http::HeaderMap;
+use imbl::{OrdMap, OrdSet};
+use tollgate_ratelimit::selector::matches;
+
+use crate::compile::index::{Entry, Index};
+use crate::compile::quota::covers;
+use crate::compile::rules::read_header;
+use crate::load::Loaded;
+use crate::problem::Problem;
+use crate::resources::{ConsumerSpec, HttpHeaderMatch};
+use crate::snapshot::{HeaderMatch, MODEL_HEADER, Snapshot};
+
+/// The number of Consumers that get a warning for one name. Each warning reads a manifest again.
+const MAX_WARNINGS: usize = 20;
+/// Stands for the provider's own choice of fallback models.
+const DEFAULT_FALLBACKS: &str = "default";
+
+/// A list in `limitedTo`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum List {
+    Models,
+    Routes,
+    Gateways,
+    Backends,
+}
+
+/// An entry of such a list, with its namespace.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Name {
+    list: List,
+    pattern: String,
+}
+
+/// The Consumers that have each name.
+#[derive(Clone, Default)]
+pub(super) struct LimitNames(OrdMap<Name, OrdSet<Arc<str>>>);
+
+/// What the names can match.
+#[derive(Default)]
+pub(in crate::compile) struct KnownNames {
+    models: BTreeSet<String>,
+    /// The conditions of all rules on the model. `None` if a rule takes any model.
+    conditions: Option<Vec<HttpHeaderMatch>>,
+    /// `conditions`, compiled for the first model that no rule names.
+    compiled: OnceLock<Vec<HeaderMatch>>,
+    has_wildcards: bool,
+    routes: BTreeSet<String>,
+    gateways: BTreeSet<String>,
+    backends: BTreeSet<String>,
+}
+
+impl LimitNames {
+    pub(super) fn add(&mut self, consumer: &Arc<str>, entry: Entry<'_, ConsumerSpec>) {
+        for (_, name) in names(entry) {
+            self.0.entry(name).or_default().insert(Arc::clone(consumer));
+        }
+    }
+
+    pub(super) fn remove(&mut self, consumer: &Arc<str>, entry: Entry<'_, ConsumerSpec>) {
+        for (_, name) in names(entry) {
+            let Some(consumers) = self.0.get_mut(&name) else { continue };
+            consumers.remove(consumer);
+            if consumers.is_empty() {
+                self.0.remove(&name);
+            }
+        }
+    }
+
+    /// `find` looks up a Consumer.
+    pub(super) fn warnings<'a>(
+        &self,
+        known: &KnownNames,
+        find: impl Fn(&str) -> Option<&'a Loaded>,
+    ) -> Vec<Problem> {
+        let mut warnings = Vec::new();
+        // A configuration without routes gets them from each node's environment.
+        if known.routes.is_empty() {
+            return warnings;
+        }
+        for (name, consumers) in self.0.iter().filter(|(name, _)| !known.has(name)) {
+            for entry in consumers.iter().take(MAX_WARNINGS).filter_map(|name| super::entry(find(name)?)) {
+                let places = names(entry).into_iter().filter(|(_, own)| own == name);
+                let expected = name.list.expected();
+                warnings
+                    .extend(places.map(|(field, _)| entry.loaded.unmatched(&field, &name.pattern, expected)));
+            }
+        }
+        warnings
+    }
+}
+
+/// The names in the `limitedTo` of a Consumer and of its keys, each with its field.
+fn names(Entry { loaded, spec }: Entry<'_, ConsumerSpec>) -> Vec<(String, Name)> {
+    let of_keys = spec.api_keys.iter().enumerate().map(|(position, key)| (Some(position), &key.limited_to));
+    let mut all = Vec::new();
+    for (key, limits) in [(None, &spec.limited_to)].into_iter().chain(of_keys) {
+        let lists = [
+            (List::Models, "models", &limits.models),
+            (List::Routes, "routes", &limits.routes),
+            (List::Gateways, "gateways", &limits.gateways),
+            (List::Backends, "backends", &limits.backends),
+        ];
+        for (list, field, patterns) in lists {
+            for (i, pattern) in patterns.iter().enumerate() {
+                let pattern = if list != List::Models {
+                    covers::qualified(&loaded.name.namespace, pattern)
+                } else if spec.model_aliases.keys().any(|alias| matches(pattern, alias)) {
+                    continue;
+                } else {
+                    pattern.to_string()
+                };
+                let owner = key.map(|position| format!(".apiKeys[{position}]")).unwrap_or_default();
+                all.push((format!("spec{owner}.limitedTo.{field}[{i}]"), Name { list, pattern }));
+            }
+        }
+    }
+    all
+}
+
+impl List {
+    const fn expected(self) -> &'static str {
+        match self {
+            Self::Models => "a model that a route serves",
+            Self::Routes => "an existing route",
+            Self::Gateways => "an existing Gateway",
+            Self::Backends => "an existing backend",
+        }
+    }
+}
+
+impl KnownNames {
+    pub(in crate::compile) fn new(index: &Index<'_>, snapshot: &Snapshot) -> Self {
+        let rules = snapshot.routes.rules();
+        let backends = snapshot.backends.iter().map(|backend| backend.name.to_string());
+        Self {
+            models: rules.iter().flat_map(|rule| rule.models.iter().cloned()).collect(),
+            conditions: model_conditions(index),
+            compiled: OnceLock::new(),
+            has_wildcards: rules.iter().any(|rule| rule.any_model),
+            routes: rules.iter().map(|rule| rule.route.to_string()).collect(),
+            gateways: snapshot.listeners.iter().map(|listener| listener.gateway.to_string()).collect(),
+            backends: backends.collect(),
+        }
+    }
+
+    fn has(&self, Name { list, pattern }: &Name) -> bool {
+        let names = match list {
+            List::Models => &self.models,
+            List::Routes => &self.routes,
+            List::Gateways => &self.gateways,
+            List::Backends => &self.backends,
+        };
+        names.contains(pattern)
+            || (pattern.contains('*') && names.iter().any(|name| matches(pattern, name)))
+            || (*list == List::Models && self.may_serve(pattern))
+    }
+
+    /// Whether a rule's wildcard may take a model that matches the pattern.
+    fn may_serve(&self, pattern: &str) -> bool {
+        let Some(conditions) = &self.conditions else { return true };
+        if pattern == DEFAULT_FALLBACKS || (pattern.contains('*') && self.has_wildcards) {
+            return true;
+        }
+        let compiled =
+            self.compiled.get_or_init(|| conditions.iter().filter_map(|one| read_header(one).ok()).collect());
+        compiled.iter().any(|condition| condition.matches(pattern, &HeaderMap::new()))
+    }
+}
+
+/// The conditions of all rules on the model, or `None` if a rule has a match without one.
+fn model_conditions(index: &Index<'_>) -> Option<Vec<HttpHeaderMatch>> {
+    let mut all = Vec::new();
+    for rule in index.routes.iter().flat_map(|route| &route.spec.rules) {
+        if rule.matches.is_empty() {
+            return None;
+        }
+        for one in &rule.matches {
+            all.push(
+                one.headers.iter().find(|header| header.name.eq_ignore_ascii_case(MODEL_HEADER))?.clone(),
+            );
+        }
+    }
+    Some(all)
+}
