@@ -227,8 +227,7 @@ impl JobCost {
         let budget_status =
             quota::budget_status_of_key(member, &bucket.budget, &bucket.local_bucket.name().key.0);
         let remaining = quota::remaining_uncached(member, bucket);
-        let state =
-            Box::new(BudgetState::new(&bucket.budget, *amount, remaining, budget_status.unwrap_or_default()));
+        let state = Box::new(BudgetState::new(bucket, *amount, remaining, budget_status.unwrap_or_default()));
         match wait {
             Some(wait) => BudgetRefusal::Contended { state, wait },
             None if *amount > bucket.budget.budget.limit => BudgetRefusal::OverBudget(state),

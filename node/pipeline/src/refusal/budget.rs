@@ -205,7 +205,7 @@ impl fmt::Display for BudgetRefusal {
             Self::Exhausted(state) => {
                 // `state` is displayed as the budget with its limit, and `state.budget()` as the budget alone.
                 let budget: &dyn fmt::Display = if has_amounts { state } else { &state.budget() };
-                write!(f, "{budget} is exhausted")?;
+                write!(f, "{budget} is exhausted{}", state.for_team())?;
                 if let Some(until) = state.reset_after() {
                     write!(f, "; more is available in {}", format_duration(until))?;
                 }
@@ -215,7 +215,11 @@ impl fmt::Display for BudgetRefusal {
                 write!(f, "this request may use more than the whole limit of {}", state.budget())
             }
             Self::Contended { state, .. } => {
-                write!(f, "in-flight requests have reserved the rest of {state}; try again")
+                write!(
+                    f,
+                    "in-flight requests have reserved the rest of {state}{}; try again",
+                    state.for_team()
+                )
             }
             Self::OverBudget(state) => {
                 write!(f, "this request may use up to {}, which exceeds {state}", state.format_requested())

@@ -8,13 +8,14 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use jiff::Timestamp;
 use tollgate_api::endpoint::Dialect;
-use tollgate_crds::{CompiledBudget, ReservationMode};
-use tollgate_ratelimit::budget::Budget;
+use tollgate_crds::ReservationMode;
+use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::selector::Dimension;
 use tollgate_ratelimit::unit::{Amount, Unit};
 
 use crate::quota::budget_headers::BudgetHeaders;
-use crate::quota::{BudgetStatus, Remaining};
+use crate::quota::{BudgetStatus, Remaining, RequestBucket};
 
 /// A reset later than this (100 years) means never. The quota state uses such times for budgets that do not reset.
 const NEVER_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1_000;
@@ -75,6 +76,8 @@ pub struct BudgetState {
     budget: String,
     /// The budget's name without its kind.
     name: String,
+    /// The team whose bucket it is, if the budget is for one team or has a bucket for each.
+    team: Option<String>,
     unit: Unit,
     limit: Amount,
     is_concurrency_limit: bool,
@@ -89,16 +92,18 @@ pub struct BudgetState {
 
 impl BudgetState {
     pub(crate) fn new(
-        budget: &CompiledBudget,
+        bucket: &RequestBucket,
         requested: Amount,
         remaining: Remaining,
         budget_status: BudgetStatus,
     ) -> Self {
+        let budget = &bucket.budget;
         let Budget { name, unit, limit, .. } = &budget.budget;
         let is_concurrency_limit = budget.reservation_mode == ReservationMode::Concurrency;
         Self {
             budget: budget.resource.clone(),
             name: name.clone(),
+            team: team_of(&budget.budget, &bucket.local_bucket.name().key),
             budget_status,
             unit: unit.clone(),
             limit: *limit,
@@ -117,6 +122,11 @@ impl BudgetState {
     /// The budget's name, such as `default/acme`.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Names the team that shares the bucket, as the end of a clause. Empty if no team does.
+    pub(crate) fn for_team(&self) -> String {
+        self.team.as_ref().map(|team| format!(" for team {team}")).unwrap_or_default()
     }
 
     /// The status of a refusal that the client should not retry.
@@ -221,6 +231,31 @@ impl fmt::Display for BudgetState {
     }
 }
 
+/// The team that shares a bucket. A bucket that is further divided by caller belongs to that caller.
+fn team_of(budget: &Budget, key: &Key) -> Option<String> {
+    let is_shared = |dimension: &Dimension| {
+        matches!(
+            dimension,
+            Dimension::Organization
+                | Dimension::Team
+                | Dimension::Model
+                | Dimension::Route
+                | Dimension::Backend
+        )
+    };
+    if !budget.per.iter().all(is_shared) {
+        return None;
+    }
+    let team = if let Some(position) = budget.per.iter().position(|dimension| *dimension == Dimension::Team) {
+        // A key joins its values with slashes, and escapes those within a value.
+        key.0.split('/').nth(position)?.replace("%2F", "/")
+    } else {
+        let matcher = budget.covers.matchers.iter().find(|matcher| matcher.dimension == Dimension::Team)?;
+        matcher.patterns.first()?.clone()
+    };
+    if team.is_empty() || team.contains('*') { None } else { Some(team) }
+}
+
 fn format_amount(amount: Amount, unit: &Unit) -> String {
     let name = match unit {
         Unit::Cost => return format_usd(amount),
@@ -276,6 +311,7 @@ mod tests {
             refusal_status: StatusCode::TOO_MANY_REQUESTS,
             budget: "Budget default/b".to_owned(),
             name: "default/b".to_owned(),
+            team: None,
             budget_status: BudgetStatus { limit: 600, spent: 567, until_ms: until },
             unit,
             limit: 600,

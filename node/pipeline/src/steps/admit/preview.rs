@@ -54,7 +54,7 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
         return Ok(());
     };
     let budget_status = buckets.budget_status(member, bucket);
-    let state = Box::new(BudgetState::new(&bucket.budget, amount, budget_status.remaining(), budget_status));
+    let state = Box::new(BudgetState::new(bucket, amount, budget_status.remaining(), budget_status));
     // A request that exceeds the whole limit would be refused even if nothing were spent.
     let is_too_large =
         amount.max(1) > budget_status.limit.max(BucketLimit::of(&bucket.budget.budget).capacity);

@@ -466,7 +466,7 @@ impl PendingReservation<'_> {
             let until_ms = until_ms.or(remaining.until_ms);
             let budget_status =
                 self.estimate.account.buckets.budget_status(&self.routed.gateway.member, bucket);
-            Box::new(BudgetState::new(budget, amount, Remaining { until_ms, ..remaining }, budget_status))
+            Box::new(BudgetState::new(bucket, amount, Remaining { until_ms, ..remaining }, budget_status))
         };
         let budget_name = || Some(budget.resource.clone());
         let inconclusive = |cause| Denial::from(BudgetRefusal::Unavailable { budget: budget_name(), cause });
