@@ -1,5 +1,6 @@
-//! Manual budget adjustments: top-ups for the current window, and resets. Each is a quota state entry with a reason and
-//! an operator, recorded separately from spending. A strict budget therefore never spends more than its limit plus its
+//! Manual budget adjustments: top-ups for the current window, their withdrawal, and resets. Each is a quota state entry
+//! with a reason and an operator,
+//! recorded separately from spending. A strict budget therefore never spends more than its limit plus its
 //! adjustments. Requests with the same ID are idempotent.
 //!
 //! The API calls a top-up "give". A request's `for` field, `whom` in the struct and `selector` below, picks buckets by
@@ -7,6 +8,7 @@
 
 mod delegation;
 mod new_bucket;
+mod top_ups;
 
 use std::fmt::Display;
 
@@ -24,6 +26,7 @@ use tollgate_ratelimit::quota_state::limits::MAX_ADJUSTMENT_CHANGES;
 use tollgate_ratelimit::quota_state::outcome::{Outcome, Rejected};
 use tollgate_ratelimit::quota_state::{AppliedAdjustment, BucketView};
 use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::window::Window;
 use tollgate_ratelimit::{Command, QuotaState};
 
 use super::admin_request::AdminRequest;
@@ -33,6 +36,7 @@ use super::reply::{JSON, Json, JsonResult};
 use super::selection::Selection;
 
 pub(super) const GIVE_PATH: &str = "/v1/budgets/give";
+pub(super) const TAKE_BACK_PATH: &str = "/v1/budgets/take-back";
 /// The maximum number of bucket keys listed in an error message.
 const MAX_LISTED_KEYS: usize = 20;
 /// The operator name used if the request has none.
@@ -43,9 +47,13 @@ const DEFAULT_OPERATOR: &str = "admin API";
 struct Adjuster<'a> {
     quota_state: &'a QuotaState,
     operator: Operator<'a>,
+    /// Whether the request takes a top-up back. Otherwise it is a top-up if it has an amount, and else a reset.
+    takes_back: bool,
+    /// Whether the cluster's data format lets top-ups be told apart: see [`top_ups`].
+    marks_top_ups: bool,
 }
 
-/// Handles a top-up (at `GIVE_PATH`) or a reset. Records the adjustment and returns its quota state entry.
+/// Handles a top-up, its withdrawal or a reset. Records the adjustment and returns its quota state entry.
 pub(super) async fn adjust(
     AdminRequest { admin, principal, uri, body, .. }: AdminRequest,
 ) -> JsonResult<AdjustmentRecord> {
@@ -61,7 +69,8 @@ pub(super) async fn adjust(
     // A verified name takes precedence over the one in the request.
     let by = principal.audit_name(request.by.as_deref().unwrap_or(DEFAULT_OPERATOR));
     request.by = Some(by);
-    if is_top_up != request.amount.is_some() {
+    let takes_back = uri.path() == TAKE_BACK_PATH;
+    if !takes_back && is_top_up != request.amount.is_some() {
         return Err(ApiError::bad_request("amount: required for give, not allowed for reset"));
     }
 
@@ -80,7 +89,13 @@ pub(super) async fn adjust(
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
     // No entries are returned for a retry, which goes straight to reading the recorded one.
     let entries = member.node.replica().with_state(|state| {
-        entries(Adjuster { quota_state: state.quota(), operator }, &request, &id, clock::stamp())
+        let marks_top_ups = state.has_format(top_ups::SINCE_FORMAT);
+        entries(
+            Adjuster { quota_state: state.quota(), operator, takes_back, marks_top_ups },
+            &request,
+            &id,
+            clock::stamp(),
+        )
     })?;
 
     if !entries.is_empty() {
@@ -93,7 +108,7 @@ pub(super) async fn adjust(
 
     member.node.replica().with_state(|state| {
         let quota_state = state.quota();
-        let recorded = quota_state.adjustments().find(|recorded| recorded.entry.id == id);
+        let recorded = quota_state.adjustments().find(|recorded| top_ups::given_id(&recorded.entry.id) == id);
         recorded
             .map(|recorded| Json(adjustment_record(quota_state, recorded)))
             .ok_or_else(|| outcome_unknown(&"entry not found in the log"))
@@ -120,12 +135,14 @@ struct BudgetContext<'l> {
 
 /// Builds the quota state entries for a request. Returns none if `id` is already recorded.
 fn entries(
-    Adjuster { quota_state, operator }: Adjuster<'_>,
+    Adjuster { quota_state, operator, takes_back, marks_top_ups }: Adjuster<'_>,
     request: &AdjustmentRequest,
     id: &str,
     now: Timestamp,
 ) -> Result<Vec<Adjustment>, ApiError> {
-    if let Some(recorded) = quota_state.adjustments().find(|recorded| recorded.entry.id == id) {
+    if let Some(recorded) =
+        quota_state.adjustments().find(|recorded| top_ups::given_id(&recorded.entry.id) == id)
+    {
         // A caller with a limited scope must not get another operator's entry as the response to a retry.
         if operator.principal.scope().is_some() && Some(&recorded.entry.by) != request.by.as_ref() {
             return Err(ApiError::conflict("id: somebody else has used this ID"));
@@ -145,14 +162,20 @@ fn entries(
     let (budget_id, budget) = find(quota_state, operator, &request.budget)?;
     // The quota state's clock never goes back, so a node whose clock is behind uses that time.
     let context = BudgetContext { quota_state, operator, budget_id, budget, now: now.max(quota_state.now()) };
+    let selector = request.whom.as_deref();
     let changes = match &request.amount {
-        Some(amount) => vec![top_up(context, request.whom.as_deref(), amount)?],
-        None => reset(context, request.whom.as_deref())?,
+        amount if takes_back => {
+            vec![top_ups::take_back(context, selector, amount.as_ref(), request.by.as_deref())?]
+        }
+        Some(amount) => vec![top_up(context, selector, amount)?],
+        None => reset(context, selector)?,
     };
+    let is_reset = !takes_back && request.amount.is_none();
+    let id = if marks_top_ups && !is_reset { top_ups::stored_id(id) } else { id.to_owned() };
 
     // A reset of many buckets needs several entries. The first has the request's ID, so that a retry finds it.
     let adjustments = changes.chunks(MAX_ADJUSTMENT_CHANGES).enumerate().map(|(index, changes)| Adjustment {
-        id: if index == 0 { id.to_owned() } else { format!("{id}/{index}") },
+        id: if index == 0 { id.clone() } else { format!("{id}/{index}") },
         by: request.by.clone().unwrap_or_else(|| DEFAULT_OPERATOR.to_owned()),
         reason: request.reason.clone(),
         buckets: changes.to_vec(),
@@ -195,10 +218,7 @@ fn top_up(
     amount: &Value,
 ) -> Result<BucketAdjustment, ApiError> {
     let BudgetContext { budget_id, budget, now, .. } = context;
-    let text = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
-    let amount = tollgate_crds::read_amount(&text, &budget.unit)
-        .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("a positive amount".to_owned()) })
-        .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, got `{text}`")))?;
+    let amount = read_amount(budget, amount)?;
 
     // The start of the window in which the top-up applies.
     let window = budget.window.span_at(now).map(|span| span.start);
@@ -219,22 +239,39 @@ fn top_up(
     };
 
     // A caller with a scope may not raise every bucket that they can see, such as their own or their team's.
-    delegation::check(context, &key, amount)?;
-    let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: value is too large"))?;
+    delegation::check(context, &key, amount.unsigned_abs())?;
     Ok(BucketAdjustment { bucket: BucketName { budget: budget_id, key }, window, amount })
 }
 
-/// Builds the adjustments that reset the selected buckets.
+/// Reads a positive amount in the budget's unit.
+fn read_amount(budget: &Budget, amount: &Value) -> Result<i64, ApiError> {
+    let text = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
+    let amount = tollgate_crds::read_amount(&text, &budget.unit)
+        .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("a positive amount".to_owned()) })
+        .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, got `{text}`")))?;
+    i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: value is too large"))
+}
+
+/// Builds the adjustments that reset the selected buckets. Each then has its limit and its top-ups left.
 fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketAdjustment>, ApiError> {
-    // `missing` is the amount by which a bucket is short of full, so adding it refills the bucket.
-    let used = select_buckets(context, selector)?.into_iter().filter(|bucket| bucket.missing > 0);
-    let changes: Vec<_> = used
-        .map(|bucket| BucketAdjustment {
-            window: Some(bucket.window.start),
-            amount: i64::try_from(bucket.missing).unwrap_or(i64::MAX),
-            bucket: bucket.name,
-        })
-        .collect();
+    let top_ups = top_ups::sums(context, None);
+    let mut changes = Vec::new();
+    for bucket in select_buckets(context, selector)? {
+        let missing = match context.budget.window {
+            // A rolling bucket has no window for which a top-up would last.
+            Window::Rolling(_) => i128::from(bucket.missing),
+            Window::Fixed(_) | Window::Lifetime => {
+                let top_up = top_ups.get(&bucket.name.key).copied().unwrap_or(0);
+                i128::from(bucket.limit.capacity) + i128::from(top_up)
+                    - bucket.free
+                    - i128::from(bucket.outstanding)
+            }
+        };
+        if missing > 0 {
+            let amount = i64::try_from(missing).unwrap_or(i64::MAX);
+            changes.push(BucketAdjustment { window: Some(bucket.window.start), amount, bucket: bucket.name });
+        }
+    }
     if changes.is_empty() {
         let reason = format!("{} needs no reset: nothing was spent in this window", context.budget.name);
         return Err(ApiError::conflict(reason));
@@ -348,7 +385,7 @@ fn adjustment_record(
         }
     });
     AdjustmentRecord {
-        id: entry.id.clone(),
+        id: top_ups::given_id(&entry.id).to_owned(),
         at_ms: at.0,
         by: entry.by.clone(),
         reason: entry.reason.clone(),

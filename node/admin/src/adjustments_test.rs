@@ -62,10 +62,12 @@ fn admin_entries(
     request: &AdjustmentRequest,
     id: &str,
 ) -> Result<Vec<Adjustment>, ApiError> {
+    // The reason stands in for the path.
+    let takes_back = request.reason == "take back";
     let principal = Principal::admin(crate::principal::Credential::SharedToken);
     let operator =
         Operator { principal: &principal, selection: &Selection::default(), snapshot: &Snapshot::default() };
-    entries(Adjuster { quota_state, operator }, request, id, NOW)
+    entries(Adjuster { quota_state, operator, takes_back, marks_top_ups: true }, request, id, NOW)
 }
 
 /// Returns the bucket key and amount of each resulting change, or the error message.
@@ -137,5 +139,39 @@ fn a_reset_visits_only_the_buckets_that_exist() {
     let quota_state = quota_state();
     for _ in 0..10_000 {
         assert_eq!(planned_changes(&quota_state, json!({"budget": "each"})).unwrap().len(), 2);
+    }
+}
+
+#[test]
+fn a_top_up_survives_a_reset_and_can_be_taken_back() {
+    let mut quota_state = quota_state();
+    #[rustfmt::skip]
+    let steps = [
+        // reason     amount     change                   why
+        ("take back", None,      Err("no top-up"),        "nothing was given"),
+        ("give",      Some(500), Ok(500),                 "a top-up"),
+        ("reset",     None,      Ok(30),                  "the spend is credited, although the top-up covers it"),
+        ("reset",     None,      Err("needs no reset"),   "the first reset is no top-up"),
+        ("take back", Some(501), Err("at most 500"),      "more than was given"),
+        ("take back", Some(100), Ok(-100),                "a part"),
+        ("take back", None,      Ok(-400),                "the rest, without the reset"),
+        ("reset",     None,      Err("needs no reset"),   "taking back is no spend"),
+    ];
+    for (number, (reason, amount, want, why)) in steps.into_iter().enumerate() {
+        let request = json!({"budget": "a/all", "reason": reason, "amount": amount});
+        let request: AdjustmentRequest = serde_json::from_value(request).expect("a valid request");
+        let id = number.to_string();
+        match (admin_entries(&quota_state, &request, &id), want) {
+            (Ok(mut entries), Ok(want)) => {
+                assert_eq!(entries[0].buckets[0].amount, want, "{why}");
+                quota_state.apply(&Command::Adjust(Box::new(entries.remove(0))), NOW);
+                assert!(
+                    admin_entries(&quota_state, &request, &id).is_ok_and(|again| again.is_empty()),
+                    "{why}"
+                );
+            }
+            (Err(error), Err(want)) => assert!(error.message.contains(want), "{why}: {}", error.message),
+            (got, want) => panic!("{why}: {:?}, not {want:?}", got.map_err(|error| error.message)),
+        }
     }
 }

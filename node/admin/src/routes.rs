@@ -126,7 +126,9 @@ fn usage() -> Vec<Route> {
             .query(forecast::parameters()),
         Route::new(Method::POST, adjustments::GIVE_PATH, Managers, adjustments::adjust, "Add an amount to a budget for the current window.")
             .body([Content::of::<AdjustmentRequest>(JSON)]),
-        // `adjust` tells a reset from a top-up by the path.
+        // `adjust` tells these three apart by the path.
+        Route::new(Method::POST, adjustments::TAKE_BACK_PATH, Managers, adjustments::adjust, "Take back a top-up of the current window, as far as it is not spent.")
+            .body([Content::of::<AdjustmentRequest>(JSON)]),
         Route::new(Method::POST, "/v1/budgets/reset", Admins, adjustments::adjust, "Restore a budget to its full amount.")
             .body([Content::of::<AdjustmentRequest>(JSON)]),
         Route::new(Method::POST, "/v1/budgets/return-forfeits", Admins, forfeits::give_back, "Give budgets back what lost nodes have forfeited.")

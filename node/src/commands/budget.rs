@@ -43,6 +43,9 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
         }
         BudgetCommand::Show { name, query_args } => print_result(show_budget(name, query_args)),
         BudgetCommand::Give { amount, entry } => submit_adjustment(entry, "/v1/budgets/give", Some(amount)),
+        BudgetCommand::TakeBack { amount, entry } => {
+            submit_adjustment(entry, "/v1/budgets/take-back", amount.as_deref())
+        }
         BudgetCommand::Reset(entry) => submit_adjustment(entry, "/v1/budgets/reset", None),
         BudgetCommand::Log(query_args) => {
             show(query_args, "/v1/budgets/log", |log: &AdjustmentLog| format_log(&log.entries))

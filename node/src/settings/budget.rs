@@ -36,7 +36,15 @@ pub(crate) enum BudgetCommand {
         /// Amount to add, written as in manifests: 50k or "25.00 USD".
         amount: String,
     },
-    /// Reset a budget: credit back what was spent in its current window.
+    /// Take back a top-up of the current window, as far as it is not spent.
+    #[command(name = "debit", alias = "take-back")]
+    TakeBack {
+        #[command(flatten)]
+        entry: AdjustmentArgs,
+        /// Amount to take back, written as in manifests [default: all top-ups].
+        amount: Option<String>,
+    },
+    /// Reset a budget: credit back what was spent in its current window. Top-ups stay.
     Reset(AdjustmentArgs),
     /// List top-ups and resets, with their time and reason.
     Log(QueryArgs),
@@ -62,7 +70,7 @@ pub(crate) enum BudgetCommand {
     },
 }
 
-/// Arguments shared by `tollgate budget credit` and `tollgate budget reset`.
+/// Arguments shared by `tollgate budget credit`, `debit` and `reset`.
 #[derive(Debug, Args)]
 pub(crate) struct AdjustmentArgs {
     /// Budget name, as shown by `budget list`.

@@ -1,4 +1,4 @@
-//! Manual budget adjustments: `/v1/budgets/give`, `/v1/budgets/reset` and `/v1/budgets/log`.
+//! Manual budget adjustments: `give`, `take-back`, `reset` and `log` below `/v1/budgets`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ pub struct AdjustmentRequest {
     /// The bucket to adjust, if the budget has `per`.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     pub whom: Option<String>,
-    /// The amount to add, in the same format as in manifests. Omit it for a reset.
+    /// The amount to add, in the same format as in manifests. Omit it for a reset, or to take back all top-ups.
     #[schemars(extend("type" = ["string", "number", "null"]))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub amount: Option<Value>,
