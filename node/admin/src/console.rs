@@ -16,8 +16,9 @@ macro_rules! modules {
 
 /// The path and the source of each JavaScript module.
 const MODULES: &[(&str, &str)] = &modules! {
-    "api" "audit" "budget_editor" "budgets" "charts" "cluster" "content" "dialog" "dom" "filters" "format" "incidents" "keys"
-    "location" "main" "models" "overview" "panel" "request" "requests" "session" "snippets" "start" "trial" "usage" "yaml"
+    "api" "audit" "budget_editor" "budgets" "charts" "cluster" "content" "dialog" "dom" "filters" "format" "history"
+    "incidents" "keys" "location" "main" "models" "overview" "panel" "request" "requests" "session" "snippets" "start"
+    "trial" "usage" "yaml"
 };
 const STYLE: &str = include_str!("console/style.css");
 /// A reverse proxy may publish the page under a path, with or without a final slash, so no relative URL finds the

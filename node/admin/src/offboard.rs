@@ -19,8 +19,8 @@ use tollgate_identity::person;
 use tollgate_runtime::clock;
 
 use super::admin_request::AdminRequest;
+use super::change::{ChangeOptions, ChangeRequest, change};
 use super::reply::{Json, JsonResult};
-use super::resources::{ChangeOptions, ChangeRequest, change};
 use super::stored_token::{self, Creator};
 use super::{Admin, keys, revocation};
 
@@ -222,7 +222,7 @@ async fn delete_tokens(
     found.deleted_tokens.sort();
     found.service_tokens.sort();
     if !deleted.is_empty() {
-        change(admin, &ChangeRequest::Delete(deleted), ChangeOptions::DEFAULT, by).await?;
+        change(admin, &ChangeRequest::Revoke(deleted), ChangeOptions::DEFAULT, by).await?;
     }
     Ok(())
 }

@@ -153,6 +153,15 @@ pub(super) fn has_self_service(snapshot: &Snapshot) -> bool {
 }
 
 impl Principal {
+    /// How much of a resource the caller may see.
+    pub(super) fn audience(&self) -> tollgate_crds::Audience {
+        if self.grant.role == Role::Admin {
+            tollgate_crds::Audience::Admins
+        } else {
+            tollgate_crds::Audience::Others
+        }
+    }
+
     /// A caller with the admin role. It cannot read logged content, which needs a permission of its own.
     pub(super) const fn admin(credential: Credential) -> Self {
         Self {

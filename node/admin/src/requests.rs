@@ -52,6 +52,24 @@ pub(super) async fn list(
     Ok(Json(merge(responses, search.limit)))
 }
 
+/// The requests of all nodes since a time, newest first, until there are `max_requests`. The list has a `next` if there
+/// are more. Blocks.
+pub(super) fn since(history: &History, since_ms: u64, max_requests: usize) -> Result<RequestList, ApiError> {
+    let mut search = Search { since_ms, limit: MAX_RESULTS, ..Search::default() };
+    let mut all = RequestList::default();
+    loop {
+        let page = merge(search_cluster(history, &search)?, search.limit);
+        search.before = page.requests.last().map(|oldest| position(&oldest.request));
+        all.requests.extend(page.requests);
+        all.next = page.next;
+        all.unanswered = page.unanswered;
+        // Each further page would wait again for a node that does not answer.
+        if all.next.is_none() || all.requests.len() >= max_requests || !all.unanswered.is_empty() {
+            return Ok(all);
+        }
+    }
+}
+
 /// Searches this node's log while the other nodes search theirs. Blocks.
 fn search_cluster(history: &History, search: &Search) -> Result<Vec<PeerResponse<Found>>, ApiError> {
     std::thread::scope(|scope| {

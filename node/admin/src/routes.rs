@@ -14,6 +14,7 @@ use tollgate_admin_types::backup::BackupRequest;
 use tollgate_admin_types::budgets::{FailOpenRequest, ReturnForfeitsRequest};
 use tollgate_admin_types::explain::ExplainRequest;
 use tollgate_admin_types::guardrails::TestRequest;
+use tollgate_admin_types::history::RollbackRequest;
 use tollgate_admin_types::keys::KeyChange;
 use tollgate_admin_types::models::TrialRequest;
 use tollgate_admin_types::offboard::OffboardRequest;
@@ -30,9 +31,9 @@ use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers}
 use super::route::{Kind, Route};
 use super::{
     adjustments, audit, backup, budgets, capacities, content, doctor, explain, fail_open, forecast, forfeits,
-    guardrails, incidents, keys, kubernetes, listing, me, models, nodes, offboard, openapi, pseudonymize,
-    reconciliation, refusals, regions, repairs, requests, resources, retention, secrets, segments, sign_in,
-    spending, status, tokens,
+    guardrails, history, incidents, keys, kubernetes, listing, me, models, nodes, offboard, openapi,
+    pseudonymize, reconciliation, refusals, regions, repairs, requests, resources, retention, secrets,
+    segments, sign_in, spending, status, tokens,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -159,6 +160,14 @@ fn configuration() -> Vec<Route> {
         Route::new(Method::GET, unnamespaced, Readers, resources::get, "Get a resource that has no namespace."),
         Route::new(Method::DELETE, unnamespaced, Admins, resources::delete_one, "Delete a resource that has no namespace.")
             .query(resources::CHANGE_PARAMETERS),
+        Route::new(Method::POST, api::resources::DIFF_PATH, Admins, resources::diff, "Compare manifests with the resources of any source, and predict the effects. Changes nothing.")
+            .query(resources::DIFF_PARAMETERS).body(resources::manifests()),
+        Route::new(Method::GET, api::history::PATH, Readers, history::list, "List the revisions of the configuration, newest first.")
+            .query(history::LIST_PARAMETERS),
+        Route::new(Method::GET, "/v1/history/{revision}", Readers, history::get, "Get the old and new values of a revision.")
+            .query(history::PAGE_PARAMETERS),
+        Route::new(Method::POST, api::history::ROLLBACK_PATH, Admins, history::rollback, "Undo revisions, as a new revision.")
+            .body([Content::of::<RollbackRequest>(JSON)]),
         Route::new(Method::GET, "/v1/keys", AllRoles, keys::list, "List the API keys of consumers.")
             .query(listing::parameters()),
         Route::new(Method::POST, "/v1/keys", Writers, keys::edit, "Add, expire or remove an API key of a consumer.")

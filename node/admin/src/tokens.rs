@@ -10,9 +10,9 @@ use tollgate_crds::{AdminToken, Grant, ResourceName, ResourceSource, Role, Snaps
 use tollgate_identity::{person, secret};
 
 use super::admin_request::AdminRequest;
+use super::change::{ChangeOptions, ChangeRequest, change};
 use super::principal::{Credential, Principal, TOKEN_PREFIX};
 use super::reply::{Json, JsonResult};
-use super::resources::{ChangeOptions, ChangeRequest, change};
 use super::stored_token::{CREATED_BY, CREATOR, KIND, key, short_name};
 
 /// The same as the max number of keys of a Consumer.
@@ -85,7 +85,7 @@ pub(super) async fn delete(
     });
     let token = found
         .ok_or_else(|| ApiError::not_found(format!("there is no token {name}; see `tollgate token list`")))?;
-    change(&admin, &ChangeRequest::Delete(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
+    change(&admin, &ChangeRequest::Revoke(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
 }
 
 /// Limits a token to what its creator may do.

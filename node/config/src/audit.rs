@@ -4,15 +4,13 @@
 //! invalid also its last valid one, `good`. A `Record` is a fact that the admin API stores as a Secret, such as an
 //! offboarding.
 
-use std::collections::BTreeSet;
-
-use serde_json::Value;
 use tollgate_cluster::state::history::AuditEntry;
 use tollgate_cluster::wallet::clock;
-use tollgate_crds::{Audience, ResourceSource};
+use tollgate_crds::ResourceSource;
 
 use super::entry::{ResourceMap, name_of};
 use super::fail_closed::CONSUMER;
+use super::fields::{self, FieldChange};
 use super::plan::Change;
 use super::records::Record;
 
@@ -20,8 +18,6 @@ use super::records::Record;
 const MAX_ENTRIES_PER_WRITE: usize = 1_000;
 /// Kinds that are not audited, because controllers change them constantly.
 const UNAUDITED_KINDS: [&str; 3] = ["EndpointSlice", "Endpoints", "Pod"];
-/// kubectl's copy of the whole manifest, which would repeat every change.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Returns one entry for each resource whose content changed. `resources` is the store before the changes, and `by` is
 /// the operator.
@@ -78,74 +74,42 @@ fn describe_identity(resources: &ResourceMap, Change { key, .. }: &Change) -> Op
 
 /// The action and the detail of the entry for a written resource. `None` if its content is the same.
 fn difference(before: Option<&ResourceSource>, after: &ResourceSource) -> Option<(&'static str, String)> {
-    // A resource that has only moved to another line of its file has not changed.
-    let is_only_moved = |before: &ResourceSource| {
-        let mut moved = before.clone();
-        moved.line = after.line;
-        moved == *after
-    };
-    if before.is_some_and(is_only_moved) {
+    if before.is_some_and(|before| fields::is_equivalent(before, after)) {
         return None;
     }
-
-    let mut fields = Vec::new();
-    // `Audience::Others` is the redaction for logs and for those who cannot change the resource.
-    let old = before.map_or(Value::Null, |before| content(before.redacted(Audience::Others)));
-    compare("", &old, &content(after.redacted(Audience::Others)), &mut fields);
-
-    let loaded = |written: &ResourceSource| {
-        let (loaded, _problems) = written.load();
-        loaded.map(|loaded| content(loaded.to_json().into_owned()))
+    let describe = |FieldChange { path, before, after }: FieldChange| match (before, after) {
+        (Some(old), new) => format!("{path}: {old} -> {}", new.as_deref().unwrap_or("(none)")),
+        (None, new) => format!("{path}: {}", new.unwrap_or_default()),
     };
+    let (hidden, shown): (Vec<_>, Vec<_>) =
+        fields::differences(before, Some(after)).into_iter().partition(FieldChange::is_hidden);
+    let detail = shown.into_iter().map(describe).collect::<Vec<_>>().join("; ");
     match before {
-        None => Some(("created", fields.join("; "))),
-        Some(_) if !fields.is_empty() => Some(("changed", fields.join("; "))),
-        // The redacted versions are equal and the loaded ones are not, so the difference is in a hidden value.
-        Some(before) if loaded(before) != loaded(after) => {
+        None => Some(("created", detail)),
+        Some(_) if detail.is_empty() && !hidden.is_empty() => {
             Some(("changed", "a secret or the value of a variable".to_owned()))
         }
-        Some(_) => None,
+        Some(_) => Some(("changed", detail)),
     }
 }
 
-/// Removes the fields that identify the resource and those that the Kubernetes API server adds.
-fn content(mut object: Value) -> Value {
-    if let Some(fields) = object.as_object_mut() {
-        fields.retain(|name, _| !["apiVersion", "kind", "status"].contains(&name.as_str()));
-    }
-    if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.retain(|name, _| name == "labels" || name == "annotations");
-    }
-    object
-}
-
-/// Appends a description of each scalar below `path` that differs between `old` and `new`.
-fn compare(path: &str, old: &Value, new: &Value, fields: &mut Vec<String>) {
-    if old == new || path.ends_with(LAST_APPLIED) {
-        return;
-    }
-
-    let names: BTreeSet<&String> =
-        [old, new].into_iter().filter_map(Value::as_object).flat_map(|object| object.keys()).collect();
-    for name in names {
-        compare(format!("{path}.{name}").trim_start_matches('.'), &old[name], &new[name], fields);
-    }
-    let length = |value: &Value| value.as_array().map_or(0, Vec::len);
-    for index in 0..length(old).max(length(new)) {
-        compare(&format!("{path}[{index}]"), &old[index], &new[index], fields);
-    }
-
-    let text = |value: &Value| match value {
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-        Value::String(text) if text == tollgate_crds::REDACTED => Some("(hidden)".to_owned()),
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+/// The positions of the changes that belong in the history. `resources` is the store before the changes.
+pub(super) fn listed_changes(resources: &ResourceMap, changes: &[Change]) -> Vec<usize> {
+    // Parsing both versions of very many resources would be slow, so a new comment then counts as a change.
+    let is_same = if changes.len() > MAX_ENTRIES_PER_WRITE {
+        ResourceSource::has_same_content
+    } else {
+        fields::is_equivalent
     };
-    match (text(old), text(new)) {
-        (Some(old), new) => fields.push(format!("{path}: {old} -> {}", new.as_deref().unwrap_or("(none)"))),
-        (None, Some(new)) => fields.push(format!("{path}: {new}")),
-        (None, None) => {}
-    }
+    let is_listed = |change: &Change| match (resources.get(&change.key), &change.entry) {
+        (Some(old), Some(new)) => {
+            // A resource that another source takes over has a new owner, even if its content stays.
+            std::mem::discriminant(&old.entry.source) != std::mem::discriminant(&new.source)
+                || !is_same(&old.entry.written, &new.written)
+        }
+        (Some(_) | None, _) => true,
+    };
+    (0..changes.len()).filter(|at| is_audited(&changes[*at]) && is_listed(&changes[*at])).collect()
 }
 
 #[cfg(test)]

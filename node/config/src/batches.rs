@@ -1,7 +1,8 @@
 //! Splits a change that is too large for one write.
 //!
-//! If a Consumer were committed before its Budgets, its API key could spend without a limit in between. A Budget cannot
-//! simply go first, because it is invalid until each of its patterns matches a Consumer. So a large change is ordered
+//! If a Consumer were committed before its Budgets, its API key could spend without a limit in between. A Budget that
+//! went first would get a warning, or an error from an older node, until each of its patterns matches a Consumer.
+//! So a large change is ordered
 //! by *stage*. Each Consumer has a stage of its own, which also has the Budgets that become valid with it. All other
 //! resources have stage 0. A stage other than 0 is never split.
 

@@ -57,6 +57,9 @@ pub struct KubernetesCluster {
     pub epoch: u64,
     /// The watcher cannot reach the API server, so another node may replace it.
     pub is_unreachable: bool,
+    /// The node ID and the incarnation of the last watcher that has mirrored the cluster's keys. Since data format 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub synced_by: Option<(u64, u64)>,
 }
 
 /// A node that has reached an API server.

@@ -203,7 +203,7 @@ mod tests {
             let written = one.source().clone();
             Arc::new(StoredResource::parse(
                 1,
-                Entry { source: source.clone(), written_at_s: 0, written, good: None },
+                Entry { source: source.clone(), written_at_s: 0, written, good: None, hold: None },
             ))
         };
         loaded(file, text, key).iter().map(|one| (key_of(one), held(one))).collect()
@@ -266,6 +266,7 @@ mod tests {
             let files = PlanInput {
                 texts: &texts,
                 directories: &[],
+                past: None,
                 variable: &|_| None,
                 written_at_s: 0,
                 context: known,
@@ -302,6 +303,7 @@ mod tests {
                 loaded: loaded("a.yaml", text, "k"),
                 problems: Vec::new(),
                 at_s: 1,
+                deleted: Vec::new(),
                 scope: EditScope::ApiOnly,
             };
             let changes =

@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, HashSet, btree_map};
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
-use tollgate_crds::{BudgetTable, Loaded, Problem, Severity};
+use tollgate_crds::{Loaded, Problem, Severity, without_consequences};
 
 use super::defaults::{is_provider_copy, outdated_copies, unused_copies};
 use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
+use super::fields::is_equivalent;
 use super::plan::{Change, name_conflict, precondition};
-use super::revision::{CompileContext, deduplicate, rejected, revise};
+use super::revision::{CompileContext, deduplicate, rejected, revise, revise_change};
 
 /// The resources of an apply request.
 pub struct ApplyRequest {
@@ -22,6 +23,8 @@ pub struct ApplyRequest {
     pub problems: Vec<Problem>,
     /// Time of the request, in Unix seconds.
     pub at_s: u64,
+    /// The stored resources to delete in the same change.
+    pub deleted: Vec<ResourceKey>,
     pub scope: EditScope,
 }
 
@@ -32,6 +35,8 @@ pub enum EditScope {
     ApiOnly,
     /// Also resources that came from files (`--force`), for when no node has those files any more.
     ApiAndFiles,
+    /// Resources of any source, as if that source made the change. This is only for a preview.
+    AsOwner,
 }
 
 impl ApplyRequest {
@@ -60,6 +65,7 @@ impl EditScope {
     /// Whether a request with this scope may modify the resource.
     fn covers(self, stored: &StoredResource) -> bool {
         match stored.entry.source {
+            _ if self == Self::AsOwner => true,
             Source::Api => true,
             Source::Files => self == Self::ApiAndFiles,
             Source::Kubernetes(_) | Source::Environment => false,
@@ -85,8 +91,8 @@ pub struct Edits {
     pub actions: BTreeMap<String, EditAction>,
     /// Fields that are recognized but have no effect.
     pub warnings: Vec<Problem>,
-    /// All budgets after an apply request.
-    pub budgets: BudgetTable,
+    /// The stored resources after the changes.
+    pub after: ResourceMap,
 }
 
 /// The effect of a request on one resource.
@@ -105,7 +111,7 @@ pub fn apply(
     context: CompileContext<'_>,
 ) -> Result<Edits, Vec<Problem>> {
     // `resources` is the store as it is now, and `after` the store with the request applied.
-    let ApplyRequest { loaded, mut problems, at_s, scope } = request;
+    let ApplyRequest { loaded, mut problems, at_s, deleted, scope } = request;
     let mut edits = Edits::default();
     let mut after = resources.clone();
     // A stored resource carries its own problems, but `problems` has those of the whole request. So unless that list is
@@ -115,8 +121,17 @@ pub fn apply(
     for item in loaded {
         let key = key_of(&item);
         let stored = resources.get(&key);
-        let entry =
-            Entry { source: Source::Api, written_at_s: at_s, written: item.source().clone(), good: None };
+        // A file or Kubernetes keeps the last valid version, on which the checks of an edit depend.
+        let replaced =
+            stored.filter(|stored| scope == EditScope::AsOwner && stored.entry.source != Source::Api);
+        let good = replaced.map(|stored| stored.entry.active().clone());
+        let entry = Entry {
+            source: Source::Api,
+            written_at_s: at_s,
+            written: item.source().clone(),
+            good,
+            hold: None,
+        };
         let btree_map::Entry::Vacant(slot) = edits.actions.entry(name_of(&key)) else {
             problems.push(item.problem("metadata.name", item.name.to_string(), "each resource only once"));
             continue;
@@ -129,11 +144,15 @@ pub fn apply(
             // The problem concerns the whole resource, so it names no field and no value.
             problems.push(item.problem("", "", format!("at most {MAX_ENTRY_BYTES} bytes")));
         } else if stored.is_some_and(|stored| {
-            stored.entry.written == entry.written && stored.entry.source == entry.source
+            if scope == EditScope::AsOwner {
+                stored.entry.written.has_same_content(&entry.written)
+            } else {
+                stored.entry.written == entry.written && stored.entry.source == entry.source
+            }
         }) {
             slot.insert(EditAction::Unchanged);
         } else {
-            slot.insert(if stored.is_some() { EditAction::Changed } else { EditAction::Created });
+            slot.insert(EditAction::of_write(stored, &entry, scope));
             let expects = precondition(stored);
             let parsed = if is_clean {
                 StoredResource::with_parsed(entry.clone(), Arc::new(item))
@@ -144,11 +163,17 @@ pub fn apply(
             edits.changes.push(Change { key, expects, entry: Some(entry) });
         }
     }
+    for key in deleted {
+        let Some(stored) = after.remove(&key) else { continue };
+        edits.actions.insert(name_of(&key), EditAction::Deleted);
+        edits.changes.push(Change { key, expects: precondition(Some(&stored)), entry: None });
+    }
     edits.sync_provider_copies(resources, &mut after, context.defaults, at_s);
 
     // The requested resources must be valid, and must not make other resources invalid.
     let before = revise(resources, context);
-    let next = revise(&after, context);
+    let (next, waiting) = revise_change(resources, &mut after, context);
+    problems.extend(waiting);
     problems.extend(next.too_many_budgets(&before, context));
     // Ignore the problems that other resources had before the request.
     let known: HashSet<&Problem> = before.problems.iter().collect();
@@ -160,15 +185,36 @@ pub fn apply(
 
     if rejected(&problems).is_empty() {
         edits.warnings = problems;
-        edits.budgets = next.snapshot.quota.budgets;
+        edits.follow(after);
         Ok(edits)
     } else {
         problems.retain(|problem| problem.severity == Severity::Rejected);
-        Err(deduplicate(problems))
+        Err(without_consequences(deduplicate(problems)))
     }
 }
 
 impl Edits {
+    /// Whether any resource gets other content.
+    pub fn has_differences(&self) -> bool {
+        self.actions.values().any(|action| *action != EditAction::Unchanged)
+    }
+
+    /// Takes over the holds that a broken policy has caused in `after`, and drops the deletions that have to wait.
+    fn follow(&mut self, after: ResourceMap) {
+        self.changes.retain_mut(|change| match (&mut change.entry, after.get(&change.key)) {
+            (Some(entry), Some(stored)) => {
+                entry.hold.clone_from(&stored.entry.hold);
+                true
+            }
+            (None, Some(_)) => {
+                self.actions.insert(name_of(&change.key), EditAction::Unchanged);
+                false
+            }
+            (_, None) => true,
+        });
+        self.after = after;
+    }
+
     /// Adds or updates the copies of the environment's providers that routes now reference, and deletes unreferenced
     /// copies. `resources` is the store before the request. Each change is also applied to `after`.
     fn sync_provider_copies(
@@ -238,10 +284,21 @@ pub fn delete(
     }
     // A deletion can only make provider copies unused. No copy is added, so no defaults and no time are needed.
     edits.sync_provider_copies(resources, &mut after, &ResourceMap::new(), 0);
-    Ok(edits)
+    Ok(Edits { after, ..edits })
 }
 
 impl EditAction {
+    /// What writing `entry` does. A resource that only gets another place or layout is unchanged.
+    fn of_write(stored: Option<&Arc<StoredResource>>, entry: &Entry, scope: EditScope) -> Self {
+        let Some(stored) = stored else { return Self::Created };
+        let keeps_owner = scope == EditScope::AsOwner || stored.entry.source == entry.source;
+        if keeps_owner && is_equivalent(&stored.entry.written, &entry.written) {
+            Self::Unchanged
+        } else {
+            Self::Changed
+        }
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Created => "created",
@@ -262,7 +319,7 @@ mod tests {
 
     fn apply_request(text: &str) -> ApplyRequest {
         let (loaded, problems) = tollgate_crds::parse_as_is("api", text);
-        ApplyRequest { loaded, problems, at_s: 1, scope: EditScope::ApiOnly }
+        ApplyRequest { loaded, problems, at_s: 1, deleted: Vec::new(), scope: EditScope::ApiOnly }
     }
 
     fn secret(name: &str, key: &str) -> String {
@@ -299,8 +356,13 @@ mod tests {
         put(&mut resources, good);
         let from_files = secret("f", "sk-2");
         let loaded = tollgate_crds::parse_as_is("a.yaml", &from_files).0.remove(0);
-        let entry =
-            Entry { source: Source::Files, written_at_s: 0, written: loaded.source().clone(), good: None };
+        let entry = Entry {
+            source: Source::Files,
+            written_at_s: 0,
+            written: loaded.source().clone(),
+            good: None,
+            hold: None,
+        };
         resources.insert(key_of(&loaded), Arc::new(StoredResource::parse(6, entry)));
 
         #[rustfmt::skip]

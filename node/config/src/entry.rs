@@ -55,6 +55,18 @@ pub struct Entry {
     pub written: ResourceSource,
     /// The last valid version, which stays active while `written` is invalid.
     pub good: Option<ResourceSource>,
+    /// Set if `written` was stored while a broken policy did not say which requests it is for. Since data format 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Hold>,
+}
+
+/// Marks a version of a resource that takes effect only when a broken policy is fixed. See [`crate::hold`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    /// About the store's revision when the policy broke. A mark that is older than every broken policy has no effect.
+    pub since: u64,
+    /// The version that serves meanwhile, or `None` for a new resource.
+    pub earlier: Option<ResourceSource>,
 }
 
 /// The JSON form of an entry.
@@ -110,6 +122,11 @@ pub(crate) enum DecodeError {
 }
 
 impl Entry {
+    /// The version that serves: the last valid one if it is kept, and otherwise the latest.
+    pub(crate) fn active(&self) -> &ResourceSource {
+        self.good.as_ref().unwrap_or(&self.written)
+    }
+
     /// Serializes the entry without encryption.
     pub fn encode(&self) -> Vec<u8> {
         self.encode_with(0)
@@ -172,7 +189,7 @@ impl StoredResource {
 
     /// Wraps a newly parsed resource that has no previous version.
     pub fn new(loaded: Loaded, problems: Vec<Problem>, source: Source, written_at_s: u64) -> Self {
-        let entry = Entry { source, written_at_s, written: loaded.source().clone(), good: None };
+        let entry = Entry { source, written_at_s, written: loaded.source().clone(), good: None, hold: None };
         Self {
             revision: 0,
             identity: 0,
@@ -201,10 +218,15 @@ impl StoredResource {
     /// Returns a copy with a new source and timestamp.
     #[must_use]
     pub fn with_source(&self, source: Source, written_at_s: u64) -> Self {
+        self.with_entry(Entry { source, written_at_s, ..self.entry.clone() })
+    }
+
+    /// Returns a copy with another entry, which must have the same versions.
+    pub(crate) fn with_entry(&self, entry: Entry) -> Self {
         Self {
             revision: self.revision,
             identity: self.identity,
-            entry: Entry { source, written_at_s, ..self.entry.clone() },
+            entry,
             written: self.written.clone(),
             good: self.good.clone(),
             problems: self.problems.clone(),
@@ -310,7 +332,10 @@ mod tests {
         let variable = |name: &str| (name == "KEY").then(|| "sk-1".to_owned());
         let (loaded, _) = tollgate_crds::parse("a.yaml", text, &variable);
         let written = loaded[0].source().clone();
-        (key_of(&loaded[0]), Entry { source: Source::Files, written_at_s: 7, written, good: None })
+        (
+            key_of(&loaded[0]),
+            Entry { source: Source::Files, written_at_s: 7, written, good: None, hold: None },
+        )
     }
 
     const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: {k: sk-1}\n";

@@ -9,6 +9,7 @@
 //! | A tenant's last Consumer was deleted | The same, but only where that tenant's Consumers are valid |
 //! | A file that has never loaded is unreadable | Clients with a key, until the file is readable |
 //! | That file is given in place of one that has loaded | The same as before |
+//! | Kubernetes refuses to list Consumers | Clients with a key, until it lists them |
 //! | A file that had Consumers is empty | The same as before. Delete the file to remove its Consumers |
 //!
 //! A `SignIn` counts as a Consumer in all of this.
@@ -32,9 +33,11 @@ pub(super) const CONSUMER: &str = "Consumer";
 pub(super) const AUTH_KINDS: [&str; 2] = [CONSUMER, "SignIn"];
 /// Name of the keyless Consumer that is added when the last Consumer is deleted.
 pub(crate) const PLACEHOLDER_NAME: &str = "nobody";
+/// Name of the keyless Consumer that stands in for those that Kubernetes refuses to list.
+pub const UNLISTED_NAME: &str = "unlisted";
 
 /// A Consumer without keys, attributed to `file`. `name` is inserted into YAML, and may be followed by more metadata.
-pub(super) fn keyless_consumer(file: &str, name: &str) -> Loaded {
+pub fn keyless_consumer(file: &str, name: &str) -> Loaded {
     let text = format!(
         "{{apiVersion: tollgate.dev/v1alpha1, kind: {CONSUMER}, metadata: {{name: {name}}}, spec: {{}}}}"
     );
@@ -59,9 +62,10 @@ pub(super) fn placeholder_changes(
         .filter(|change| AUTH_KINDS.contains(&&*change.key.kind))
         .map(|change| (&change.key, &change.entry))
         .collect();
-    // Deleting the placeholder is how an operator disables authentication.
+    // Deleting `nobody` is how an operator disables authentication. `unlisted` goes once it is known to stand for none.
     let is_lost = |key: &ResourceKey| {
-        written.get(key).is_some_and(|entry| entry.is_none()) && key.name != PLACEHOLDER_NAME
+        written.get(key).is_some_and(|entry| entry.is_none())
+            && ![PLACEHOLDER_NAME, UNLISTED_NAME].contains(&&*key.name)
     };
 
     // Start with each tenant that loses a Consumer, and strike out those that keep or gain one.
@@ -85,8 +89,13 @@ pub(super) fn placeholder_changes(
             }
             None => keyless_consumer("tollgate", PLACEHOLDER_NAME),
         };
-        let entry =
-            Entry { source: Source::Api, written_at_s: 0, written: placeholder.source().clone(), good: None };
+        let entry = Entry {
+            source: Source::Api,
+            written_at_s: 0,
+            written: placeholder.source().clone(),
+            good: None,
+            hold: None,
+        };
         Change { key: key_of(&placeholder), expects: Expected::Any, entry: Some(entry) }
     };
     emptied.iter().map(placeholder).collect()
@@ -102,7 +111,7 @@ mod tests {
     fn resource_map(text: &str) -> ResourceMap {
         let held = |one: &Loaded| {
             let written = one.source().clone();
-            let entry = Entry { source: Source::Files, written_at_s: 0, written, good: None };
+            let entry = Entry { source: Source::Files, written_at_s: 0, written, good: None, hold: None };
             (key_of(one), Arc::new(StoredResource::parse(1, entry)))
         };
         tollgate_crds::parse_as_is("a.yaml", text).0.iter().map(held).collect()

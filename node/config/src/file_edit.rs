@@ -226,6 +226,7 @@ mod tests {
                 let input = PlanInput {
                     texts: &texts,
                     directories: &[],
+                    past: None,
                     variable: &|_| None,
                     written_at_s: 0,
                     context: CompileContext::empty(),

@@ -1,26 +1,47 @@
-//! Remembers whether this node has ever had a configuration file with content.
+//! Remembers across restarts whether this node has ever had a configuration file with content, and what it last loaded.
 //!
-//! A node makes the cluster match its files. If its directory has always been empty, as on a node that was just
-//! installed from a package, the cluster's file-based resources came from other nodes, and it must not delete them.
+//! If a node's directory has always been empty, as on a node that was just installed from a package, the cluster's
+//! file-based resources came from other nodes, and it must not delete them.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use super::local_file;
 use super::plan::FileText;
+use super::plan::merge::LoadedFiles;
 
 /// An empty file in the data directory.
 const MARKER: &str = "had-files";
+/// The file in the data directory with the cluster's ID and the [`LoadedFiles`].
+const LOADED: &str = "loaded-files";
 
 pub(super) struct FileHistory {
-    marker: PathBuf,
+    data: PathBuf,
+    cluster: [u8; 16],
     has_had_files: bool,
+    loaded: Option<LoadedFiles>,
 }
 
 impl FileHistory {
-    pub(super) fn open(data: &Path) -> Self {
-        let marker = data.join(MARKER);
-        Self { has_had_files: marker.exists(), marker }
+    pub(super) fn open(data: PathBuf, cluster: [u8; 16]) -> Self {
+        // What the node has loaded in another cluster says nothing about this one.
+        let loaded = match local_file::recall::<([u8; 16], LoadedFiles)>(&data, LOADED) {
+            Some((of_cluster, loaded)) if of_cluster == cluster => Some(loaded),
+            Some(_) | None => None,
+        };
+        Self { has_had_files: data.join(MARKER).exists(), data, cluster, loaded }
+    }
+
+    pub(super) const fn loaded(&self) -> Option<&LoadedFiles> {
+        self.loaded.as_ref()
+    }
+
+    pub(super) fn set_loaded(&mut self, loaded: LoadedFiles) {
+        if self.loaded.as_ref() != Some(&loaded) {
+            local_file::remember(&self.data, LOADED, &(self.cluster, &loaded));
+            self.loaded = Some(loaded);
+        }
     }
 
     pub(super) const fn has_had_files(&self) -> bool {
@@ -35,10 +56,10 @@ impl FileHistory {
             return;
         }
         self.has_had_files = true;
-        let created =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&self.marker);
+        let marker = self.data.join(MARKER);
+        let created = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&marker);
         if let Err(error) = created {
-            tracing::warn!("cannot create {}: {error}", self.marker.display());
+            tracing::warn!("cannot create {}: {error}", marker.display());
         }
     }
 }

@@ -23,28 +23,37 @@ pub mod edit;
 pub mod entry;
 pub mod environment;
 pub mod expiry;
-mod fail_closed;
+pub mod fail_closed;
+pub mod fields;
 mod file_edit;
 mod file_history;
+mod file_source;
 mod files;
+mod hold;
 mod identities;
+mod local_file;
 mod local_objects;
 pub mod mcp_servers;
 mod parallel;
 pub mod people;
 pub mod plan;
+mod preview;
+mod provider_keys;
 mod publisher;
 pub mod records;
 mod reload;
+pub mod replacement;
 pub mod resource_map;
 pub mod revision;
 pub mod revocation;
 pub mod revoked_keys;
+pub mod rollback;
 pub mod store;
 mod watch;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
@@ -116,6 +125,8 @@ pub struct Config {
     published: Arc<Notify>,
     /// The API keys that are disabled in every revision, although the store still has them.
     pub revocations: Arc<RevocationList>,
+    /// Set from startup until the store is known to have followed a Kubernetes API server that can be reached.
+    pub is_awaiting_kubernetes: Arc<AtomicBool>,
 }
 
 impl Config {
@@ -125,6 +136,7 @@ impl Config {
             active: Arc::default(),
             published: Arc::default(),
             revocations: Arc::new(RevocationList::open(data)?),
+            is_awaiting_kubernetes: Arc::default(),
         })
     }
 

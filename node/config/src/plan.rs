@@ -2,7 +2,7 @@
 //!
 //! A resource that came from a file is deleted when no file defines it any more. A read error never causes a deletion:
 //! the resource is kept if its own file is unreadable, or if another unreadable path may be a mistyped name of that
-//! file.
+//! file. A node changes only what has changed in its own files: see `merge`.
 //!
 //! Terms:
 //! - A stored resource keeps its *last valid version*, which stays active while its latest version is invalid.
@@ -11,6 +11,7 @@
 //! - `revise` compiles a set of resources, which shows which of them are invalid.
 
 mod desired;
+pub(crate) mod merge;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -20,12 +21,13 @@ use tollgate_cluster::state::resources::{Expected, ResourceKey};
 use tollgate_crds::{Loaded, Problem};
 
 use self::desired::DesiredState;
+use self::merge::{Merge, Merged, Past};
 use super::defaults::is_provider_copy;
 use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, name_of};
 use super::fail_closed::CONSUMER;
 use super::files::FileError;
 use super::resource_map::{Item, differences};
-use super::revision::{CompileContext, Revision, rejected, revise};
+use super::revision::{CompileContext, Revision, rejected, revise, revise_change};
 
 /// A file's name, and its contents or read error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +62,8 @@ pub struct Plan {
     pub(crate) after: ResourceMap,
     /// Whether every document of the files is valid on its own, and is in `after`.
     pub(crate) is_complete: bool,
+    /// What the node should remember and report. `None` without [`PlanInput::past`], or if the files cannot be stored.
+    pub(crate) merged: Option<Merged>,
 }
 
 /// The files to synchronize, and what is needed to interpret them.
@@ -71,6 +75,8 @@ pub struct PlanInput<'a> {
     /// Latest modification time of the files, in Unix seconds.
     pub written_at_s: u64,
     pub context: CompileContext<'a>,
+    /// Without it, the plan makes the store match the files in full.
+    pub past: Option<Past<'a>>,
 }
 
 /// Resolves an environment variable.
@@ -81,14 +87,17 @@ type KnownDocuments<'a> = HashMap<(&'a str, &'a str), &'a Arc<Loaded>>;
 
 /// Computes the changes that make the store match the files.
 pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
-    let mut desired = DesiredState::default();
+    let can_hold = files.context.next_revision.is_some();
+    let mut desired = DesiredState { can_hold, ..DesiredState::default() };
     let known = known_documents(resources);
     for text in files.texts {
         desired.read(text, resources, &known, files.variable);
     }
     desired.allow_for_unread_files(resources, files);
     let referenced = desired.copy_providers(resources, files.context.defaults);
-    compare(resources, resources.iter(), DesiredState { referenced, ..desired }, files)
+    desired.referenced = referenced;
+    let merge = files.past.map(|past| Merge::of_all(past, &desired.resources));
+    Comparison::new(resources, desired, merge, files).run(resources.iter())
 }
 
 /// Like [`plan`], for files that are known to differ from the store only by the resources `added` and `removed`.
@@ -98,88 +107,152 @@ pub(crate) fn plan_difference(
     removed: &BTreeSet<ResourceKey>,
     files: &PlanInput<'_>,
 ) -> Plan {
+    let merge = files.past.map(|past| Merge::of_difference(past, &added, removed));
+    let desired = DesiredState { resources: added, ..DesiredState::default() };
     let removed = removed.iter().filter_map(|key| resources.get_key_value(key));
-    compare(resources, removed, DesiredState { resources: added, ..DesiredState::default() }, files)
+    Comparison::new(resources, desired, merge, files).run(removed)
 }
 
-/// Plans to store the desired resources, and to delete those in `deletable` that came from files and are not desired.
-fn compare<'a>(
-    resources: &ResourceMap,
-    deletable: impl Iterator<Item = Item<'a>>,
-    mut desired: DesiredState,
-    files: &PlanInput<'_>,
-) -> Plan {
-    let current = revise(resources, files.context);
-    let mut plan = Plan::default();
-    // By file, the Consumers that are no longer defined but stay stored, because the file has a mistake.
-    let mut kept = BTreeMap::<_, Vec<_>>::new();
-    let mut after = resources.clone();
-    // A stored resource carries its own problems, but `desired.problems` has those of all files. So unless that list is
-    // empty, each changed resource is parsed again below to get its own.
-    let is_clean = desired.problems.is_empty();
+/// Compares the desired resources with the stored ones.
+struct Comparison<'a> {
+    /// The store as it is.
+    resources: &'a ResourceMap,
+    /// The compilation of `resources`.
+    current: Revision,
+    desired: DesiredState,
+    merge: Option<Merge<'a>>,
+    files: &'a PlanInput<'a>,
+    plan: Plan,
+}
 
-    // First, delete the resources that no file defines any more.
-    for (key, stored) in deletable.filter(|(_, stored)| stored.entry.source == Source::Files) {
-        // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
-        // read all routes.
-        let keeps_copy = || desired.referenced.contains(&key.name) || desired.may_be_incomplete(files.texts);
-        if desired.resources.contains_key(key) || (is_provider_copy(stored) && keeps_copy()) {
-            continue;
+impl<'a> Comparison<'a> {
+    fn new(
+        resources: &'a ResourceMap,
+        desired: DesiredState,
+        merge: Option<Merge<'a>>,
+        files: &'a PlanInput<'a>,
+    ) -> Self {
+        let plan = Plan { after: resources.clone(), ..Plan::default() };
+        Self { resources, current: revise(resources, files.context), desired, merge, files, plan }
+    }
+
+    /// Plans to store the desired resources, and to delete those in `deletable` that came from files and are not
+    /// desired.
+    fn run(mut self, deletable: impl Iterator<Item = Item<'a>>) -> Plan {
+        // A stored resource carries its own problems, but `desired.problems` has those of all files. So unless that
+        // list is empty, each changed resource is parsed again to get its own.
+        let is_clean = self.desired.problems.is_empty();
+        self.remove_undefined(deletable);
+        for (key, loaded) in std::mem::take(&mut self.desired.resources) {
+            let Some(entry) = self.entry_to_write(&key, &loaded) else { continue };
+            let stored = if is_clean {
+                StoredResource::with_parsed(entry, loaded)
+            } else {
+                StoredResource::parse(0, entry) // Revision 0 means that it is not stored yet.
+            };
+            self.plan.after.insert(key, Arc::new(stored));
         }
-        if desired.retains(key, stored, files.texts) {
+        self.finish()
+    }
+
+    /// Removes the resources that no file defines any more.
+    fn remove_undefined(&mut self, deletable: impl Iterator<Item = Item<'a>>) {
+        let desired = &self.desired;
+        let texts = self.files.texts;
+        // By file, the Consumers that are no longer defined but stay stored, because the file has a mistake.
+        let mut kept = BTreeMap::<_, Vec<_>>::new();
+        for (key, stored) in deletable.filter(|(_, stored)| stored.entry.source == Source::Files) {
+            if desired.resources.contains_key(key) {
+                continue;
+            }
+            // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could
+            // not read all routes.
+            let keeps_copy = is_provider_copy(stored)
+                && (desired.referenced.contains(&key.name) || desired.may_be_incomplete(texts));
+            if !keeps_copy && !desired.retains(key, stored, texts) {
+                if self.merge.as_mut().is_none_or(|merge| merge.may_delete(key, stored)) {
+                    self.plan.after.remove(key);
+                }
+                continue;
+            }
+
+            if let Some(merge) = &mut self.merge {
+                merge.keep(key, stored);
+            }
             // `retained` is later added to `Revision::fallbacks`, which already counts the invalid resources.
-            if !current.invalid.contains(&name_of(key)) {
-                plan.retained += 1;
+            if !keeps_copy && !self.current.invalid.contains(&name_of(key)) {
+                self.plan.retained += 1;
             }
             if key.kind == CONSUMER {
                 kept.entry(&*stored.entry.written.file).or_default().push(name_of(key));
             }
-            continue;
         }
-        after.remove(key);
-        plan.changes.push(Change { key: key.clone(), expects: precondition(Some(stored)), entry: None });
+        self.desired.report_kept(kept, texts);
     }
-    desired.report_kept(kept, files.texts);
 
-    // Second, put the new and changed resources into `after`.
-    for (key, loaded) in &desired.resources {
-        let stored = resources.get(key);
-        if stored.is_some_and(|stored| stored.entry.written == *loaded.source()) {
-            continue;
+    /// Returns the new entry of a resource that the files define, or `None` if the stored one stays.
+    fn entry_to_write(&mut self, key: &ResourceKey, loaded: &Loaded) -> Option<Entry> {
+        let stored = self.resources.get(key).map(Arc::as_ref);
+        if stored.is_some_and(|stored| stored.entry.written == *loaded.source())
+            || self.merge.as_mut().is_some_and(|merge| !merge.may_write(key, loaded, stored))
+        {
+            return None;
         }
         let entry = Entry {
             source: Source::Files,
-            written_at_s: files.written_at_s,
+            written_at_s: self.files.written_at_s,
             written: loaded.source().clone(),
-            good: stored.and_then(|stored| last_good(stored, current.invalid.contains(&name_of(key)))),
+            good: stored.and_then(|stored| last_good(stored, self.current.invalid.contains(&name_of(key)))),
+            hold: None,
         };
-        if entry.encode().len() > MAX_ENTRY_BYTES {
-            let expected = format!("at most {MAX_ENTRY_BYTES} bytes including the previous version");
-            desired.problems.push(loaded.problem("", "", expected));
-            continue;
+        if entry.encode().len() <= MAX_ENTRY_BYTES {
+            return Some(entry);
         }
-        let stored = if is_clean {
-            StoredResource::with_parsed(entry, Arc::clone(loaded))
-        } else {
-            StoredResource::parse(0, entry) // Revision 0 means that it is not stored yet.
-        };
-        after.insert(key.clone(), Arc::new(stored));
+        let expected = format!("at most {MAX_ENTRY_BYTES} bytes including the previous version");
+        self.desired.problems.push(loaded.problem("", "", expected));
+        if let Some(merge) = &mut self.merge {
+            merge.postpone(key, stored);
+        }
+        None
     }
 
-    // Finally, compile the result and list the writes. Nothing is written if there would be too many budgets.
-    let next = revise(&after, files.context);
-    plan.changes.extend(changes(resources, &after, &next, |source| *source == Source::Files));
-    if let Some(problem) = next.too_many_budgets(&current, files.context) {
-        plan.changes.clear();
-        desired.problems.push(problem);
+    /// Compiles the result and lists the changes. Nothing is written if there would be too many budgets.
+    fn finish(self) -> Plan {
+        let Self { resources, current, mut desired, mut merge, files, mut plan } = self;
+        let removed = deletions(resources, &plan.after);
+        let (next, waiting) = revise_change(resources, &mut plan.after, files.context);
+        desired.problems.extend(waiting);
+        for deletion in removed {
+            match (plan.after.get(&deletion.key), &mut merge) {
+                (None, _) => plan.changes.push(deletion),
+                (Some(stored), Some(merge)) => merge.keep(&deletion.key, stored),
+                (Some(_), None) => {}
+            }
+        }
+        plan.changes.extend(changes(resources, &plan.after, &next, |source| *source == Source::Files));
+        if let Some(problem) = next.too_many_budgets(&current, files.context) {
+            plan.changes.clear();
+            merge = None;
+            desired.problems.push(problem);
+        }
+
+        let is_valid = rejected(&desired.problems).is_empty();
+        // Leave out the problems that the stored resources will report by themselves.
+        let reported: HashSet<&Problem> = next.problems.iter().collect();
+        desired.problems.retain(|problem| !reported.contains(problem));
+        let is_read = is_valid && desired.problems.is_empty() && desired.unreadable_files.is_empty();
+        let merged = merge.map(|merge| merge.finish(is_read));
+        let is_complete = is_read && merged.as_ref().is_none_or(|merged| merged.differing.is_empty());
+        Plan { is_complete, merged, problems: desired.problems, conflicts: desired.conflicts, ..plan }
     }
-    plan.conflicts = desired.conflicts;
-    let is_valid = rejected(&desired.problems).is_empty();
-    // Leave out the problems that the stored resources will report by themselves.
-    let reported: HashSet<&Problem> = next.problems.iter().collect();
-    desired.problems.retain(|problem| !reported.contains(problem));
-    let is_complete = is_valid && desired.problems.is_empty() && desired.unreadable_files.is_empty();
-    Plan { is_complete, problems: desired.problems, after, ..plan }
+}
+
+/// Returns the deletions that turn `before` into `after`.
+pub fn deletions(before: &ResourceMap, after: &ResourceMap) -> Vec<Change> {
+    let removed = differences(before, after).filter(|change| change.after.is_none());
+    removed
+        .map(|change| Change { key: change.key.clone(), expects: precondition(change.before), entry: None })
+        .collect()
 }
 
 /// The stored documents from files that need not be parsed again if their text is unchanged.
@@ -207,21 +280,23 @@ pub fn changes<'a>(
     next: &'a Revision,
     ours: fn(&Source) -> bool,
 ) -> impl Iterator<Item = Change> + 'a {
-    // An unchanged resource also needs a write if it has become valid and still has a saved last valid version. All
-    // resources with such a version are in `next.irregular`.
+    // An unchanged resource also needs a write if it has become valid and still has a saved last valid version, or if
+    // its hold has ended. All such resources are in `next.irregular`.
     let keys: BTreeSet<&ResourceKey> =
         differences(before, after).map(|change| change.key).chain(next.irregular.keys()).collect();
     keys.into_iter().filter_map(move |key| {
         let stored = after.get(key)?;
         // The saved last valid version is stale once the latest version is valid.
         let stale = stored.entry.good.is_some() && !next.invalid.contains(&name_of(key));
+        let has_stale_hold = stored.entry.hold.is_some() && !next.held.contains(key);
         let existing = before.get(key);
         let changed = existing.is_none_or(|existing| !Arc::ptr_eq(existing, stored));
-        if !ours(&stored.entry.source) || !(changed || stale) {
+        if !ours(&stored.entry.source) || !(changed || stale || has_stale_hold) {
             return None;
         }
         let good = if stale { None } else { stored.entry.good.clone() };
-        let entry = Entry { good, ..stored.entry.clone() };
+        let hold = if has_stale_hold { None } else { stored.entry.hold.clone() };
+        let entry = Entry { good, hold, ..stored.entry.clone() };
         Some(Change { key: key.clone(), expects: precondition(existing), entry: Some(entry) })
     })
 }

@@ -20,9 +20,9 @@ use tollgate_telemetry::metrics::Gauges;
 use tollgate_upstream::Upstreams;
 
 use super::defaults::{ENVIRONMENT_FILE, with_defaults};
-use super::entry::{Entry, ResourceMap, Source, StoredResource, key_of};
+use super::entry::{Entry, ResourceMap, Source, StoredResource, key_of, rejection};
 use super::fail_closed::AUTH_KINDS;
-use super::resource_map::{differences, infrastructure, of_kind};
+use super::resource_map::{differences, infrastructure};
 use super::revision::{Revision, revise};
 use super::store::{Store, StoreView};
 use super::{ActiveConfig, Config, environment, read_files, revoked_keys};
@@ -71,8 +71,8 @@ pub(super) struct Publisher {
     pub(super) config: Config,
     pub(super) gauges: Gauges,
     pub(super) upstreams: Upstreams,
-    /// Resources generated from the environment, used while no stored resource defines routing.
-    pub(super) generated: ResourceMap,
+    /// The names of the nodes whose files were not the newest at the last load.
+    pub(super) differing_nodes: Vec<String>,
     pub(super) published: Option<Published>,
     /// The published revision omits a budget that the quota state may accept soon.
     pub(super) has_deferred_budget: bool,
@@ -91,8 +91,10 @@ impl Publisher {
         }
 
         let revocations = self.config.revocations.all();
+        let differing_nodes = self.store.nodes_with_other_files();
         let is_published = self.published.as_ref().is_some_and(|last| {
             Arc::ptr_eq(&last.view, &view)
+                && self.differing_nodes == differing_nodes
                 && last.file_status == *file_status
                 && last.revocations == revocations
         });
@@ -102,21 +104,8 @@ impl Publisher {
 
         // Make the state durable before it takes effect, so that a crash cannot bring back a deleted key.
         self.store.persist();
-        // Add the default resources or, if nothing stored defines routing, the generated ones. `with_defaults` returns
-        // `None` if no default is needed.
-        let resources = if self.generated.is_empty() || defines_routing(&view) {
-            with_defaults(&view.resources, &self.store.defaults)
-        } else {
-            let mut resources = view.resources.clone();
-            for (key, stored) in &self.generated {
-                resources.entry(key.clone()).or_insert_with(|| Arc::clone(stored));
-            }
-            Some(resources)
-        };
-        let serving = match resources {
-            Some(resources) => Arc::new(view.with_resources(resources)),
-            None => Arc::clone(&view),
-        };
+        self.differing_nodes = differing_nodes;
+        let serving = self.store.with_environment(&view);
 
         let mut revision = self.store.with_context(&view, |context| revise(&serving.resources, context));
         self.revoke(&mut revision.snapshot.consumers, &view, &revocations);
@@ -169,7 +158,8 @@ impl Publisher {
             );
         }
 
-        let problems = [file_status.problems.clone(), view.unreadable.clone(), found].concat();
+        let mut problems = [file_status.problems.clone(), view.unreadable.clone(), found].concat();
+        problems.extend(self.differing_nodes.iter().map(|name| other_files_warning(name)));
         // Reuse the resolved backends if the routes are unchanged. Revision 0 is the empty initial configuration.
         let upstreams = if previous.revision > 0 && Arc::ptr_eq(&previous.snapshot.routes, &snapshot.routes) {
             Arc::clone(&previous.upstreams)
@@ -239,6 +229,11 @@ impl Publisher {
     }
 }
 
+fn other_files_warning(node: &str) -> Problem {
+    let expected = "the same files as the node that changed them last (its own differ, and do not apply)";
+    Problem { severity: Severity::Ignored, ..rejection(format!("files of node {node}"), expected.to_owned()) }
+}
+
 fn log_new_problems(problems: &[Problem], known: &[Problem]) {
     let known: HashSet<&Problem> = known.iter().collect();
     let mut new = problems.iter().filter(|problem| !known.contains(problem));
@@ -257,15 +252,6 @@ fn log_new_problems(problems: &[Problem], known: &[Problem]) {
 /// Whether admission under this budget may count the tokens of a prompt.
 fn counts_tokens(budget: &CompiledBudget) -> bool {
     budget.reservation_mode == ReservationMode::MaxCost && budget.budget.unit != Unit::Requests
-}
-
-/// Whether the store defines routing, or may do so in an unreadable entry. Other resources, such as a Budget, are added
-/// to the generated routes instead of replacing them.
-fn defines_routing(view: &StoreView) -> bool {
-    !view.unreadable.is_empty()
-        || ["Gateway", "AIGatewayRoute", "HTTPRoute"]
-            .iter()
-            .any(|kind| of_kind(&view.resources, kind).next().is_some())
 }
 
 /// Whether the files have resources, and all of them are of `NON_ROUTING_KINDS`. Routes are then generated from the
@@ -299,7 +285,8 @@ pub(super) fn parse_generated(manifest: &str) -> (ResourceMap, Vec<Problem>) {
     let (loaded, problems) = tollgate_crds::parse(ENVIRONMENT_FILE, manifest, &variable);
     let stored = |resource: &Loaded| -> (ResourceKey, Arc<StoredResource>) {
         let source = Source::Environment;
-        let entry = Entry { source, written_at_s: 0, written: resource.source().clone(), good: None };
+        let entry =
+            Entry { source, written_at_s: 0, written: resource.source().clone(), good: None, hold: None };
         (key_of(resource), Arc::new(StoredResource::parse(0, entry)))
     };
     (loaded.iter().map(stored).collect(), problems)
@@ -319,8 +306,13 @@ pub fn default_resources() -> ResourceMap {
 pub fn add_defaults(loaded: Vec<Loaded>) -> Vec<Arc<Loaded>> {
     let loaded: Vec<Arc<Loaded>> = loaded.into_iter().map(Arc::new).collect();
     let stored = |resource: &Arc<Loaded>| {
-        let entry =
-            Entry { source: Source::Files, written_at_s: 0, written: resource.source().clone(), good: None };
+        let entry = Entry {
+            source: Source::Files,
+            written_at_s: 0,
+            written: resource.source().clone(),
+            good: None,
+            hold: None,
+        };
         let stored = StoredResource::with_parsed(entry, Arc::clone(resource));
         (key_of(resource), Arc::new(stored))
     };

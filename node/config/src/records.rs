@@ -68,6 +68,7 @@ impl Record {
             written_at_s: at_s,
             written: self.manifest(subject, content),
             good: None,
+            hold: None,
         };
         Change { key: self.key(subject), expects: Expected::Any, entry: Some(entry) }
     }

@@ -11,7 +11,7 @@
 //! resources.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender};
 use std::time::{Duration, Instant};
@@ -22,34 +22,21 @@ use tollgate_cluster::run::Changes;
 use tollgate_telemetry::metrics::Gauges;
 use tollgate_upstream::Upstreams;
 
-use super::batches::split_changes;
-use super::debounce::{Debouncer, PollResult};
-use super::entry::Source;
-use super::file_edit::Synced;
-use super::file_history::FileHistory;
-use super::plan::{FileText, Plan, PlanInput, is_in_directory, plan};
+use super::file_source::{FileSource, RPC_TIMEOUT};
 use super::publisher::{FileStatus, Publisher, parse_generated};
-use super::store::{Store, StoreView, StoreWriteError};
-use super::watch::{DEBOUNCE_INTERVAL, Watcher};
-use super::{Config, files};
+use super::store::Store;
+use super::watch::Watcher;
+use super::{Config, provider_keys};
 use crate::revocation::Revocation;
 
 /// Max wait at startup for this node's replica to catch up. After that, the node serves what it has.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same in a partitioned region, where the node has already waited for the leader in vain.
 const PARTITIONED_STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for one call to the cluster.
-const RPC_TIMEOUT: Duration = Duration::from_secs(5);
-/// Max immediate attempts of a write that conflicts with other writers.
-const MAX_CONFLICTS: usize = 5;
 /// Max pause after a reload. This bounds the delay that the pause adds to a key revocation.
 const MAX_RELOAD_PAUSE: Duration = Duration::from_millis(250);
 /// Interval between retries while the published configuration may be incomplete.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// From this total size of the files, a reload plans only the edited documents. Smaller files are planned in full,
-/// which also updates the stored line numbers of documents that have moved.
-const MIN_LARGE_BYTES: usize = 1 << 20;
 
 /// This node's local configuration sources.
 pub struct ConfigSources {
@@ -101,26 +88,23 @@ impl Setup {
         for problem in problems {
             tracing::error!("{problem}");
         }
+        store.set_generated(generated);
+        store.runtime().spawn(provider_keys::share_rotated(Arc::clone(&store), data.clone()));
+        if paths.is_empty() {
+            store.runtime().spawn(Arc::clone(&store).withdraw_files());
+        }
         let status = watch::Sender::new(FileStatus { is_stored: paths.is_empty(), ..FileStatus::default() });
         let publisher = Publisher {
             store: Arc::clone(&store),
             config,
             gauges,
             upstreams,
-            generated,
+            differing_nodes: Vec::new(),
             published: None,
             has_deferred_budget: false,
             unusable_backends: 0,
         };
-        let source = FileSource {
-            paths,
-            store,
-            status: status.clone(),
-            loaded: Vec::new(),
-            history: FileHistory::open(&data),
-            synced: None,
-            needs_retry: true,
-        };
+        let source = FileSource::new(paths, store, status.clone(), data);
 
         let (ready_tx, ready_rx) = mpsc::sync_channel(1);
         let status_rx = status.subscribe();
@@ -147,8 +131,7 @@ fn run_publisher(
         tracing::warn!("cannot fetch the latest configuration from the cluster yet: {error}");
     }
     if !source.paths.is_empty() {
-        let texts = source.read_stable();
-        source.apply(texts);
+        source.start();
     }
 
     let mut changes = store.changes();
@@ -193,188 +176,4 @@ fn wait_for_change(
             () = retry, if !is_complete => true,
         }
     })
-}
-
-/// Synchronizes this node's files to the store.
-pub(super) struct FileSource {
-    /// The files and directories to watch.
-    pub(super) paths: Vec<PathBuf>,
-    store: Arc<Store>,
-    status: watch::Sender<FileStatus>,
-    /// The contents last passed to `apply`.
-    pub(super) loaded: Vec<FileText>,
-    /// Remembers across restarts whether this node has ever had files.
-    history: FileHistory,
-    /// The store's state right after `loaded` was written completely, if it was. The next plan can then look only at
-    /// the edited documents.
-    synced: Option<Synced>,
-    /// Whether some of the loaded resources are not in the store yet. The `Watcher` then calls `retry`.
-    pub(super) needs_retry: bool,
-}
-
-impl FileSource {
-    /// Reads the current contents of the files.
-    pub(super) fn read(&self) -> Vec<FileText> {
-        // A dangling link matters only if it had resources. Editors create such links as lock files.
-        let broken =
-            files::broken_entries(&self.paths).into_iter().filter(|file| self.has_resources_of(&file.path));
-        let files = files::read(&self.paths).into_iter().chain(broken);
-        files
-            .map(|file| FileText {
-                name: file.path.display().to_string(),
-                text: file.text,
-                server_list: file.server_list,
-            })
-            .collect()
-    }
-
-    /// Whether a stored resource came from a file of this name. The directory may have been spelled differently.
-    fn has_resources_of(&self, path: &Path) -> bool {
-        self.store.view().resources.values().any(|stored| {
-            stored.entry.source == Source::Files
-                && Path::new(&stored.entry.written.file).file_name() == path.file_name()
-        })
-    }
-
-    /// Reads the files once they stop changing. They may be half written even at startup.
-    fn read_stable(&self) -> Vec<FileText> {
-        let mut debouncer = Debouncer::default();
-        // There are no fingerprints while a file has been modified very recently.
-        while self.fingerprints().is_none() {
-            // Nothing is loaded yet, so compare with an empty list. `Unchanged` then means that there are no files.
-            match debouncer.poll(&[], self.read()) {
-                PollResult::Pending => std::thread::sleep(DEBOUNCE_INTERVAL),
-                PollResult::Stable(texts) => return texts,
-                PollResult::Unchanged => break,
-            }
-        }
-        self.read()
-    }
-
-    /// See `files::fingerprints`.
-    pub(super) fn fingerprints(&self) -> Option<Vec<files::Fingerprint>> {
-        files::fingerprints(&self.paths)
-    }
-
-    /// Applies the loaded contents again.
-    pub(super) fn retry(&mut self) {
-        let texts = std::mem::take(&mut self.loaded);
-        self.synced = None;
-        self.apply(texts);
-    }
-
-    /// Updates the store to match `texts`, and reports the outcome. After a conflict with another writer, plans again.
-    pub(super) fn apply(&mut self, texts: Vec<FileText>) {
-        self.history.record(&texts);
-        let earlier = std::mem::replace(&mut self.loaded, texts);
-        let bytes: usize = self.loaded.iter().map(|file| file.text.as_ref().map_or(0, String::len)).sum();
-        // Without `synced`, the files are planned in full.
-        if bytes < MIN_LARGE_BYTES {
-            self.synced = None;
-        }
-        let synced = self.synced.take();
-
-        for _ in 0..MAX_CONFLICTS {
-            let plan = self.plan(synced.as_ref().map(|synced| (synced, &*earlier)));
-            let written = self.write(&plan);
-            match written {
-                Ok(()) => {
-                    self.synced = Synced::after(&plan, &self.store.view().resources);
-                    return self.report(plan, None);
-                }
-                Err(StoreWriteError::Conflict(reason)) => {
-                    tracing::info!("conflict while storing configuration files, will retry: {reason}");
-                }
-                Err(error @ (StoreWriteError::Refused(_) | StoreWriteError::Unreachable(_))) => {
-                    return self.report(plan, Some(&error));
-                }
-            }
-        }
-        self.needs_retry = true;
-    }
-
-    /// Stores the changes in one atomic write, or in several if they are too large for one.
-    fn write(&self, plan: &Plan) -> Result<(), StoreWriteError> {
-        let author = self.store.files_author();
-        let batches = split_changes(&plan.changes, &plan.after);
-        for (number, batch) in (1..).zip(&batches) {
-            if batches.len() > 1 {
-                tracing::info!("storing the configuration files: part {number} of {}", batches.len());
-            }
-
-            self.store.runtime().block_on(self.store.write(batch, &author, RPC_TIMEOUT))?;
-        }
-        Ok(())
-    }
-
-    /// Plans the changes that store the loaded files. `earlier` is the last synced state and its files. With it, only
-    /// the edited documents are planned, unless `Synced::plan` returns `None` to ask for a full plan.
-    fn plan(&self, earlier: Option<(&Synced, &[FileText])>) -> Plan {
-        let view = self.store.view();
-        // Find the paths that are readable directories. Any other path appears in `loaded` under its own name.
-        let mut directories = self.paths.clone();
-        directories.retain(|path| self.loaded.iter().all(|file| *path != file.name));
-        let mut plan = self.store.with_context(&view, |context| {
-            let written_at_s = files::written_at_s(&self.paths).unwrap_or_default();
-            let variable = &|name: &str| std::env::var(name).ok();
-            let input =
-                PlanInput { texts: &self.loaded, directories: &directories, variable, written_at_s, context };
-            let edit = earlier.and_then(|(synced, earlier)| synced.plan(earlier, &view.resources, &input));
-            edit.unwrap_or_else(|| plan(&view.resources, &input))
-        });
-
-        self.limit_deletions(&mut plan, &view, &directories);
-        plan
-    }
-
-    /// Removes from `plan` the deletions that this node must not make, because other nodes may have other files. A
-    /// change without an `entry` is a deletion.
-    fn limit_deletions(&self, plan: &mut Plan, view: &StoreView, directories: &[PathBuf]) {
-        let is_server_list =
-            |path: &PathBuf| self.loaded.iter().any(|file| file.server_list.is_some() && *path == file.name);
-        // A node deletes nothing if it has never had files, or if its directory is empty and no stored resource came
-        // from it. The path may be mistyped: container runtimes create a missing mount as an empty directory.
-        let is_wrong_directory = self.loaded.is_empty()
-            && !view
-                .resources
-                .values()
-                .any(|stored| is_in_directory(&stored.entry.written.file, directories));
-        let may_delete = self.history.has_had_files() && !is_wrong_directory;
-        // Every node that runs stdio MCP servers needs their `mcpServers` file, even if it has no other configuration.
-        // A node that has only such files may delete only the resources that came from them.
-        if self.paths.iter().all(is_server_list) {
-            let is_own =
-                |file: &str| self.paths.iter().any(|path| path.file_name() == Path::new(file).file_name());
-            plan.changes.retain(|change| {
-                change.entry.is_some()
-                    || view
-                        .resources
-                        .get(&change.key)
-                        .is_some_and(|stored| is_own(&stored.entry.written.file))
-            });
-        } else if !may_delete && plan.changes.iter().any(|change| change.entry.is_none()) {
-            tracing::info!(
-                "this node has no configuration files, so it keeps the resources from other files"
-            );
-            plan.changes.retain(|change| change.entry.is_some());
-        }
-    }
-
-    /// Passes the outcome of a write to the publisher, and decides whether to retry.
-    fn report(&mut self, plan: Plan, error: Option<&StoreWriteError>) {
-        let Plan { problems, retained, conflicts, .. } = plan;
-        if let Some(reason) = error {
-            tracing::error!("cannot store the configuration files, will retry: {reason}");
-        }
-        // `conflicts` counts names that another source uses. They may become free later.
-        self.needs_retry = error.is_some() || conflicts > 0;
-        let is_stored = error.is_none();
-        self.status.send_if_modified(|status| {
-            // `is_stored` stays true after the first successful write.
-            let updated = FileStatus { problems, retained, is_stored: is_stored || status.is_stored };
-            let is_new = *status != updated;
-            *status = updated;
-            is_new
-        });
-    }
 }

@@ -7,9 +7,10 @@
 //! latest version is invalid on its own, or conflicts with other resources. A *tenant* is a Kubernetes namespace that
 //! does not belong to the platform's operators.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
+use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{
     Compilation, CompileSettings, CompiledBudget, Loaded, Problem, ReferenceSet, Replacement, Severity,
     Snapshot,
@@ -17,7 +18,8 @@ use tollgate_crds::{
 use tollgate_ratelimit::quota_state::limits::MAX_BUDGETS;
 
 use super::defaults;
-use super::entry::{ResourceMap, StoredResource, name_of, rejection};
+use super::entry::{ResourceMap, StoredResource, key_of, name_of, rejection};
+use super::hold::{self, Breakage};
 use super::resource_map::{Difference, differences};
 
 /// Checks a budget against the quota state. If existing usage was counted in an incompatible way, returns the offending
@@ -35,6 +37,8 @@ pub struct CompileContext<'a> {
     pub settings: &'a CompileSettings,
     /// An earlier compilation to start from. It only saves time, and does not affect the result.
     pub(crate) baseline: &'a Baseline,
+    /// A number above all revisions of the store so far. `None` while the cluster may have nodes that know no holds.
+    pub(crate) next_revision: Option<u64>,
 }
 
 impl CompileContext<'static> {
@@ -42,7 +46,14 @@ impl CompileContext<'static> {
     pub fn empty() -> Self {
         static NOTHING: LazyLock<(ResourceMap, CompileSettings, Baseline)> = LazyLock::new(Default::default);
         let (defaults, settings, baseline) = &*NOTHING;
-        Self { check_budget: &|_| None, max_budgets: MAX_BUDGETS, defaults, settings, baseline }
+        Self {
+            check_budget: &|_| None,
+            max_budgets: MAX_BUDGETS,
+            defaults,
+            settings,
+            baseline,
+            next_revision: None,
+        }
     }
 }
 
@@ -59,8 +70,12 @@ pub struct Revision {
     pub references: ReferenceSet,
     /// A budget is omitted until the quota state has dropped a deleted budget that conflicts with it.
     pub(crate) has_deferred_budget: bool,
-    /// The resources that have problems of their own or a saved last valid version.
+    /// The resources that have problems of their own, a saved last valid version or a hold.
     pub(crate) irregular: ResourceMap,
+    /// The invalid policies that do not say which requests they are for. See [`crate::hold`].
+    broken_policies: Vec<ResourceKey>,
+    /// The resources that are held because of those policies.
+    pub(crate) held: BTreeSet<ResourceKey>,
 }
 
 /// A compiled set of resources, from which a similar set can be compiled quickly. Each resource is compiled in the
@@ -68,8 +83,8 @@ pub struct Revision {
 #[derive(Clone, Default)]
 pub(crate) struct Baseline {
     resources: ResourceMap,
-    /// The resources that have problems of their own or a saved last valid version. Only these need attention in
-    /// `revise`.
+    /// The resources that have problems of their own, a saved last valid version or a hold. Only these need attention
+    /// in `revise`.
     irregular: ResourceMap,
     attempt: Attempt,
 }
@@ -91,7 +106,8 @@ struct SelectedVersion<'h> {
 
 /// Compiles the next revision. Starts from the latest versions, and lets resources fall back in three steps: those that
 /// are invalid on their own, tenants' edits that take something from another namespace, and then all other rejected
-/// ones. Finally leaves out the budgets that conflict with the quota state.
+/// ones. Finally holds back what a broken policy may cover, and leaves out the budgets that conflict with the quota
+/// state.
 pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision {
     let Baseline { irregular, mut attempt, .. } = context.baseline.update(resources, context);
     // First, the resources that are invalid on their own. `attempt` already has their last valid versions (see
@@ -116,11 +132,12 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
         }
     }
 
-    // Second, the takeovers: tenants' edits that take something from another namespace. `found` always has the problems
-    // of the current `attempt`, while `problems` collects those to report.
+    // Second, the edits that are valid but harmful, such as a tenant's that takes something from another namespace.
+    // `found` always has the problems of the current `attempt`, while `problems` collects those to report.
     let mut found = attempt.problems();
     let mut references = attempt.compilation.snapshot().references;
-    let takeovers = takeovers(&attempt, &selected, &found, context);
+    let mut harmful = takeovers(&attempt, &selected, &found, context);
+    harmful.extend(lost_matches(&selected, &found));
     // Switches the named resources to their last valid versions, compiles again, and updates `found`.
     let mut swap = |names: &BTreeSet<String>, found: &mut Vec<Problem>| {
         let swaps = fall_back(&mut selected, names);
@@ -131,9 +148,9 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
             references.extend(&attempt.compilation.snapshot().references);
         }
     };
-    swap(&rejected(&takeovers), &mut found);
-    invalid.extend(rejected(&takeovers));
-    problems.extend(takeovers.into_iter().chain(found.iter().cloned()));
+    swap(&rejected(&harmful), &mut found);
+    invalid.extend(rejected(&harmful));
+    problems.extend(harmful.into_iter().chain(found.iter().cloned()));
     // Third, the remaining rejected resources, one dependency layer at a time. For example, restoring a Backend may
     // make the routes to it valid again.
     for layer in 0..LAYERS {
@@ -141,6 +158,19 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
         let of_layer = rejected(of_layer);
         swap(&of_layer, &mut found);
         invalid.extend(of_layer);
+    }
+
+    let broken_policies: Vec<_> =
+        attempt.compilation.blanket_refusals().iter().map(|one| key_of(one)).collect();
+    let compiled = |stored: &StoredResource| match selected.iter().find(|one| one.stored == stored) {
+        Some(one) => Some(Arc::clone(&one.version)),
+        None => first_choice(stored),
+    };
+    let substitutions = hold::substitutions(&broken_policies, &irregular, context.settings, compiled);
+    if !substitutions.replacements.is_empty() {
+        attempt = attempt.update(&substitutions.replacements, context);
+        references.extend(&attempt.compilation.snapshot().references);
+        problems.extend(substitutions.warnings);
     }
 
     // Leave out the budgets that still conflict with the quota state.
@@ -153,7 +183,38 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
     }
     let snapshot = attempt.compilation.snapshot();
     let problems = deduplicate(problems);
-    Revision { snapshot, problems, invalid, fallbacks, references, has_deferred_budget, irregular }
+    Revision {
+        snapshot,
+        problems,
+        invalid,
+        fallbacks,
+        references,
+        has_deferred_budget,
+        irregular,
+        broken_policies,
+        held: substitutions.held,
+    }
+}
+
+/// Compiles the result of a change from `before` to `after`. If it has a broken policy, first changes `after` so that
+/// the mistake stays local: see [`crate::hold`]. Also returns a warning for each deletion that has to wait.
+pub fn revise_change(
+    before: &ResourceMap,
+    after: &mut ResourceMap,
+    context: CompileContext<'_>,
+) -> (Revision, Vec<Problem>) {
+    let revision = revise(after, context);
+    // Without an earlier configuration, nobody is served yet, so a broken policy refuses all requests.
+    let can_contain = !revision.broken_policies.is_empty() && !before.is_empty();
+    match context.next_revision {
+        Some(since) if can_contain => {
+            let breakage =
+                Breakage { policies: &revision.broken_policies, since, settings: context.settings };
+            let warnings = hold::contain(before, after, breakage);
+            (revise(after, context), warnings)
+        }
+        Some(_) | None => (revision, Vec::new()),
+    }
 }
 
 impl Revision {
@@ -191,9 +252,12 @@ impl Baseline {
     }
 }
 
-/// Whether a resource has problems of its own or a saved last valid version.
+/// Whether a resource has problems of its own, a saved last valid version or a hold.
 fn is_irregular(stored: &StoredResource) -> bool {
-    stored.entry.good.is_some() || !stored.problems.is_empty() || !stored.is_valid()
+    stored.entry.good.is_some()
+        || stored.entry.hold.is_some()
+        || !stored.problems.is_empty()
+        || !stored.is_valid()
 }
 
 /// The version of a resource to compile first: the latest, unless it is invalid on its own and a last valid version
@@ -258,6 +322,29 @@ fn takeovers(
         format!("a change that takes no model, path, key or port from {}", problem.resource)
     };
     new.map(|(edit, problem)| edit.version.problem("spec", "", expected(problem))).collect()
+}
+
+/// Returns an error for each edit that puts a name which matches nothing into a policy's `match`. In a new policy that
+/// is only a warning, but here a typo would lift a limit that is in force.
+fn lost_matches(selected: &[SelectedVersion<'_>], found: &[Problem]) -> Vec<Problem> {
+    let mut unmatched = HashMap::<&str, Vec<&Problem>>::new();
+    for problem in found.iter().filter(|problem| problem.is_unmatched_name()) {
+        unmatched.entry(&problem.resource).or_default().push(problem);
+    }
+    let mut errors = Vec::new();
+    for SelectedVersion { stored, version } in selected {
+        let (Some(good), Some(warnings)) = (&stored.good, unmatched.get(&*display_name(version))) else {
+            continue;
+        };
+        for warning in warnings {
+            let Some(field) = warning.field.strip_prefix("spec.match.") else { continue };
+            let field = field.split(['.', '[']).next().unwrap_or_default();
+            if good.to_json()["spec"]["match"][field] != version.to_json()["spec"]["match"][field] {
+                errors.push(Problem { severity: Severity::Rejected, ..Problem::clone(warning) });
+            }
+        }
+    }
+    errors
 }
 
 /// Whether `problem` says that a resource of another namespace was rejected because it conflicts with `owner`.

@@ -74,6 +74,7 @@ fn apply_files(resources: &mut ResourceMap, files: &[File]) -> Plan {
     let files = PlanInput {
         texts: &texts,
         directories: &[],
+        past: None,
         variable: &|_| None,
         written_at_s: 0,
         context: CompileContext::empty(),
@@ -355,6 +356,7 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
         let files = PlanInput {
             texts: &texts,
             directories: &[],
+            past: None,
             variable: &|_| None,
             written_at_s: 0,
             context: CompileContext { check_budget: &known, ..CompileContext::empty() },

@@ -3,9 +3,8 @@
 //! They cannot be written to the replicated state, so each node keeps them in a file. The publisher disables these keys
 //! in every configuration that it publishes. `admin::revocation` spreads the list to other nodes and commits it.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -115,18 +114,11 @@ impl RevocationList {
         let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         self.entries.send_modify(change);
         let path = self.data.join(FILE);
-        self.write(&path).map_err(|source| RevocationError::Write { path, source })
+        self.write().map_err(|source| RevocationError::Write { path, source })
     }
 
-    /// Replaces the file atomically. Only its owner can read it.
-    fn write(&self, path: &Path) -> io::Result<()> {
-        let temporary = path.with_extension("new");
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.write_all(&serde_json::to_vec(&self.all())?)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        File::open(&self.data)?.sync_all()
+    fn write(&self) -> io::Result<()> {
+        crate::local_file::replace(&self.data, FILE, &serde_json::to_vec(&self.all())?)
     }
 }
 

@@ -12,10 +12,8 @@ use std::time::Duration;
 use notify::{RecursiveMode, Watcher as _};
 
 use super::debounce::{Debouncer, PollResult};
-use super::reload::FileSource;
+use super::file_source::{DEBOUNCE_INTERVAL, FileSource};
 
-/// Delay between debounce polls, longer than a writer's pauses between chunks. `MAX_POLLS` bounds the total wait.
-pub(super) const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 /// Poll this often even without events, which get lost on network file systems and in full queues.
 const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval between attempts to store resources that could not be stored.
@@ -66,7 +64,10 @@ fn run(mut source: FileSource, mut directories: DirectoryWatcher, changes: &Rece
             }
             PollResult::Stable(texts) => source.apply(texts),
             PollResult::Unchanged if source.needs_retry => source.retry(),
-            PollResult::Unchanged => std::thread::sleep(DEBOUNCE_INTERVAL),
+            PollResult::Unchanged => {
+                source.announce();
+                std::thread::sleep(DEBOUNCE_INTERVAL);
+            }
         }
         seen = fingerprints;
         let timeout = if source.needs_retry { RETRY_INTERVAL } else { FALLBACK_POLL_INTERVAL };

@@ -18,9 +18,11 @@ mod admin_secret;
 mod appointment;
 mod client;
 mod discover;
+mod first_sync;
 mod gateway;
 mod join_secret;
 mod mirror;
+mod mirror_plan;
 mod object;
 mod ownership;
 mod parents;
@@ -37,6 +39,7 @@ mod watched_kind;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -151,6 +154,7 @@ fn start_thread(options: Options, setup: Setup, metrics: &Metrics) -> Result<boo
                 return;
             }
         };
+        config.is_awaiting_kubernetes.store(true, Ordering::Relaxed);
         let _receiver_gone = started_tx.send(Ok(()));
         let pod =
             options.pod.as_ref().map(|name| format!("{}/{name}", connection.client.default_namespace()));
@@ -168,6 +172,7 @@ fn start_thread(options: Options, setup: Setup, metrics: &Metrics) -> Result<boo
             resources,
         });
         runtime.spawn(Registration::new(Arc::clone(&shared)).run());
+        runtime.spawn(first_sync::wait(Arc::clone(&shared)));
         runtime.block_on(run_while_appointed(&shared));
     };
     std::thread::Builder::new().name("kubernetes".to_owned()).spawn(run).map_err(StartError::Spawn)?;

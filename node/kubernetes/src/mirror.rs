@@ -7,13 +7,15 @@
 //! ```
 //!
 //! 1. Only a complete list proves that an object is gone. Nothing is deleted until every kind has been listed once,
-//!    so that a route never briefly loses an object that another list is about to deliver.
+//!    so that a route never briefly loses an object that another list is about to deliver. A Consumer waits only for
+//!    its own list, because its deletion revokes keys.
 //! 2. Nothing is written until every kind is listed or known to be unavailable, so a watcher change yields one diff.
 //! 3. Resources from other sources (files, the admin API) are never changed. An object of the same name gets a problem.
 //! 4. *Dependencies* (Secrets, Services and so on) are stored only while a stored resource refers to them.
 //! 5. A mirror starts empty and lives for one appointment as watcher.
 //! 6. The mirror of a standby cluster changes only that cluster's local objects.
 //! 7. No route is added while a kind that restricts clients is still being listed, because it would be open meanwhile.
+//! 8. While the API server refuses to list Consumers, a placeholder keeps authentication on.
 //!
 //! The *config cluster* supplies all resources. Any other is a *standby*, and supplies only its *local* objects:
 //! Services, EndpointSlices, Pods and InferencePools. The *store* is Tollgate's replicated configuration, and the
@@ -25,12 +27,13 @@ use std::sync::Arc;
 
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::clusters::is_local_kind;
-use tollgate_config::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, name_of};
-use tollgate_config::plan::{Change, changes, last_good, name_conflict, precondition};
+use tollgate_config::entry::{ResourceMap, Source, StoredResource, name_of};
+use tollgate_config::plan::{changes, deletions};
 use tollgate_config::resource_map::{self, is_numerous};
-use tollgate_config::revision::{CompileContext, Revision, layer_of, revise};
+use tollgate_config::revision::{CompileContext, Revision, layer_of, revise, revise_change};
 use tollgate_crds::{Problem, ReferenceSet, ResourceName};
 
+use super::mirror_plan::{Plan, add_unlisted_consumer};
 use super::object::Object;
 use super::ownership::Ownership;
 use super::watched_kind::{MISSES_UNTIL_ABSENT, SyncState, WatchedKind};
@@ -101,18 +104,6 @@ enum Scope<'a> {
     Referred(&'a ReferenceSet),
     /// Only these Consumers, Budgets and Secrets.
     Keys(&'a BTreeSet<ResourceKey>),
-}
-
-/// The changes that bring the store in line with the API server.
-#[derive(Debug, Default)]
-pub(crate) struct Plan {
-    pub changes: Vec<Change>,
-    /// The resources after the changes.
-    pub(crate) after: ResourceMap,
-    /// Problems of objects that cannot be stored.
-    pub problems: Vec<Problem>,
-    /// Objects whose resource version decreased, which means that the API server was restored from a backup.
-    pub(crate) rolled_back: Vec<ResourceKey>,
 }
 
 impl Mirror {
@@ -206,6 +197,17 @@ impl Mirror {
             }
             Some(SyncState::Unknown | SyncState::Stalled | SyncState::Forbidden) | None => false,
         }
+    }
+
+    /// Whether the mirror has all that it can learn about clients' keys.
+    pub(super) fn knows_keys(&self, resources: &ResourceMap) -> bool {
+        ["Consumer", "Secret"]
+            .iter()
+            .all(|kind| self.is_forbidden(kind) || self.is_authoritative(kind, resources))
+    }
+
+    fn is_forbidden(&self, kind: &str) -> bool {
+        self.kinds.get(kind).is_some_and(|watched| watched.state == SyncState::Forbidden)
     }
 
     /// The controller name that owned GatewayClasses specify.
@@ -305,14 +307,31 @@ impl Mirror {
 
     /// Compiles `resources` together with the local objects of other clusters.
     fn compile(&self, resources: &ResourceMap, known: CompileContext<'_>) -> Revision {
-        if self.foreign.is_empty() {
-            return revise(resources, known);
+        revise(&self.with_foreign(resources), known)
+    }
+
+    /// Like `compile`, for the result of a change. See [`revise_change`].
+    fn compile_change(
+        &self,
+        before: &ResourceMap,
+        after: &mut ResourceMap,
+        known: CompileContext<'_>,
+    ) -> (Revision, Vec<Problem>) {
+        let mut all = self.with_foreign(after);
+        let compiled = revise_change(&self.with_foreign(before), &mut all, known);
+        for key in self.foreign.keys().filter(|key| !after.contains_key(*key)) {
+            all.remove(key);
         }
+        *after = all;
+        compiled
+    }
+
+    fn with_foreign(&self, resources: &ResourceMap) -> ResourceMap {
         let mut all = resources.clone();
         for (key, stored) in &self.foreign {
             all.entry(key.clone()).or_insert_with(|| Arc::clone(stored));
         }
-        revise(&all, known)
+        all
     }
 
     /// Plans the changes for the objects in `scope`. Also returns the dependencies that the result refers to.
@@ -331,13 +350,15 @@ impl Mirror {
 
         // First, delete the mirrored resources that are certainly gone or no longer owned (rules 1, 3 and 6).
         let is_synced = self.may_delete(resources);
-        if is_synced {
-            scope.retain(&mut after, |key, stored| {
-                !is_mirrored(stored)
-                    || !self.manages(&key.kind)
-                    || desired.contains_key(key)
-                    || !self.is_authoritative(&key.kind, resources)
-            });
+        scope.retain(&mut after, |key, stored| {
+            !(is_synced || key.kind == "Consumer")
+                || !is_mirrored(stored)
+                || !self.manages(&key.kind)
+                || desired.contains_key(key)
+                || !self.is_authoritative(&key.kind, resources)
+        });
+        if !self.is_standby && self.is_forbidden("Consumer") {
+            add_unlisted_consumer(&mut after);
         }
         // Second, add the new and changed objects.
         for (key, object) in &desired {
@@ -348,7 +369,8 @@ impl Mirror {
         }
 
         // Third, drop the dependencies that nothing refers to (rule 4). Stored ones stay until deleting is safe.
-        let compiled = self.compile(&after, known);
+        let (compiled, waiting) = self.compile_change(resources, &mut after, known);
+        plan.problems.extend(waiting);
         scope.retain(&mut after, |key, stored| {
             let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, stored);
             stays
@@ -360,17 +382,10 @@ impl Mirror {
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
 
         // Finally, order the changes: a resource is written after those that it refers to, and deleted before them.
-        let removed = resource_map::differences(resources, &after).filter(|change| change.after.is_none());
         plan.changes.extend(changes(resources, &after, &compiled, is_from_kubernetes));
         plan.changes.retain(|change| self.manages(&change.key.kind));
         plan.changes.sort_by_key(|change| layer_of(&change.key.kind));
-        let mut deleted: Vec<Change> = removed
-            .map(|change| Change {
-                key: change.key.clone(),
-                expects: precondition(change.before),
-                entry: None,
-            })
-            .collect();
+        let mut deleted = deletions(resources, &after);
         deleted.sort_by_key(|change| std::cmp::Reverse(layer_of(&change.key.kind)));
         plan.changes.extend(deleted);
         plan.after = after;
@@ -433,46 +448,6 @@ impl Scope<'_> {
                 resources.remove(key);
             }
         }
-    }
-}
-
-impl Plan {
-    /// Returns the object's new store entry, or `None` to keep the old. `is_bad` says whether the old one is invalid.
-    fn next_entry(
-        &mut self,
-        object: &Object,
-        stored: Option<&Arc<StoredResource>>,
-        is_bad: impl FnOnce() -> bool,
-    ) -> Option<Arc<StoredResource>> {
-        let Some(incoming) = &object.resource else {
-            self.problems.extend(object.problems.iter().cloned());
-            return None;
-        };
-        let Some(stored) = stored else { return self.check_size(incoming) };
-        let Source::Kubernetes(origin) = &stored.entry.source else {
-            self.problems.extend(incoming.written.as_ref().map(|written| name_conflict(written, stored)));
-            return None;
-        };
-        // `written` is the latest manifest, valid or not.
-        let is_same_uid = origin.uid == object.origin.uid;
-        if is_same_uid && stored.entry.written == incoming.entry.written {
-            return None;
-        }
-        if is_same_uid && object.origin.resource_version < origin.resource_version {
-            self.rolled_back.push(object.key.clone());
-        }
-        // The last valid version is kept as a fallback. The revision 0 marks an entry that is not stored yet.
-        let good = last_good(stored, is_bad());
-        self.check_size(&Arc::new(StoredResource::parse(0, Entry { good, ..incoming.entry.clone() })))
-    }
-
-    fn check_size(&mut self, next: &Arc<StoredResource>) -> Option<Arc<StoredResource>> {
-        if next.entry.encode().len() <= MAX_ENTRY_BYTES {
-            return Some(Arc::clone(next));
-        }
-        let limit = format!("at most {MAX_ENTRY_BYTES} bytes including the previous version");
-        self.problems.extend(next.written.as_ref().map(|written| written.problem("", "", limit)));
-        None
     }
 }
 

@@ -3,6 +3,8 @@
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
+use tollgate_config::entry::{Entry, MAX_ENTRY_BYTES};
+use tollgate_config::plan::{Change, precondition};
 
 use super::*;
 use crate::object::ObjectParser;

@@ -24,14 +24,15 @@ use tollgate_runtime::clock;
 
 use super::addresses::Exposure;
 use super::appointment::Appointment;
-use super::mirror::{Event, Mirror, Plan};
+use super::mirror::{Event, Mirror};
+use super::mirror_plan::Plan;
 use super::report::{PendingUpdates, StatusWriter};
 use super::services::{self, ServiceChange};
 use super::standby::{Difference, DifferenceError};
 use super::status::{StatusInputs, status_updates};
 use super::status_queue::StatusQueue;
 use super::watch::{KindEvent, Watchers};
-use super::{STORE_TIMEOUT, Shared, service_writer};
+use super::{STORE_TIMEOUT, Shared, first_sync, service_writer};
 
 /// Capacity of the event queue. A full queue applies backpressure to the tasks that watch each kind.
 const MAX_QUEUED_EVENTS: usize = 1_024;
@@ -214,7 +215,11 @@ impl Session<'_> {
             tracing::error!("{problem}");
         }
 
-        if let Err(error) = self.write(&stored, &plan).await {
+        let mut written = self.write(&stored, &plan).await;
+        if written.is_ok() && !self.appointment.is_standby() && self.mirror.knows_keys(&plan.after) {
+            written = first_sync::record(self.shared, self.appointment).await;
+        }
+        if let Err(error) = written {
             self.diffed_revision = None;
             if let StoreWriteError::Conflict(reason) = &error {
                 // A conflict is retried at the next tick, without a delay.

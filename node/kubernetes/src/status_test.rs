@@ -7,7 +7,8 @@ use tollgate_config::revision::{CompileContext, revise};
 
 use super::*;
 use crate::addresses::Addresses;
-use crate::mirror::{Event, Plan};
+use crate::mirror::Event;
+use crate::mirror_plan::Plan;
 use crate::object::ObjectParser;
 
 #[path = "gateway_test.rs"]

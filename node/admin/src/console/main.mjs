@@ -6,6 +6,7 @@ import { budgetsPage } from "./budgets.mjs";
 import { clusterPage } from "./cluster.mjs";
 import { button, h, replace } from "./dom.mjs";
 import { reasonOf } from "./format.mjs";
+import { historyPage } from "./history.mjs";
 import { keysPage } from "./keys.mjs";
 import { CALLERS, chosen, go, pageUrl } from "./location.mjs";
 import { modelsPage } from "./models.mjs";
@@ -27,6 +28,7 @@ const PAGES = [
   { name: "keys", title: "Keys", build: keysPage },
   { name: "budgets", title: "Budgets", build: budgetsPage },
   { name: "cluster", title: "Cluster", build: clusterPage, needsAll: true },
+  { name: "history", title: "History", build: historyPage, needsAll: true },
   { name: "audit", title: "Audit log", build: auditPage, needsAll: true },
 ];
 

@@ -205,6 +205,7 @@ export interface Responses {
   };
   "/v1/requests": { requests: LoggedRequest[]; next: string | null; unanswered: Unanswered[] };
   "/v1/incidents": { incidents: Incident[]; more: boolean; unanswered: Unanswered[] };
+  "/v1/history": { revisions: Revision[]; more: boolean };
   "/v1/audit": { changes: (Texts<"by" | "action" | "resource" | "detail"> & { at_ms: number })[]; more: boolean };
   "/v1/regions": {
     name: string;
@@ -235,4 +236,22 @@ export interface Responses {
       } | null;
     })[];
   };
+}
+
+export interface ResourceChange extends Texts<"resource" | "action"> {
+  fields?: { path: string; before: string | null; after: string | null }[];
+}
+
+export interface Revision extends Texts<"by" | "source"> {
+  revision: number;
+  at_ms: number;
+  changes: ResourceChange[];
+  total: number;
+}
+
+export interface ChangeResult {
+  resources: ResourceChange[];
+  warnings: string[];
+  effects?: { summary: string[] };
+  manual_steps?: (Texts<"resource" | "owner"> & { manifest: string | null })[];
 }

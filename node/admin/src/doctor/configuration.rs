@@ -83,13 +83,26 @@ pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -
 
 /// The routes that a client can use without a key, a token or a certificate.
 fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
+    open_rules(snapshot).map(|rule| rule.route.to_string())
+}
+
+/// The open routes that lead to a backend with a credential, so that anybody who reaches them spends the operator's
+/// money.
+pub fn open_routes_with_credentials(snapshot: &Snapshot) -> std::collections::BTreeSet<String> {
+    let has_credential = |rule: &&Rule| {
+        rule.candidates.iter().any(|one| one.backend.credential.is_some() || one.backend.google.is_some())
+    };
+    open_rules(snapshot).filter(has_credential).map(|rule| rule.route.to_string()).collect()
+}
+
+fn open_rules(snapshot: &Snapshot) -> impl Iterator<Item = &Rule> {
     // Pair each rule with each listener of its Gateway. `attachments` has such pairs for HTTPRoutes and MCPRoutes.
     let for_models = model_rules(snapshot).flat_map(|rule| {
         let listeners = snapshot.listeners.iter().enumerate();
         listeners.filter(|(_, listener)| listener.gateway == rule.gateway).map(|(id, _)| (id, &**rule))
     });
 
-    let is_open = |(id, rule): &(ListenerId, &Rule)| {
+    let is_open = move |(id, rule): &(ListenerId, &Rule)| {
         let has_policy = rule.access.as_ref().is_some_and(|access| {
             access.api_keys.is_some()
                 || access.external.is_some()
@@ -103,7 +116,7 @@ fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
             && !snapshot.requires_auth(RequestScope { listener: Some(*id), route: Some(&rule.route) })
     };
 
-    for_models.chain(snapshot.http.attachments()).filter(is_open).map(|(_, rule)| rule.route.to_string())
+    for_models.chain(snapshot.http.attachments()).filter(is_open).map(|(_, rule)| rule)
 }
 
 /// Whether one of a listener's own certificates, or a CA that it trusts for clients, expires soon or has expired.

@@ -11,6 +11,7 @@ use tollgate_admin_types::Extensible;
 use tollgate_admin_types::doctor::{self, Check, Report};
 use tollgate_pipeline::state::peer::PeerRequest;
 
+pub use self::configuration::open_routes_with_credentials;
 pub use self::nodes::Exposure;
 use super::admin_request::AdminRequest;
 use super::reply::Json;

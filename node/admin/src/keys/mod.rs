@@ -24,9 +24,9 @@ use tollgate_runtime::clock;
 use self::target::Target;
 use super::Admin;
 use super::admin_request::AdminRequest;
+use super::change::{ChangeOptions, ChangeRequest, change};
 use super::principal::{Credential, Principal};
 use super::reply::{Json, JsonResult};
-use super::resources::{ChangeOptions, ChangeRequest, change};
 use super::revocation::{self, LocalRevocation};
 use crate::keys::edit::Current;
 

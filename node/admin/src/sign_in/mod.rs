@@ -19,6 +19,8 @@ use openidconnect::{PkceCodeChallenge, PkceCodeVerifier};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tollgate_admin_types::error::ApiError;
+use tollgate_cluster::state::revisions::ChangeSource;
+use tollgate_config::store::Author;
 use tollgate_crds::{Grant, Person, SignIn};
 use tollgate_pipeline::session_token::{TokenCipher, TokenKind};
 use tollgate_runtime::clock;
@@ -141,7 +143,8 @@ async fn admit(
 
     if let Some(change) = config.people.confirmation(sign_in, &person.user, person.confirmed_ms) {
         // People must be able to sign in while the cluster has no leader.
-        match admin.store.write(&[change], &person.user, CONFIRMATION_TIMEOUT).await {
+        let author = Author { name: &person.user, source: ChangeSource::Keys };
+        match admin.store.write(&[change], author, CONFIRMATION_TIMEOUT).await {
             // Keys stop working if their user has not signed in for a while. Wait until all nodes know of this sign-in,
             // so that they accept the keys again.
             Ok(revision) => drop(super::revocation::confirm(admin, revision).await),

@@ -5,8 +5,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tollgate_crds::{Problem, Severity};
 
+use crate::effects::Effects;
+
 /// The base path of the resource endpoints.
 pub const PATH: &str = "/v1/resources";
+pub const DIFF_PATH: &str = "/v1/diff";
 /// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
 pub const WRITTEN_MEDIA_TYPE: &str = "application/vnd.tollgate.written+json";
 
@@ -46,9 +49,18 @@ pub struct ChangeResult {
     pub dry_run: bool,
     pub resources: Vec<ResourceChange>,
     pub warnings: Vec<String>,
-    /// In a dry run with up to ten Budgets: what would happen to their buckets.
+    /// In a dry run: what would happen to the buckets of the Budgets. Of more than ten, only the exhausted ones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<BudgetEffect>,
+    /// In a dry run that would change something: what callers would notice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub effects: Option<Effects>,
+    /// In a comparison with `diff`: the nodes' files that would lose resources.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replaced_files: Vec<String>,
+    /// In a rollback: the changes that only a file or Kubernetes can make.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub manual_steps: Vec<ManualStep>,
 }
 
 /// What a change has done to one resource.
@@ -56,7 +68,32 @@ pub struct ChangeResult {
 #[serde(default)]
 pub struct ResourceChange {
     pub resource: String,
+    /// `created`, `changed`, `unchanged` or `deleted`.
     pub action: String,
+    /// In a dry run, a rollback and the history: the values that differ.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<FieldChange>,
+}
+
+/// A value that was added, changed or removed. A secret is shown as `(hidden)`.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FieldChange {
+    /// Such as `spec.limit`, or `${NAME}` for the value of a variable.
+    pub path: String,
+    pub before: Option<String>,
+    pub after: Option<String>,
+}
+
+/// A part of a rollback that the resource's owner has to make.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ManualStep {
+    pub resource: String,
+    /// Such as `the file tollgate.yaml`, or `Kubernetes`.
+    pub owner: String,
+    /// The old manifest as YAML, without secrets. Null if the resource should be deleted.
+    pub manifest: Option<String>,
 }
 
 /// Amounts are in the budget's unit, and costs in nano-USD.
@@ -66,6 +103,8 @@ pub struct BudgetEffect {
     pub budget: String,
     /// The name of its unit.
     pub counts: String,
+    /// Whether it only counts, and never refuses.
+    pub is_shadow: bool,
     /// Null for a new budget.
     pub limit_before: Option<u64>,
     pub limit: u64,

@@ -52,6 +52,8 @@ pub(super) struct DesiredState {
     pub(super) rejected_resources: BTreeSet<String>,
     /// The providers that routes refer to.
     pub(super) referenced: BTreeSet<String>,
+    /// Whether all nodes can hold a broken policy. See [`crate::hold`].
+    pub(super) can_hold: bool,
 }
 
 impl DesiredState {
@@ -70,12 +72,12 @@ impl DesiredState {
         };
 
         let is_from_file = |stored: &Arc<StoredResource>| stored.entry.written.file == file.name;
-        // A Budget or Guardrail without a readable name would refuse all requests. If the file has loaded before, skip
-        // it, so that the file's last valid version stays active.
+        // A Budget or Guardrail without a readable name would refuse all requests on nodes that cannot hold it. If
+        // the file has loaded before, skip it then, so that the file's last valid version stays active.
         let is_unnamed = |resource: &Arc<Loaded>| {
             ["Budget", "Guardrail"].contains(&resource.kind) && resource.name.name.is_empty()
         };
-        if loaded.iter().any(is_unnamed) && resources.values().any(is_from_file) {
+        if !self.can_hold && loaded.iter().any(is_unnamed) && resources.values().any(is_from_file) {
             loaded.retain(|resource| !is_unnamed(resource));
         }
         // A file that had a Consumer or a SignIn (`AUTH_KINDS`) and is now empty may be half written, so it counts as

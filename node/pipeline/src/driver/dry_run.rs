@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use tollgate_api::endpoint::Dialect;
 use tollgate_config::ActiveConfig;
-use tollgate_crds::Rule;
+use tollgate_crds::{Candidate, Rule};
 use tollgate_identity::consumer::Consumer;
 use tollgate_telemetry::context::RequestContext;
 
@@ -43,6 +43,8 @@ pub struct DryRun {
     /// The candidate whose verdict applies.
     deciding: Option<usize>,
     refusal: Option<Refusal>,
+    /// Whether the run ends before the budgets and Capacities.
+    skips_limits: bool,
 }
 
 impl DryRun {
@@ -54,11 +56,31 @@ impl DryRun {
         sample: &Sample,
         named: Option<&Named>,
     ) -> Self {
+        Self::default().run(gateway, config, sample, named).await
+    }
+
+    /// Like [`DryRun::of`], but ends before the budgets and Capacities. `config` need not be the active configuration.
+    pub async fn without_limits(
+        gateway: &Arc<Gateway>,
+        config: &Arc<ActiveConfig>,
+        sample: &Sample,
+        named: Option<&Named>,
+    ) -> Self {
+        Self { skips_limits: true, ..Self::default() }.run(gateway, config, sample, named).await
+    }
+
+    async fn run(
+        self,
+        gateway: &Arc<Gateway>,
+        config: &Arc<ActiveConfig>,
+        sample: &Sample,
+        named: Option<&Named>,
+    ) -> Self {
         // The steps need a request context. This one has no real request or port, and is discarded without a record.
         let peer = SocketAddr::new(sample.source, 0);
         let mut context =
             RequestContext::new(&gateway.telemetry, &http::Request::new(()), peer, Dialect::OpenAi);
-        let mut run = Self { headers: sample.headers.clone(), ..Self::default() };
+        let mut run = Self { headers: sample.headers.clone(), ..self };
         run.refusal = match arrive(gateway, config, sample) {
             Ok((ingress, call)) => run.serve(ingress, call, named, &mut context).await.err(),
             Err(refusal) => Some(refusal),
@@ -105,6 +127,10 @@ impl DryRun {
         // none besides those that cover it.
         state.select_guard(&[], context)?;
         let routed @ Routed { plan, call, .. } = state.routed();
+        if self.skips_limits {
+            let is_usable = |one: &Candidate| one.weight > 0 && plan.caller.authorize_backend(one).is_ok();
+            return if plan.rule.candidates.iter().any(is_usable) { Ok(()) } else { Err(plan.no_backend()) };
+        }
         for candidate in 0..plan.rule.candidates.len() {
             self.capacities.push(queue::preview(routed, candidate)?);
             self.verdicts.push(preview::check(routed, candidate, token_count::count_input).await);

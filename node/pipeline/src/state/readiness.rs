@@ -24,6 +24,11 @@ impl Gateway {
         if config.revision == 0 {
             return Readiness::NotReady("no configuration yet".to_owned());
         }
+        if self.config.is_awaiting_kubernetes.load(std::sync::atomic::Ordering::Relaxed) {
+            return Readiness::NotReady(
+                "starting: the keys are not yet synchronized with Kubernetes".to_owned(),
+            );
+        }
         if self.slots.used() >= self.slots.limit() {
             return Readiness::NotReady("at the limit of concurrent requests".to_owned());
         }

@@ -8,42 +8,35 @@
 //! cluster, and a node serves one of the copies. A *baseline* is an earlier compilation, from which the next one
 //! starts.
 
+mod file_versions;
+mod history;
+mod write;
+
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use ring::hmac;
 use tokio::sync::watch;
 use tollgate_cluster::member::Member;
-use tollgate_cluster::planted::{Planted, planted};
-use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::run::Changes;
 use tollgate_cluster::state::ciphertext::Ciphertext;
-use tollgate_cluster::state::history::AuditEntry;
 use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource, ResourceKey, Resources};
-use tollgate_cluster::state::{Applied, Proposal, Refused, State};
+use tollgate_cluster::state::{State, revisions};
 use tollgate_cluster::transport::CallError;
 use tollgate_crds::{CompileSettings, CompiledBudget, Problem};
 use tollgate_ratelimit::quota_state::outcome::Rejected;
 
-use super::clusters::{ClusterNumber, Registry, SINCE_FORMAT, stored_key};
+use super::clusters::{Registry, SINCE_FORMAT};
+use super::defaults::with_defaults;
 use super::entry::{DecodeError, EntryCodec, ResourceMap, StoredResource, name_of, rejection};
-use super::fail_closed::placeholder_changes;
-use super::identities;
 use super::local_objects::ScopedResources;
 use super::parallel::map_in_parallel;
-use super::plan::Change;
-use super::resource_map::is_numerous;
+use super::resource_map::of_kind;
 use super::revision::{Baseline, CompileContext};
 
-/// The audit log's author name for changes from Kubernetes.
-const KUBERNETES_AUTHOR: &str = "Kubernetes";
-
-/// The data format from which every node encrypts all entries.
-const ENCRYPTION_FORMAT: u32 = 8;
-/// The interval, and the timeout, of the writes that encrypt old entries.
-const ENCRYPTION_INTERVAL: Duration = Duration::from_secs(5);
-/// The max number of entries that one write encrypts. They fit even if each has the max size.
-const MAX_ENCRYPTIONS: usize = 10;
+pub use self::history::{History, PastChange, PastRevision};
+pub use self::write::{Author, StoreWriteError};
 
 /// A node's handle to the resource store.
 pub struct Store {
@@ -51,6 +44,8 @@ pub struct Store {
     codec: EntryCodec,
     /// The default resources: see `defaults`.
     pub defaults: ResourceMap,
+    /// Resources generated from the environment, used while no stored resource defines routing.
+    generated: OnceLock<ResourceMap>,
     /// This node's own settings. The registry's platform namespaces take precedence.
     settings: CompileSettings,
     /// The last result of `view`.
@@ -86,18 +81,6 @@ pub struct StoreView {
     pub unreadable: Vec<Problem>,
 }
 
-/// Why a write failed.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub enum StoreWriteError {
-    /// Another writer changed a resource first. Recompute the changes and retry.
-    Conflict(String),
-    /// The cluster rejected the write.
-    Refused(String),
-    /// The leader was unreachable, or the outcome of the write is unknown.
-    Unreachable(String),
-}
-
 impl Store {
     pub fn new(member: Arc<Member>, defaults: ResourceMap, settings: CompileSettings) -> Self {
         let codec = {
@@ -109,6 +92,7 @@ impl Store {
             member,
             codec,
             defaults,
+            generated: OnceLock::new(),
             settings,
             cache,
             baseline: Mutex::default(),
@@ -121,9 +105,46 @@ impl Store {
         self.member.node.events().changes()
     }
 
-    /// The audit log's author name for changes from this node's files.
-    pub(crate) fn files_author(&self) -> String {
-        format!("files of node {}", self.member.node.member().name)
+    pub(crate) fn node_id(&self) -> u64 {
+        self.member.node.id()
+    }
+
+    pub(crate) fn node_name(&self) -> String {
+        self.member.node.member().name.clone()
+    }
+
+    pub(crate) fn cluster_id(&self) -> [u8; 16] {
+        self.codec.cluster.bytes()
+    }
+
+    /// The key for digests of resources, which is the same on all nodes.
+    pub(crate) fn digest_key(&self) -> hmac::Key {
+        let secret = hmac::Key::new(hmac::HMAC_SHA256, &self.member.node.object_key());
+        hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&secret, b"digests of resources").as_ref())
+    }
+
+    /// Sets the resources that are generated from the environment. Only the first call has an effect.
+    pub(crate) fn set_generated(&self, generated: ResourceMap) {
+        self.generated.get_or_init(|| generated);
+    }
+
+    /// Returns `view` with the default resources or, if nothing in it defines routing, with the generated ones.
+    pub(crate) fn with_environment(&self, view: &Arc<StoreView>) -> Arc<StoreView> {
+        let resources = match self.generated.get() {
+            Some(generated) if !generated.is_empty() && !view.defines_routing() => {
+                let mut resources = view.resources.clone();
+                for (key, stored) in generated {
+                    resources.entry(key.clone()).or_insert_with(|| Arc::clone(stored));
+                }
+                Some(resources)
+            }
+            // This is `None` if no default is needed.
+            Some(_) | None => with_defaults(&view.resources, &self.defaults),
+        };
+        match resources {
+            Some(resources) => Arc::new(view.with_resources(resources)),
+            None => Arc::clone(view),
+        }
     }
 
     /// The runtime that runs the store's tasks.
@@ -189,6 +210,7 @@ impl Store {
             max_budgets: self.member.node.replica().with_state(|state| state.quota().max_budgets()),
             defaults: &self.defaults,
             settings: &view.settings,
+            next_revision: self.has_format(revisions::SINCE_FORMAT).then_some(view.revision + 1),
             ..CompileContext::empty()
         };
         let baseline = {
@@ -244,104 +266,6 @@ impl Store {
         Ok(())
     }
 
-    /// Writes the changes atomically and waits until this node has applied them. Returns the new revision.
-    pub async fn write(
-        &self,
-        changes: &[Change],
-        author: &str,
-        timeout: Duration,
-    ) -> Result<u64, StoreWriteError> {
-        // A deliberate bug that only test builds can enable, to prove that the tests detect it.
-        if planted(Planted::AcknowledgedEarly) {
-            let forward = self.member.node.forward().clone();
-            let proposal = self.proposal(changes, author);
-            self.member.runtime().spawn(async move { forward.write(proposal, timeout).await });
-            return Ok(self.view().revision);
-        }
-        let written = self.member.node.forward().write(self.proposal(changes, author), timeout).await;
-        self.finish_write(written, timeout).await
-    }
-
-    /// Like `write`, for changes from Kubernetes, which the audit log names as their author. Fails unless this node is
-    /// the leader of `term`.
-    pub async fn write_as_leader(
-        &self,
-        changes: &[Change],
-        term: u64,
-        timeout: Duration,
-    ) -> Result<u64, StoreWriteError> {
-        let forward = self.member.node.forward();
-        let written = forward.write_as_leader(self.proposal(changes, KUBERNETES_AUTHOR), term, timeout).await;
-        self.finish_write(written, timeout).await
-    }
-
-    /// Writes the changes of a cluster's watcher. Fails with a conflict if the registry has changed since `view`.
-    pub async fn write_as_watcher(
-        &self,
-        changes: &[Change],
-        view: &StoreView,
-        cluster: ClusterNumber,
-        timeout: Duration,
-    ) -> Result<u64, StoreWriteError> {
-        let author = match view.registry.clusters.get(&cluster) {
-            Some(cluster) if view.registry.clusters.len() > 1 => {
-                format!("{KUBERNETES_AUTHOR} cluster {}", cluster.name)
-            }
-            Some(_) | None => KUBERNETES_AUTHOR.to_owned(),
-        };
-        let before = self.view().scoped.of_cluster(cluster);
-        let mut edits = self.edits(&before, &view.settings, changes, cluster);
-        // Rewriting the unchanged registry makes the whole write conditional on its revision.
-        edits.push(view.registry_edit(&view.registry));
-        let proposal = self.audited(edits, || super::audit::entries(&before, changes, &author));
-        self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
-    }
-
-    /// Replaces the registry of `view`, and deletes the local objects of the clusters that it no longer has.
-    pub async fn write_registry(
-        &self,
-        view: &StoreView,
-        registry: &Registry,
-        timeout: Duration,
-    ) -> Result<u64, StoreWriteError> {
-        let removed = view.registry.clusters.keys().filter(|number| !registry.clusters.contains_key(number));
-        let keys =
-            removed.flat_map(|number| view.scoped.local_keys(*number).map(|key| stored_key(key, *number)));
-        let deletions = keys.map(|key| Edit { key, expects: Expected::Any, manifest: None });
-        let proposal = Proposal::Edit(deletions.chain([view.registry_edit(registry)]).collect());
-        self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
-    }
-
-    /// Encrypts the entries with secrets that an earlier release stored in the clear. Waits until all nodes can read
-    /// encrypted entries of every kind, and returns when no such entry is left.
-    pub async fn encrypt_old_entries(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep(ENCRYPTION_INTERVAL).await;
-            if !self.has_format(ENCRYPTION_FORMAT) || !self.has_caught_up() {
-                continue;
-            }
-            let entries = self.member.node.replica().with_state(|state| state.resources().clone());
-            // The changes since an empty store are all entries. Consumers, Budgets and Secrets are skipped: there may
-            // be very many.
-            let none = Resources::default();
-            let stored = entries.changes_since(&none).filter(|(key, _)| !is_numerous(key));
-            let edits = stored.filter_map(|(key, resource)| {
-                let Resource { revision, manifest } = &**resource?;
-                Some(Edit {
-                    key: key.clone(),
-                    expects: Expected::Revision(*revision),
-                    manifest: Some(self.codec.encrypt_old(key, manifest)?),
-                })
-            });
-            let edits: Vec<Edit> = edits.take(MAX_ENCRYPTIONS).collect();
-            if edits.is_empty() {
-                return;
-            }
-            let _retried_later =
-                self.member.node.forward().write(Proposal::Edit(edits), ENCRYPTION_INTERVAL).await;
-        }
-    }
-
     /// Whether the cluster's data format allows a registry of Kubernetes clusters.
     pub fn supports_registry(&self) -> bool {
         self.has_format(SINCE_FORMAT)
@@ -353,89 +277,19 @@ impl Store {
         self.member.node.replica().with_state(supports)
     }
 
-    /// Builds the proposal for changes that belong to no particular Kubernetes cluster. They are encoded as for cluster
-    /// 0, whose keys have no cluster suffix.
-    fn proposal(&self, changes: &[Change], author: &str) -> Proposal {
-        let view = self.view();
-        let edits = self.edits(&view.resources, &view.settings, changes, 0);
-        self.audited(edits, || super::audit::entries(&view.resources, changes, author))
-    }
-
-    /// Encodes the changes for the store, with the keys of the Kubernetes cluster `cluster`. `before` has the resources
-    /// before the changes. If they delete the last Consumer, also adds a placeholder Consumer without keys, because
-    /// authentication is enabled only while a Consumer exists.
-    fn edits(
-        &self,
-        before: &ResourceMap,
-        settings: &CompileSettings,
-        changes: &[Change],
-        cluster: ClusterNumber,
-    ) -> Vec<Edit> {
-        let placeholders = placeholder_changes(before, settings, changes);
-        for Change { key, .. } in &placeholders {
-            tracing::warn!(
-                consumer = %key.name,
-                namespace = %key.namespace,
-                "the last Consumer was deleted, but clients still need an API key: delete this placeholder to \
-                 disable authentication"
-            );
-        }
-        // Each Consumer gets an identity: a number that tells it apart from earlier Consumers of its name. It is
-        // derived with the cluster's secret key for object IDs, once the data format allows it.
-        let identity_key = self.has_format(identities::SINCE_FORMAT).then(|| self.member.node.object_key());
-        let edit = |change @ Change { key, expects, entry }: &Change| {
-            let key = stored_key(key, cluster);
-            let identity = identities::assign(before, change, identity_key.as_ref());
-            Edit {
-                manifest: entry.as_ref().map(|entry| self.codec.encode(&key, entry, identity)),
-                expects: *expects,
-                key,
-            }
-        };
-        map_in_parallel(changes, edit).into_iter().chain(placeholders.iter().map(edit)).collect()
-    }
-
-    /// Builds the proposal, with audit entries if the cluster keeps an audit log.
-    fn audited(&self, edits: Vec<Edit>, audit: impl FnOnce() -> Vec<AuditEntry>) -> Proposal {
-        if self.member.node.replica().with_state(State::keeps_history) {
-            Proposal::AuditedEdit(edits, audit())
-        } else {
-            Proposal::Edit(edits)
-        }
-    }
-
-    /// Interprets the outcome of a write, and waits until this node has applied it.
-    async fn finish_write(
-        &self,
-        written: Result<Written, CallError>,
-        timeout: Duration,
-    ) -> Result<u64, StoreWriteError> {
-        match written.map_err(|error| from_call_error(&error))?.applied {
-            Applied::ResourcesEdited { revision } => {
-                self.catch_up(timeout).await.map_err(|error| from_call_error(&error))?;
-                Ok(revision)
-            }
-            Applied::Refused(conflict @ Refused::Conflict { .. }) => {
-                Err(StoreWriteError::Conflict(conflict.to_string()))
-            }
-            Applied::Refused(refused) => Err(StoreWriteError::Refused(refused.to_string())),
-            other @ (Applied::Nothing
-            | Applied::Quota(_)
-            | Applied::Bootstrapped
-            | Applied::ClusterChanged { .. }
-            | Applied::Registered { .. }
-            | Applied::StartRecorded
-            | Applied::Forgotten) => Err(StoreWriteError::Refused(format!(
-                "expected the result of a resource edit, got {other:?}"
-            ))),
-        }
-    }
 }
 
 impl StoreView {
     /// Returns a copy that serves other resources.
     pub(super) fn with_resources(&self, resources: ResourceMap) -> Self {
         Self { resources, ..self.clone() }
+    }
+
+    /// Whether the store defines routing, or may do so in an unreadable entry. Other resources, such as a Budget, are
+    /// added to the generated routes instead of replacing them.
+    fn defines_routing(&self) -> bool {
+        let is_defined = |kind: &&str| of_kind(&self.resources, kind).next().is_some();
+        !self.unreadable.is_empty() || ["Gateway", "AIGatewayRoute", "HTTPRoute"].iter().any(is_defined)
     }
 
     /// Decodes the registry's entry, and derives the settings from it and from this node's `own`.
@@ -470,12 +324,3 @@ impl StoreView {
     }
 }
 
-fn from_call_error(error: &CallError) -> StoreWriteError {
-    match error {
-        CallError::TooLarge { .. } => StoreWriteError::Refused(error.to_string()),
-        CallError::Refused(_)
-        | CallError::Unreachable { .. }
-        | CallError::TimedOut { .. }
-        | CallError::Broken { .. } => StoreWriteError::Unreachable(error.to_string()),
-    }
-}

@@ -1,0 +1,306 @@
+//! The one path of every change that the admin API makes: compare, state the effects, and commit as a revision. A dry
+//! run is that path without the commit.
+//!
+//! The *store* is the replicated configuration, and each change gives it a new *revision*. A revision is *active* on a
+//! node once the node has compiled it and serves requests with it.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::resources::{ChangeResult, FieldChange, ManualStep, ResourceChange};
+use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_cluster::state::revisions::ChangeSource;
+use tollgate_config::edit::{self, ApplyRequest, EditAction, EditScope, Edits};
+use tollgate_config::entry::{ResourceMap, name_of};
+use tollgate_config::replacement::{Pruning, replaced_by};
+use tollgate_config::rollback::{self, RollbackError, Target};
+use tollgate_config::store::{Author, History, StoreView, StoreWriteError};
+use tollgate_config::{created_keys, fields, records};
+use tollgate_crds::{Audience, Problem, ResourceSource, Snapshot};
+use tollgate_runtime::clock;
+
+use super::principal::has_self_service;
+use super::reply::{Json, JsonResult};
+use super::{Admin, effects};
+
+/// The timeout for each step of a change.
+pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of attempts when concurrent writes conflict.
+const MAX_ATTEMPTS: usize = 5;
+/// The interval between checks that a change is active on this node.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The number of resources for which a response lists the values that differ.
+const MAX_DESCRIBED: usize = 1_000;
+
+/// A requested change to the stored resources.
+pub(super) enum ChangeRequest<'a> {
+    Apply(Manifests),
+    /// Previews manifests as if each resource's own source had changed it.
+    Compare(Manifests, Pruning),
+    Delete(Vec<ResourceKey>),
+    Rollback(Target),
+    /// Changes keys, tokens or people. The function returns the resources to apply, and runs again after a conflict.
+    Edit(&'a Edit<'a>),
+    /// Deletes resources that hold credentials.
+    Revoke(Vec<ResourceKey>),
+}
+
+pub(super) type Edit<'a> =
+    dyn Fn(&ResourceMap, &Snapshot) -> Result<Vec<ResourceSource>, ApiError> + Sync + 'a;
+
+/// The resources in a request body.
+pub(super) enum Manifests {
+    Text {
+        name: String,
+        text: String,
+    },
+    /// Resources in the form in which they are stored: each with its file name, line and variables.
+    Written(Vec<ResourceSource>),
+}
+
+/// How a change is applied.
+#[derive(Clone, Copy)]
+pub(super) struct ChangeOptions {
+    pub(super) is_dry_run: bool,
+    /// Whether resources that come from configuration files may be changed too.
+    pub(super) scope: EditScope,
+    /// If set, the change fails unless the store has this revision.
+    revision: Option<u64>,
+}
+
+impl ChangeOptions {
+    pub(super) const DEFAULT: Self = Self { is_dry_run: false, scope: EditScope::ApiOnly, revision: None };
+    pub(super) const DRY_RUN: Self = Self { is_dry_run: true, ..Self::DEFAULT };
+
+    pub(super) const fn at_revision(revision: u64) -> Self {
+        Self { revision: Some(revision), ..Self::DEFAULT }
+    }
+}
+
+impl ChangeRequest<'_> {
+    const fn source(&self) -> ChangeSource {
+        match self {
+            Self::Apply(_) | Self::Compare(..) | Self::Delete(_) => ChangeSource::Api,
+            Self::Rollback(_) => ChangeSource::Rollback,
+            Self::Edit(_) | Self::Revoke(_) => ChangeSource::Keys,
+        }
+    }
+}
+
+impl Manifests {
+    /// Parses the resources, of which there must be some.
+    pub(super) fn load(&self) -> Result<ApplyRequest, ApiError> {
+        let request = match self {
+            Self::Text { name, text } => {
+                let (loaded, problems) = tollgate_crds::parse_as_is(name, text);
+                ApplyRequest { loaded, problems, ..load_sources(&[]) }
+            }
+            Self::Written(sources) => load_sources(sources),
+        };
+        if request.loaded.is_empty() && request.problems.is_empty() {
+            return Err(ApiError::bad_request("expected at least one resource, got none"));
+        }
+        Ok(request)
+    }
+}
+
+fn load_sources(sources: &[ResourceSource]) -> ApplyRequest {
+    let mut loaded = Vec::new();
+    let mut problems = Vec::new();
+    for (one, found) in sources.iter().map(ResourceSource::load) {
+        loaded.extend(one);
+        problems.extend(found);
+    }
+    let at_s = clock::unix_ms() / 1_000;
+    ApplyRequest { loaded, problems, at_s, deleted: Vec::new(), scope: EditScope::ApiOnly }
+}
+
+/// Validates and stores a change, retrying if a concurrent write conflicts. `by` is its author.
+pub(super) async fn change(
+    admin: &Admin,
+    request: &ChangeRequest<'_>,
+    options: ChangeOptions,
+    by: &str,
+) -> JsonResult<ChangeResult> {
+    let store = &admin.store;
+    // The reason for the latest conflict, which is reported if all attempts fail.
+    let mut conflict = String::new();
+    for _ in 0..MAX_ATTEMPTS {
+        if let Err(error) = store.catch_up(CHANGE_TIMEOUT).await {
+            return Err(ApiError::unavailable(format!("nothing was changed: {error}")));
+        }
+        let current = store.view();
+        if options.revision.is_some_and(|revision| revision != current.revision) {
+            return Err(ApiError::conflict(
+                "nothing was changed because the configuration has a newer revision",
+            ));
+        }
+        // These read the compiled configuration, which must therefore be as new as the store.
+        let reads_config =
+            options.is_dry_run || matches!(request, ChangeRequest::Edit(_) | ChangeRequest::Rollback(_));
+        if reads_config && !wait_until_active(admin, current.revision).await {
+            return Err(ApiError::unavailable("nothing was changed: this node is loading its configuration"));
+        }
+
+        let mut result = ChangeResult {
+            revision: current.revision,
+            dry_run: options.is_dry_run,
+            ..ChangeResult::default()
+        };
+        let edits = plan(admin, request, &current, options.scope, &mut result)?;
+        result.warnings.splice(0..0, edits.warnings.iter().map(ToString::to_string));
+        let shows_fields = options.is_dry_run || matches!(request, ChangeRequest::Rollback(_));
+        result.resources = describe(&edits, &current.resources, if shows_fields { MAX_DESCRIBED } else { 0 });
+        if options.is_dry_run && edits.has_differences() {
+            effects::predict(admin, &edits, &current, &mut result).await;
+        }
+        if options.is_dry_run || edits.changes.is_empty() {
+            return Ok(Json(result));
+        }
+
+        match store.write(&edits.changes, Author { name: by, source: request.source() }, CHANGE_TIMEOUT).await
+        {
+            Ok(revision) => {
+                admin.gateway.member.node.probation().end();
+                // The change is stored, so it is reported as successful even if this wait times out.
+                if !wait_until_active(admin, revision).await {
+                    result
+                        .warnings
+                        .push("the change is stored, but this node is still loading it".to_owned());
+                }
+                return Ok(Json(ChangeResult { revision, ..result }));
+            }
+            Err(StoreWriteError::Conflict(reason)) => conflict = reason,
+            Err(StoreWriteError::Refused(reason)) => return Err(ApiError::unprocessable(reason)),
+            Err(StoreWriteError::Unreachable(reason)) => {
+                let message = format!("the change may not have been stored; retry it: {reason}");
+                return Err(ApiError::unavailable(message));
+            }
+        }
+    }
+    Err(ApiError::conflict(format!("nothing was changed because of concurrent writes: {conflict}")))
+}
+
+/// Validates a request against the `current` resources, and returns the edits to the store. Adds to `result` what the
+/// caller should know besides.
+fn plan(
+    admin: &Admin,
+    request: &ChangeRequest<'_>,
+    current: &StoreView,
+    scope: EditScope,
+    result: &mut ChangeResult,
+) -> Result<Edits, ApiError> {
+    let resources = &current.resources;
+    let config = admin.gateway.config.latest();
+    let apply =
+        |request| admin.store.with_context(current, |context| edit::apply(resources, request, context));
+    // The manifests may be the output of `get`, with redacted secrets, and may lack the keys that were created through
+    // the API. Both are taken from the stored resources.
+    let complete = |mut request: ApplyRequest, result: &mut ChangeResult| {
+        request.restore_secrets(resources);
+        result.warnings.extend(created_keys::keep(&mut request, resources));
+        request
+    };
+    let edits = match request {
+        ChangeRequest::Apply(manifests) => {
+            apply(ApplyRequest { scope, ..complete(manifests.load()?, result) })
+        }
+        ChangeRequest::Compare(manifests, pruning) => {
+            let request = complete(manifests.load()?, result);
+            let replaced = replaced_by(&request.loaded, resources, *pruning);
+            result.replaced_files = replaced.files.into_iter().collect();
+            apply(ApplyRequest { deleted: replaced.deleted, scope: EditScope::AsOwner, ..request })
+        }
+        ChangeRequest::Delete(keys) | ChangeRequest::Revoke(keys) => edit::delete(resources, keys, scope),
+        ChangeRequest::Rollback(target) => {
+            let planned = rollback::plan(&history(admin)?, *target, resources, &config.people);
+            let planned = planned.map_err(|error| cannot_roll_back(&error))?;
+            result.warnings = planned.warnings;
+            result.manual_steps = planned.manual_steps.into_iter().map(manual_step).collect();
+            apply(ApplyRequest {
+                deleted: planned.deleted,
+                ..complete(load_sources(&planned.restored), result)
+            })
+        }
+        ChangeRequest::Edit(edit) => apply(Manifests::Written(edit(resources, &config.snapshot)?).load()?),
+    };
+    let mut edits = edits.map_err(|problems| rejected(&problems))?;
+
+    // If non-admins can add keys, each deleted key is recorded, so that its holder cannot add it again. An `Edit`
+    // writes such records itself.
+    if !matches!(request, ChangeRequest::Edit(_)) && has_self_service(&config.snapshot) {
+        edits.changes.extend(records::deleted_keys(resources, &edits.changes, clock::unix_ms() / 1_000));
+    }
+    Ok(edits)
+}
+
+/// The revisions in this node's replica.
+pub(super) fn history(admin: &Admin) -> Result<History, ApiError> {
+    admin.store.history().ok_or_else(|| {
+        ApiError::conflict(
+            "the cluster keeps a history from data format 9 on; upgrade all of its nodes first",
+        )
+    })
+}
+
+fn cannot_roll_back(error: &RollbackError) -> ApiError {
+    let message = format!("nothing was changed: {error}");
+    match error {
+        RollbackError::Unknown(_) => ApiError::not_found(message),
+        RollbackError::Keys(_) | RollbackError::Unreadable(_) => ApiError::unprocessable(message),
+        RollbackError::ChangedAgain { .. } => ApiError::conflict(message),
+    }
+}
+
+fn manual_step(rollback::ManualStep { key, owner, manifest }: rollback::ManualStep) -> ManualStep {
+    let manifest = manifest.map(|manifest| tollgate_crds::yaml_of(&manifest.redacted(Audience::Admins)));
+    ManualStep { resource: name_of(&key), owner, manifest }
+}
+
+/// Waits until `revision` is active on this node, so that the client's next request sees the change. Returns
+/// false after a timeout.
+async fn wait_until_active(admin: &Admin, revision: u64) -> bool {
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
+    while admin.gateway.config.latest().view.revision < revision && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+    admin.gateway.config.latest().view.revision >= revision
+}
+
+/// Lists what happens to each resource, with the values of the first `max_described` that differ.
+fn describe(edits: &Edits, before: &ResourceMap, max_described: usize) -> Vec<ResourceChange> {
+    let mut all = Vec::with_capacity(edits.actions.len());
+    for (name, action) in &edits.actions {
+        all.push(ResourceChange {
+            resource: name.clone(),
+            action: action.as_str().to_owned(),
+            fields: Vec::new(),
+        });
+    }
+    let differing = edits.changes.iter().filter_map(|change| {
+        let name = name_of(&change.key);
+        let position = all.binary_search_by(|listed| listed.resource.cmp(&name)).ok()?;
+        (edits.actions[&name] != EditAction::Unchanged).then_some((position, change))
+    });
+    for (position, change) in differing.take(max_described).collect::<Vec<_>>() {
+        let old = before.get(&change.key).map(|stored| &stored.entry.written);
+        all[position].fields = field_changes(old, change.entry.as_ref().map(|entry| &entry.written));
+    }
+    all
+}
+
+/// The values in which two versions of a resource differ.
+pub(super) fn field_changes(
+    before: Option<&ResourceSource>,
+    after: Option<&ResourceSource>,
+) -> Vec<FieldChange> {
+    let found = fields::differences(before, after).into_iter();
+    found.map(|fields::FieldChange { path, before, after }| FieldChange { path, before, after }).collect()
+}
+
+fn rejected(problems: &[Problem]) -> ApiError {
+    let lines: Vec<String> = problems.iter().map(|one| format!("\n{one}")).collect();
+    ApiError::unprocessable(format!("nothing was changed because of these problems:{}", lines.concat()))
+        .with_problems(problems)
+}

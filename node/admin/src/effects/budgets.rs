@@ -1,0 +1,135 @@
+//! What a change to Budgets would do to their buckets in the current window.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tollgate_admin_types::resources::{BucketEffect, BudgetEffect};
+use tollgate_config::edit::{EditAction, Edits};
+use tollgate_config::entry::name_of;
+use tollgate_crds::CompiledBudget;
+use tollgate_ledger::survey::{self, BucketUsage};
+use tollgate_ratelimit::budget::{Enforcement, Key};
+use tollgate_ratelimit::overrides::BucketLimit;
+
+use super::Configs;
+use crate::Admin;
+
+/// A larger change is an import, of which only the budgets that would be exhausted are of interest.
+const MAX_BUDGETS: usize = 10;
+const MAX_LISTED_BUCKETS: usize = 10;
+
+/// The Budgets that a change creates or edits, by name.
+pub(super) struct Changed(BTreeMap<String, ChangedBudget>);
+
+struct ChangedBudget {
+    old: Option<Arc<CompiledBudget>>,
+    new: Arc<CompiledBudget>,
+    /// The buckets that are in use.
+    used: BTreeMap<Key, BucketUsage>,
+}
+
+impl Changed {
+    /// Blocks while it reads the buckets.
+    pub(super) fn find(admin: &Admin, edits: &Edits, configs: Configs<'_>) -> Self {
+        let mut all = BTreeMap::new();
+        for key in edits.changes.iter().map(|change| &change.key).filter(|key| key.kind == "Budget") {
+            let name = format!("{}/{}", key.namespace, key.name);
+            let is_changed = edits.actions.get(&name_of(key)) != Some(&EditAction::Unchanged);
+            if is_changed && let Some(new) = configs.new.snapshot.quota.budgets.get(&name) {
+                let old = configs.old.snapshot.quota.budgets.get(&name).cloned();
+                all.insert(name, ChangedBudget { old, new: Arc::clone(new), used: BTreeMap::new() });
+            }
+        }
+        if !all.is_empty() {
+            survey::for_each(&admin.gateway.history.cluster, |usage| {
+                if let Some(changed) = all.get_mut(&usage.budget.name) {
+                    let (_, bucket) = &usage.bucket;
+                    changed.used.insert(bucket.key.clone(), usage);
+                }
+            });
+        }
+        Self(all)
+    }
+
+    pub(super) fn contains(&self, budget: &CompiledBudget) -> bool {
+        self.0.contains_key(&budget.budget.name)
+    }
+
+    /// What a bucket would have left now under `budget`, which is the old or the new version of a changed Budget.
+    pub(super) fn left(&self, budget: &CompiledBudget, key: &Key) -> u64 {
+        let changed = self.0.get(&budget.budget.name);
+        let Some((changed, usage)) = changed.and_then(|changed| Some((changed, changed.used.get(key)?)))
+        else {
+            return capacity(budget, key);
+        };
+        let effect = bucket_effect(usage, changed.old.as_deref().unwrap_or(budget), budget);
+        effect.allowed.saturating_sub(effect.spent)
+    }
+
+    pub(super) fn effects(&self) -> Vec<BudgetEffect> {
+        let mut effects: Vec<_> = self.0.values().map(ChangedBudget::effect).collect();
+        if effects.len() > MAX_BUDGETS {
+            effects.retain(|effect| describe_exhaustion(effect).is_some());
+        }
+        effects
+    }
+}
+
+impl ChangedBudget {
+    fn effect(&self) -> BudgetEffect {
+        let Self { old, new, used } = self;
+        let effect_on = |usage| bucket_effect(usage, old.as_ref().unwrap_or(new), new);
+        let mut buckets: Vec<_> = used.values().map(effect_on).collect();
+        // The buckets that are furthest over their new limit, or closest to it, come first.
+        buckets.sort_by_key(|bucket| Reverse(i128::from(bucket.spent) - i128::from(bucket.allowed)));
+        BudgetEffect {
+            budget: new.budget.name.clone(),
+            counts: new.budget.unit.name().to_owned(),
+            is_shadow: new.budget.enforcement == Enforcement::Shadow,
+            limit_before: old.as_ref().map(|old| old.budget.limit),
+            limit: new.budget.limit,
+            buckets: buckets.len(),
+            exhausted: buckets.iter().filter(|bucket| bucket.spent >= bucket.allowed).count(),
+            fullest: buckets.into_iter().take(MAX_LISTED_BUCKETS).collect(),
+        }
+    }
+}
+
+/// Says that a budget would refuse requests at once, if it would.
+pub(super) fn describe_exhaustion(effect: &BudgetEffect) -> Option<String> {
+    if effect.is_shadow || (effect.exhausted == 0 && effect.limit > 0) {
+        return None;
+    }
+    let exhausted = effect.fullest.iter().take(effect.exhausted);
+    let names: Vec<&str> =
+        exhausted.map(|bucket| bucket.r#for.as_str()).filter(|name| !name.is_empty()).collect();
+    let buckets = match effect.exhausted.saturating_sub(names.len()) {
+        _ if names.is_empty() => String::new(),
+        0 => format!(" for {}", names.join("; ")),
+        more => format!(" for {} and {more} more", names.join("; ")),
+    };
+    Some(format!("The budget {} would be exhausted at once{buckets}.", effect.budget))
+}
+
+/// A bucket keeps its adjustments, so its allowance changes by as much as its capacity.
+fn bucket_effect(usage: &BucketUsage, old: &CompiledBudget, new: &CompiledBudget) -> BucketEffect {
+    let BucketUsage { budget, bucket: (_, name), spent, allowed, .. } = usage;
+    let before = capacity(old, &name.key);
+    let after = capacity(new, &name.key);
+    BucketEffect {
+        r#for: name.key.describe(&budget.per),
+        spent: *spent,
+        allowed_before: *allowed,
+        allowed: allowed.saturating_add(after).saturating_sub(before),
+    }
+}
+
+/// What a bucket holds when it is full: the burst of a rolling window, and otherwise the limit. An override for the
+/// bucket's key takes the place of the budget's value.
+pub(super) fn capacity(configured: &CompiledBudget, key: &Key) -> u64 {
+    match configured.overrides.get(key) {
+        Some(limit) => limit.capacity,
+        None => BucketLimit::of(&configured.budget).capacity,
+    }
+}

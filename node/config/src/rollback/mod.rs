@@ -1,0 +1,168 @@
+//! Computes the change that undoes revisions. It is applied like any other change, and becomes a new revision.
+//!
+//! Credentials only move forward: see `credentials`. A resource that a file or Kubernetes owns cannot be changed here,
+//! so it becomes a step for the operator. This module does no I/O.
+
+mod credentials;
+
+use std::collections::BTreeMap;
+
+use tollgate_cluster::state::resources::{Resource, ResourceKey};
+use tollgate_cluster::state::revisions::ChangeSource;
+use tollgate_crds::ResourceSource;
+
+use self::credentials::LiveCredentials;
+use super::defaults::ENVIRONMENT_FILE;
+use super::entry::{Entry, ResourceMap, Source, name_of};
+use super::fields::is_equivalent;
+use super::people::People;
+use super::store::{History, PastRevision};
+
+/// Which revisions to undo.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// Only this one.
+    Only(u64),
+    /// All after this one.
+    After(u64),
+}
+
+/// What undoes the revisions.
+#[derive(Default)]
+pub struct Rollback {
+    /// The manifests to apply.
+    pub restored: Vec<ResourceSource>,
+    pub deleted: Vec<ResourceKey>,
+    pub manual_steps: Vec<ManualStep>,
+    /// What is not undone, and why.
+    pub warnings: Vec<String>,
+}
+
+/// A change that only the resource's owner can make.
+pub struct ManualStep {
+    pub key: ResourceKey,
+    /// Such as `the file tollgate.yaml`.
+    pub owner: String,
+    /// The manifest to put back, or `None` if the resource should be deleted.
+    pub manifest: Option<ResourceSource>,
+}
+
+/// Why revisions cannot be undone.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RollbackError {
+    #[error("the history has no revision {0}; `tollgate history` lists those that it keeps")]
+    Unknown(u64),
+    #[error(
+        "revision {0} changed keys, tokens or people, which a rollback leaves alone; use `tollgate key`, or name \
+         another revision from `tollgate history`"
+    )]
+    Keys(u64),
+    #[error("revision {later} changed {resource} again; undo that one first")]
+    ChangedAgain { resource: String, later: u64 },
+    #[error("this node cannot read the old version of {0}")]
+    Unreadable(String),
+}
+
+/// Plans a rollback. `resources` is the store as it is now.
+pub fn plan(
+    history: &History,
+    target: Target,
+    resources: &ResourceMap,
+    people: &People,
+) -> Result<Rollback, RollbackError> {
+    let mut wanted = BTreeMap::new();
+    for (key, version) in old_versions(history, target)? {
+        let open =
+            |version| history.open(key, version).ok_or_else(|| RollbackError::Unreadable(name_of(key)));
+        wanted.insert(key, version.map(open).transpose()?);
+    }
+
+    let live = LiveCredentials::new(&wanted, resources, people);
+    let mut rollback = Rollback::default();
+    for (key, old) in &wanted {
+        let current = resources.get(*key).map(|stored| &stored.entry);
+        let Some(owner) = current.or(old.as_ref()) else { continue };
+        // A provider copy follows the routes that refer to it.
+        if owner.written.file == ENVIRONMENT_FILE || credentials::is_protected(key) {
+            continue;
+        }
+        let manifest = match old {
+            Some(old) => {
+                let Some(manifest) = live.restrict(key, &old.written, &mut rollback.warnings) else {
+                    continue;
+                };
+                if current.is_some_and(|current| is_equivalent(&current.written, &manifest)) {
+                    continue;
+                }
+                Some(manifest)
+            }
+            None => None,
+        };
+        rollback.add(key, owner, manifest);
+    }
+    Ok(rollback)
+}
+
+impl Rollback {
+    /// Adds the step that gives a resource this manifest, or that deletes it.
+    fn add(&mut self, key: &ResourceKey, owner: &Entry, manifest: Option<ResourceSource>) {
+        let owner = match &owner.source {
+            Source::Files => format!("the file {}", owner.written.file),
+            Source::Kubernetes(_) => "Kubernetes".to_owned(),
+            Source::Api | Source::Environment => {
+                match manifest {
+                    Some(manifest) => self.restored.push(manifest),
+                    None => self.deleted.push(key.clone()),
+                }
+                return;
+            }
+        };
+        self.manual_steps.push(ManualStep { key: key.clone(), owner, manifest });
+    }
+}
+
+/// The resources that the revisions have changed, as they were before.
+fn old_versions(
+    history: &History,
+    target: Target,
+) -> Result<BTreeMap<&ResourceKey, Option<&Resource>>, RollbackError> {
+    let (Target::Only(number) | Target::After(number)) = target;
+    let mut later: Vec<_> = history.newest_first().take_while(|revision| revision.number >= number).collect();
+    let named = later.pop_if(|revision| revision.number == number).ok_or(RollbackError::Unknown(number))?;
+    // People create keys all day, and a rollback of the configuration must not take those away.
+    let is_about_keys = |revision: &PastRevision<'_>| revision.authorship.source == ChangeSource::Keys;
+    later.retain(|revision| !is_about_keys(revision));
+
+    if let Target::After(_) = target {
+        // The oldest revision comes last, so its versions remain.
+        let changes = later.iter().flat_map(|revision| &revision.changes);
+        return Ok(changes.map(|change| (change.key, change.before)).collect());
+    }
+    if is_about_keys(&named) {
+        return Err(RollbackError::Keys(number));
+    }
+    let versions: BTreeMap<_, _> = named.changes.iter().map(|change| (change.key, change.before)).collect();
+    // A later change would be lost, unless it has itself been undone.
+    let mut current = BTreeMap::new();
+    for revision in &later {
+        for change in revision.changes.iter().filter(|change| versions.contains_key(change.key)) {
+            current.entry(change.key).or_insert((revision.number, change.after));
+        }
+    }
+    for change in &named.changes {
+        if let Some((later, now)) = current.get(change.key)
+            && !is_same(history, change.key, change.after, *now)
+        {
+            return Err(RollbackError::ChangedAgain { resource: name_of(change.key), later: *later });
+        }
+    }
+    Ok(versions)
+}
+
+fn is_same(history: &History, key: &ResourceKey, one: Option<&Resource>, other: Option<&Resource>) -> bool {
+    let open = |version: Option<&Resource>| history.open(key, version?);
+    match (open(one), open(other)) {
+        (Some(one), Some(other)) => is_equivalent(&one.written, &other.written),
+        (one, other) => one.is_none() && other.is_none(),
+    }
+}

@@ -1,0 +1,94 @@
+//! Keeps a node that has just started from being ready with stale keys.
+//!
+//! Keys may have been deleted in Kubernetes while the cluster was down. So each watcher records in the registry that it
+//! has mirrored them, and a starting node waits for that record. It does not wait for what cannot come: an API server
+//! that is away, or a leader that it cannot reach.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tollgate_config::store::{StoreView, StoreWriteError};
+
+use super::appointment::Appointment;
+use super::mirror::is_mirrored;
+use super::{POLL_INTERVAL, STORE_TIMEOUT, Shared};
+
+/// The data format from which every watcher records its first sync.
+const SINCE_FORMAT: u32 = 9;
+/// How often a waiting node checks that its API server is still reachable.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a node waits without a leader. Nodes that restart together find each other within this time.
+const MAX_PARTITIONED_WAIT: Duration = Duration::from_secs(15);
+
+/// Waits until this node's keys are current, or cannot become so, and then lets the node be ready.
+pub(super) async fn wait(shared: Arc<Shared>) {
+    tokio::select! {
+        () = until_current(&shared) => {}
+        () = until_unreachable(&shared) => {}
+    }
+    shared.config.is_awaiting_kubernetes.store(false, Ordering::Relaxed);
+}
+
+async fn until_current(shared: &Shared) {
+    let started = Instant::now();
+    loop {
+        let is_over = if shared.store.has_caught_up() {
+            // The active configuration counts, because the store may be ahead of it.
+            let active = shared.config.latest();
+            !shared.store.has_format(SINCE_FORMAT)
+                || (active.revision > 0 && is_current(shared, &active.view))
+        } else {
+            started.elapsed() >= MAX_PARTITIONED_WAIT && shared.store.is_partitioned()
+        };
+        if is_over {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn until_unreachable(shared: &Shared) {
+    while shared.connection.cluster_id().await.is_ok() {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Whether `view` has no keys that this node's API server may have deleted.
+fn is_current(shared: &Shared, view: &StoreView) -> bool {
+    let node = &shared.member.node;
+    let Some((number, cluster)) = view.registry.cluster_of(node.id()) else {
+        return !view.resources.values().any(|stored| is_mirrored(stored));
+    };
+    // A standby cluster supplies no keys.
+    if number != view.registry.config || !view.resources.values().any(|stored| is_mirrored(stored)) {
+        return true;
+    }
+    let Some((watcher, incarnation)) = cluster.synced_by else { return false };
+    let running = if watcher == node.id() {
+        Some(node.identity().incarnation())
+    } else if node.gossip().peers().borrow().contains_key(&watcher) {
+        node.replica().with_state(|state| Some(state.nodes().node(watcher)?.incarnation))
+    } else {
+        None
+    };
+    cluster.watcher == Some(watcher) && running == Some(incarnation)
+}
+
+/// Records that this node, as the watcher, has mirrored its cluster's keys.
+pub(super) async fn record(shared: &Shared, appointment: Appointment) -> Result<(), StoreWriteError> {
+    let node = &shared.member.node;
+    let view = shared.store.view();
+    let mut registry = view.registry.clone();
+    let is_watcher = Appointment::current(shared, &view) == Some(appointment);
+    if let Some(cluster) = registry.clusters.get_mut(&appointment.cluster()) {
+        cluster.synced_by = Some((node.id(), node.identity().incarnation()));
+    }
+    if !is_watcher || registry == view.registry || !shared.store.has_format(SINCE_FORMAT) {
+        return Ok(());
+    }
+    let store = Arc::clone(&shared.store);
+    let write = async move { store.write_registry(&view, &registry, STORE_TIMEOUT).await.map(drop) };
+    // `None` means that the node is shutting down.
+    shared.on_cluster_runtime(write).await.unwrap_or(Ok(()))
+}
