@@ -16,6 +16,7 @@ mod prices;
 #[cfg(test)]
 mod reference_test;
 mod requests;
+mod resources;
 mod run;
 mod topics;
 mod values;
@@ -43,6 +44,7 @@ pub(crate) use login::{CreateTokenArgs, LoginArgs, OffboardArgs, TokenArgs, Toke
 pub(crate) use nodes::{NodeCommand, RegionCommand};
 pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
 pub(crate) use requests::RequestsArgs;
+pub(crate) use resources::{Apply, Delete, Diff, Get, History, Output, Rollback, Validate};
 pub(crate) use run::Run;
 pub(crate) use topics::command;
 use values::secret;
@@ -52,6 +54,9 @@ const DEFAULT_LISTEN: &str = "127.0.0.1:1975";
 pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:1064";
 /// The port after the client port.
 pub(crate) const DEFAULT_CLUSTER: &str = "127.0.0.1:1976";
+
+/// The file that `tollgate init` writes by default.
+pub(crate) const STARTER_FILE: &str = "tollgate.yaml";
 
 /// The `controllerName` of the GatewayClasses that Tollgate serves by default.
 const DEFAULT_CONTROLLER: &str = "tollgate.dev/gateway";
@@ -82,9 +87,11 @@ pub(crate) enum Command {
     /// ANTHROPIC_API_KEY, GEMINI_API_KEY or AZURE_OPENAI_API_KEY.
     Run(Box<Run>),
     /// Create a configuration file for the providers whose API keys are in the environment.
+    ///
+    /// This also writes `tollgate.schema` beside it, from which editors complete and check the file.
     Init {
         /// The file to create. An existing file is never overwritten.
-        #[arg(default_value = "tollgate.yaml")]
+        #[arg(default_value = STARTER_FILE)]
         file: PathBuf,
     },
     /// Convert the configuration of another gateway into manifests.
@@ -92,12 +99,24 @@ pub(crate) enum Command {
     Import(ImportCommand),
     /// Check manifests and print errors and warnings. Exits with status 1 on errors.
     Validate(Validate),
+    /// Print the JSON Schema of manifest files, for completion in editors.
+    Schema,
+    /// Show how manifests differ from the cluster, and what callers would notice. Exits with 1 if they differ.
+    ///
+    /// The resources may come from any source. After an error, the exit status is 2.
+    Diff(Diff),
     /// Create or update resources from manifests. If any is rejected, nothing changes.
     Apply(Apply),
     /// List resources and their errors.
     Get(Get),
     /// Delete resources that were created with `apply`.
     Delete(Delete),
+    /// List the changes to the configuration, or show one.
+    History(History),
+    /// Undo changes to the configuration. Revoked keys stay revoked.
+    ///
+    /// For a resource that a file or Kubernetes owns, this prints the old manifest instead, and exits with 3.
+    Rollback(Rollback),
     /// Show the cluster's status as seen by one node.
     Status(QueryArgs),
     /// Show a live view of nodes, spending rates and remaining budgets.
@@ -184,14 +203,6 @@ pub(crate) enum Switch {
     Off,
 }
 
-/// Arguments of `tollgate validate`.
-#[derive(Debug, Args)]
-pub(crate) struct Validate {
-    /// Manifest files, or directories of .yaml, .yml and .json files. Can be repeated.
-    #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1.., required = true)]
-    pub(crate) files: Vec<PathBuf>,
-}
-
 /// How to connect to a node's admin API.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AdminArgs {
@@ -210,66 +221,6 @@ pub(crate) struct AdminArgs {
     /// PEM file with the CA certificates to trust for an https:// address [default: those of the system].
     #[arg(long, env = "TOLLGATE_ADMIN_CA", value_name = "FILE")]
     pub(crate) admin_ca: Option<PathBuf>,
-}
-
-/// Arguments of `tollgate apply`.
-#[derive(Debug, Args)]
-pub(crate) struct Apply {
-    /// Manifest files, or directories of .yaml, .yml and .json files. ${NAME} is expanded from this command's
-    /// environment.
-    #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1.., required = true)]
-    pub(crate) files: Vec<PathBuf>,
-    /// Show what would change without changing anything.
-    #[arg(long)]
-    pub(crate) dry_run: bool,
-    /// Split the change into parts if it is too large to be atomic. Each key comes together with its Budgets.
-    #[arg(long, conflicts_with = "dry_run")]
-    pub(crate) in_parts: bool,
-    /// Also replace resources that came from a node's files. Use this when no node has those files any more.
-    #[arg(long = "force", alias = "take-over")]
-    pub(crate) take_over: bool,
-    #[command(flatten)]
-    pub(crate) target: AdminArgs,
-}
-
-/// Arguments of `tollgate get`.
-#[derive(Debug, Args)]
-pub(crate) struct Get {
-    /// Resource kind, such as budget, budgets or AIGatewayRoute [default: all kinds].
-    pub(crate) kind: Option<String>,
-    /// Resource name, as NAME or NAMESPACE/NAME [default: all resources of the kind].
-    pub(crate) name: Option<String>,
-    /// Output format. `yaml` and `json` print resources as applied, without secrets [default: a table].
-    #[arg(short = 'o', long, value_name = "FORMAT")]
-    pub(crate) output: Option<Output>,
-    #[command(flatten)]
-    pub(crate) target: AdminArgs,
-}
-
-/// The output format of `tollgate get`.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub(crate) enum Output {
-    Yaml,
-    Json,
-    Name,
-}
-
-/// Arguments of `tollgate delete`.
-#[derive(Debug, Args)]
-pub(crate) struct Delete {
-    /// Resource kind, such as budget or AIGatewayRoute.
-    #[arg(requires = "name", required_unless_present = "files", conflicts_with = "files")]
-    pub(crate) kind: Option<String>,
-    /// Resource name, as NAME or NAMESPACE/NAME.
-    pub(crate) name: Option<String>,
-    /// Delete the resources defined in these manifest files or directories.
-    #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1..)]
-    pub(crate) files: Vec<PathBuf>,
-    /// Also delete resources that came from a node's files. Use this when no node has those files any more.
-    #[arg(long = "force", alias = "take-over")]
-    pub(crate) take_over: bool,
-    #[command(flatten)]
-    pub(crate) target: AdminArgs,
 }
 
 /// Arguments shared by commands that print an admin API response.

@@ -10,6 +10,9 @@ use ring::digest::{SHA256, digest};
 
 use super::fail;
 
+/// The JSON Schema beside the configuration. With the extension `.json`, `-f DIRECTORY` would read it as a manifest.
+const SCHEMA_FILE: &str = "tollgate.schema";
+
 /// A provider that the starter configuration can route to.
 #[derive(Clone, Copy)]
 struct Provider {
@@ -37,9 +40,16 @@ const PROVIDERS: [Provider; 3] = [
 pub(crate) fn run(path: &Path) -> ExitCode {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let key = format!("sk-{}", hex::encode(rand::random::<[u8; 24]>()));
-    let text = manifest(&is_set, &key);
+    let text = with_schema_comments(&manifest(&is_set, &key));
     if let Err(error) = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes())) {
         return fail(&format!("{}: {error}", path.display()));
+    }
+    let schema = path.with_file_name(SCHEMA_FILE);
+    if let Err(error) = std::fs::write(&schema, format!("{}\n", tollgate_crds::json_schema())) {
+        super::report(&format!(
+            "editors get no completion, because {} cannot be written: {error}",
+            schema.display()
+        ));
     }
     let file_name = path.display();
     println!(
@@ -50,6 +60,12 @@ pub(crate) fn run(path: &Path) -> ExitCode {
         println!("Set OPENAI_API_KEY first: the file sends all requests to OpenAI.");
     }
     ExitCode::SUCCESS
+}
+
+/// Points yaml-language-server to the schema. It reads such a comment from each document separately.
+fn with_schema_comments(text: &str) -> String {
+    let comment = format!("# yaml-language-server: $schema=./{SCHEMA_FILE}\n");
+    format!("{comment}{}", text.replace("---\n", &format!("---\n{comment}")))
 }
 
 fn manifest(is_set: &dyn Fn(&str) -> bool, key: &str) -> String {

@@ -1,4 +1,4 @@
-//! `tollgate apply`, `get` and `delete`: manage resources through a node's admin API.
+//! `tollgate apply`, `diff`, `get` and `delete`: manage resources through a node's admin API.
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -8,17 +8,21 @@ use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use tollgate_admin_types::resources::{
-    ChangeResult, ConfigProblem, Location, PATH, ResourceList, ResourceStatus, WRITTEN_MEDIA_TYPE, is_kind,
+    ChangeResult, ConfigProblem, DIFF_PATH, Location, PATH, ResourceList, ResourceStatus, WRITTEN_MEDIA_TYPE,
+    is_kind,
 };
 use tollgate_config::{self as config, batches};
 use tollgate_crds::{Loaded, ResourceSource, Severity, kinds};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
-use super::output::{align, cell, fetch, parse_response, print_result};
+use super::changes::{UNCHANGED, format_result};
+use super::output::{align, cell, fetch, parse_response, print_result, sanitize};
 use super::{fail, print};
-use crate::settings::{AdminArgs, Apply, Delete, Get, Output};
+use crate::settings::{AdminArgs, Apply, Delete, Diff, Get, Output};
 
 const PAGE_RESOURCES: usize = 20_000;
+/// The exit status of `diff` after an error. As with `kubectl diff`, 1 means that there are differences.
+const DIFF_FAILED: u8 = 2;
 
 pub(crate) fn apply(settings: &Apply) -> ExitCode {
     let query = query(&[("dry-run", settings.dry_run), ("take-over", settings.take_over)]);
@@ -43,8 +47,12 @@ pub(crate) fn apply(settings: &Apply) -> ExitCode {
         if parts.len() > 1 {
             eprintln!("part {number} of {}", parts.len());
         }
-        let printed =
-            print_changes(send(&settings.target, Method::PUT, &query, part.iter().map(|at| &loaded[*at])));
+        let printed = print_changes(send(
+            &settings.target,
+            Method::PUT,
+            &format!("{PATH}{query}"),
+            part.iter().map(|at| &loaded[*at]),
+        ));
         if printed != ExitCode::SUCCESS {
             return if number > 1 {
                 fail("the earlier parts are applied; run the command again to continue")
@@ -56,6 +64,42 @@ pub(crate) fn apply(settings: &Apply) -> ExitCode {
     ExitCode::SUCCESS
 }
 
+pub(crate) fn diff(Diff { files, prune, query_args }: &Diff) -> ExitCode {
+    let query = if *prune {
+        "?prune=all"
+    } else if files.iter().any(|path| path.is_dir()) {
+        "?prune=directory"
+    } else {
+        ""
+    };
+    let response = read(files, &|name| std::env::var(name).ok())
+        .and_then(|loaded| {
+            send(&query_args.target, Method::POST, &format!("{DIFF_PATH}{query}"), loaded.iter())
+        })
+        .and_then(|text| Ok((parse_response::<ChangeResult>(&text)?, text)));
+    let (mut result, text) = match response {
+        Ok(parsed) => parsed,
+        Err(message) => {
+            fail(&message);
+            return ExitCode::from(DIFF_FAILED);
+        }
+    };
+
+    result.resources.retain(|change| change.action != UNCHANGED);
+    if query_args.json {
+        print(&format!("{text}\n"));
+    } else {
+        if !result.replaced_files.is_empty() {
+            super::report(&format!(
+                "compared as the new content of {}",
+                sanitize(&result.replaced_files.join(", "))
+            ));
+        }
+        print(&format_result(&result, ""));
+    }
+    if result.resources.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 /// Builds a query string from only the flags that are set, because older nodes do not know all of them.
 fn query(flags: &[(&str, bool)]) -> String {
     let enabled: Vec<String> =
@@ -64,7 +108,7 @@ fn query(flags: &[(&str, bool)]) -> String {
 }
 
 pub(crate) fn delete(settings: &Delete) -> ExitCode {
-    let query = query(&[("take-over", settings.take_over)]);
+    let query = query(&[("dry-run", settings.dry_run), ("take-over", settings.take_over)]);
     if !settings.files.is_empty() {
         // Only the names matter, so the providers' keys need not be set.
         let variable = |name: &str| match std::env::var(name) {
@@ -73,9 +117,9 @@ pub(crate) fn delete(settings: &Delete) -> ExitCode {
             Err(_) => None,
         };
         let loaded = read(&settings.files, &variable);
-        return print_changes(
-            loaded.and_then(|loaded| send(&settings.target, Method::DELETE, &query, loaded.iter())),
-        );
+        return print_changes(loaded.and_then(|loaded| {
+            send(&settings.target, Method::DELETE, &format!("{PATH}{query}"), loaded.iter())
+        }));
     }
     let (Some(kind), Some(name)) = (&settings.kind, &settings.name) else {
         return fail("expected KIND NAME, or files after -f");
@@ -188,26 +232,22 @@ fn read(files: &[PathBuf], variable: &dyn Fn(&str) -> Option<String>) -> Result<
 fn send<'a>(
     target: &AdminArgs,
     method: Method,
-    query: &str,
+    path: &str,
     resources: impl Iterator<Item = &'a Loaded>,
 ) -> Result<String, String> {
     let written: Vec<&ResourceSource> = resources.map(Loaded::source).collect();
     let body = serde_json::to_vec(&written).map_err(|error| error.to_string())?;
     let body = RequestBody { content_type: WRITTEN_MEDIA_TYPE, body: body.into() };
-    call_admin_with_body(target, method, &format!("{PATH}{query}"), Some(body))
+    call_admin_with_body(target, method, path, Some(body))
 }
 
 /// Prints the warnings and the action taken for each resource.
 pub(super) fn print_changes(response: Result<String, String>) -> ExitCode {
-    print_result(response.and_then(|text| parse_response(&text)).map(|result: ChangeResult| {
-        for warning in &result.warnings {
-            super::report(warning);
-        }
-        let suffix = if result.dry_run { " (dry run)" } else { "" };
-        let lines =
-            result.resources.iter().map(|change| format!("{} {}{suffix}\n", change.resource, change.action));
-        lines.collect::<Vec<_>>().concat()
-    }))
+    print_result(
+        response.and_then(|text| parse_response(&text)).map(|result: ChangeResult| {
+            format_result(&result, if result.dry_run { " (dry run)" } else { "" })
+        }),
+    )
 }
 
 /// Returns a resource's API path. `name` is `NAMESPACE/NAME`, a name in the `default` namespace, or a cluster-scoped

@@ -30,7 +30,7 @@ pub(super) fn compile(files: &[PathBuf]) -> Result<(Snapshot, usize, Vec<Problem
     let count = resources.len();
     let (snapshot, found) = tollgate_crds::compile(&config::add_defaults(resources));
     problems.extend(found);
-    Ok((snapshot, count, problems))
+    Ok((snapshot, count, tollgate_crds::without_consequences(problems)))
 }
 
 pub(crate) fn run(settings: &Validate) -> ExitCode {

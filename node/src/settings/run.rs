@@ -22,7 +22,7 @@ use super::{
 #[command(group(ArgGroup::new("peers").multiple(true)))]
 pub(crate) struct Run {
     /// Manifest files, or directories of .yaml, .yml and .json files. Reloaded on change. Can be repeated.
-    #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1..)]
+    #[arg(short = 'f', long = "file", alias = "config", value_name = "FILE_OR_DIR", num_args = 1..)]
     files: Vec<PathBuf>,
 
     /// JSON files that list MCP servers under `mcpServers`.
@@ -36,15 +36,19 @@ pub(crate) struct Run {
     /// This address serves the Gateway that has the same port. If no Gateway has that port, it serves the Gateway that
     /// matches the request's host, or else the oldest Gateway. If any listener is then unreachable, all Gateway ports
     /// are opened too.
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = values::address)]
     listen: Option<SocketAddr>,
+
+    /// Short for `--listen 127.0.0.1:PORT`.
+    #[arg(long, conflicts_with = "listen")]
+    port: Option<u16>,
 
     /// Always open all Gateway ports, on the IP address of --listen. This is the default without --listen.
     #[arg(long)]
     gateway_ports: bool,
 
     /// Address for health checks, metrics and the admin API. A non-loopback address requires TOLLGATE_ADMIN_TOKEN.
-    #[arg(long, value_name = "ADDR", default_value = DEFAULT_ADMIN)]
+    #[arg(long, value_name = "ADDR", default_value = DEFAULT_ADMIN, value_parser = values::address)]
     pub(crate) admin: SocketAddr,
 
     /// Token that the admin API requires, even on loopback.
@@ -67,7 +71,7 @@ pub(crate) struct Run {
     data: Option<PathBuf>,
 
     /// TCP and UDP address for traffic between nodes [default: 127.0.0.1:1976, or a free port if that is in use].
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = values::address)]
     pub(crate) cluster: Option<SocketAddr>,
 
     /// Address that other nodes use to reach this one [default: the --cluster address].
@@ -215,12 +219,15 @@ impl Run {
 
     /// The address for client requests.
     pub(crate) fn listen(&self) -> SocketAddr {
-        self.listen.unwrap_or_else(|| DEFAULT_LISTEN.parse().expect("the default address is valid"))
+        let mut address =
+            self.listen.unwrap_or_else(|| DEFAULT_LISTEN.parse().expect("the default address is valid"));
+        address.set_port(self.port.unwrap_or(address.port()));
+        address
     }
 
     /// Whether all Gateway ports are opened, even if the `--listen` address reaches every listener.
     pub(crate) fn opens_all_ports(&self) -> bool {
-        self.gateway_ports || self.listen.is_none()
+        self.gateway_ports || (self.listen.is_none() && self.port.is_none())
     }
 
     /// The data directory.

@@ -10,7 +10,7 @@ use super::Cli;
 #[rustfmt::skip]
 pub(super) const COMMANDS: [(&str, &[&str]); 7] = [
     ("Get started",   &["run", "init", "import", "simulate-provider"]),
-    ("Configuration", &["validate", "apply", "get", "delete", "guardrail"]),
+    ("Configuration", &["validate", "schema", "diff", "apply", "get", "delete", "history", "rollback", "guardrail"]),
     ("Access",        &["key", "login", "logout", "token", "offboard"]),
     ("Cost",          &["budget", "prices", "ledger", "segment", "reconcile", "statement", "pseudonymize"]),
     ("Diagnostics",   &["status", "top", "doctor", "requests", "refusals", "explain", "audit"]),
@@ -22,7 +22,7 @@ pub(super) const COMMANDS: [(&str, &[&str]); 7] = [
 #[rustfmt::skip]
 const RUN_OPTIONS: [(&str, &[&str]); 10] = [
     ("Configuration",     &["file", "mcp-config", "data"]),
-    ("Client port",       &["listen", "gateway-ports", "trusted-proxy", "path-prefix", "client-url"]),
+    ("Client port",       &["listen", "port", "gateway-ports", "trusted-proxy", "path-prefix", "client-url"]),
     ("Admin port",        &["admin"]),
     ("Cluster",           &["cluster", "advertise", "join", "voters", "learner", "node", "keep-format", "leave-on-stop",
                             "remove-after"]),

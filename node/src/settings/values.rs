@@ -1,5 +1,6 @@
 //! Parsers for argument values.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
@@ -11,6 +12,17 @@ use tollgate_runtime::clock;
 #[expect(clippy::unnecessary_wraps, reason = "clap value parsers must return a Result")]
 pub(super) fn secret(text: &str) -> Result<String, std::convert::Infallible> {
     Ok(text.trim().to_owned())
+}
+
+/// Parses an address to listen on. `localhost` and a bare port stand for 127.0.0.1.
+pub(super) fn address(text: &str) -> Result<SocketAddr, &'static str> {
+    let text = text.trim().trim_start_matches("http://").trim_end_matches('/');
+    if let Ok(port) = text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>() {
+        return Ok(SocketAddr::from(([127, 0, 0, 1], port)));
+    }
+    text.parse().map_err(
+        |_| "expected an IP address and a port, such as 127.0.0.1:4000, or 0.0.0.0:4000 for all networks",
+    )
 }
 
 /// Parses a non-zero duration. A bare number is in seconds.

@@ -11,6 +11,7 @@ mod peer_queries;
 mod ports;
 mod sources;
 mod telemetry;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -142,6 +142,10 @@ impl Node {
         serve_admin(admin_listener, admin_state)?;
         let reloader = setup.start()?;
         require_usable_config(settings, &config)?;
+        super::warnings::mention_ignored_file(settings);
+        background
+            .spawner()
+            .spawn("open routes", super::warnings::watch_open_routes(config, settings.listen()));
         let spawner = tasks.spawner();
         // Raises the process's limit on open files, and returns the new limit.
         let files = files::raise_limit();
