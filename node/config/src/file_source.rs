@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tollgate_cluster::state::file_versions::FilesLoaded;
+use tollgate_cluster::state::file_versions::{FilesLoaded, Standing};
 use tollgate_cluster::state::revisions::ChangeSource;
 use tollgate_crds::{Problem, Severity};
 
@@ -209,7 +209,9 @@ impl FileSource {
         let past = Past {
             key: &self.store.digest_key(),
             loaded: self.history.loaded(),
-            is_superseded: &|digest| !has_only_server_lists && self.store.are_files_superseded(digest),
+            standing: &|digest| {
+                if has_only_server_lists { Standing::Unordered } else { self.store.standing_of_files(digest) }
+            },
             may_delete: &may_delete,
         };
 

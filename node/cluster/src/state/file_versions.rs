@@ -32,6 +32,19 @@ pub struct FilesLoaded {
     pub is_applied: bool,
 }
 
+/// How the files that a node loads relate to the cluster's versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// The cluster knows no version yet.
+    Unordered,
+    /// Other nodes have already gone past these files, and the node is only catching up.
+    Superseded,
+    /// They have the text of the newest version. Their variables may be new, as after the rotation of a key.
+    Newest,
+    /// No node has had them, or the node itself has gone past them and reverts to them.
+    New,
+}
+
 /// The files that one node has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct NodeFiles {
@@ -59,17 +72,20 @@ impl FileVersions {
         self.nodes.get(&node).map(|files| files.digest)
     }
 
-    /// Whether `node` is only catching up if it loads these files: other nodes have already gone past them. Files that
-    /// the node itself has gone past are a revert instead.
-    pub fn is_superseded(&self, node: u64, digest: Digest) -> bool {
-        let Some(newest) = self.newest() else { return false };
+    /// Where these files stand for `node`.
+    pub fn standing(&self, node: u64, digest: Digest) -> Standing {
+        let Some(newest) = self.newest() else { return Standing::Unordered };
         let position = self.nodes.get(&node).map_or(0, |files| files.position);
         let mut later = self.versions.iter().filter(|(number, _)| *number > position);
-        if digest.text == newest.text {
-            // Only the variables can be old. Values that no node has had are a change, such as a rotated key.
-            digest != newest && later.any(|(_, version)| *version == digest)
+        if digest.text != newest.text {
+            let is_known = later.any(|(_, version)| version.text == digest.text);
+            return if is_known { Standing::Superseded } else { Standing::New };
+        }
+        // Only the variables can be old.
+        if digest != newest && later.any(|(_, version)| *version == digest) {
+            Standing::Superseded
         } else {
-            later.any(|(_, version)| version.text == digest.text)
+            Standing::Newest
         }
     }
 
@@ -143,7 +159,7 @@ mod tests {
         let mut versions = FileVersions::default();
         for (node, text, variable, is_superseded, differing, why) in steps {
             let digest = Digest { text, content: text * 100 + variable };
-            assert_eq!(versions.is_superseded(node, digest), is_superseded, "{why}");
+            assert_eq!(versions.standing(node, digest) == Standing::Superseded, is_superseded, "{why}");
             versions.record(FilesLoaded { node, digest: Some(digest), is_applied: !is_superseded }, |_| true);
             assert_eq!(versions.differing_nodes().collect::<Vec<_>>(), differing, "{why}");
         }

@@ -1,20 +1,21 @@
 //! Limits a plan to what has changed in this node's own files, so that old files never undo newer ones.
 //!
 //! The node remembers a digest of each resource that it has loaded. It writes a resource only if that digest changes,
-//! and deletes only resources that it had. A node that remembers nothing makes the store match its files, unless other
-//! nodes have already gone past them. This module does no I/O.
+//! and deletes only resources that it had. A node that remembers nothing makes the store match its files, unless the
+//! cluster already knows them. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ring::hmac;
 use serde::{Deserialize, Serialize};
-use tollgate_cluster::state::file_versions::Digest;
+use tollgate_cluster::state::file_versions::{Digest, Standing};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{Loaded, ResourceSource};
 
 use crate::defaults::{ENVIRONMENT_FILE, is_provider_copy};
 use crate::entry::{StoredResource, name_of};
+use crate::fail_closed::CONSUMER;
 
 /// Digests of resources, by a hash of each resource's key.
 type Digests = HashMap<u64, Digest>;
@@ -26,7 +27,7 @@ pub(crate) struct LoadedFiles {
     pub(crate) digest: Digest,
     /// The resources that the files define, and those that are kept because their definition cannot be read.
     present: Digests,
-    /// The resources that have left the files, in a version that the cluster had already replaced. If that version
+    /// The versions that have left the files after the cluster had already replaced them. If such a version
     /// returns, as when a half-written file is completed, it is still not news.
     outdated: Digests,
 }
@@ -38,8 +39,8 @@ pub struct Past<'a> {
     pub(crate) key: &'a hmac::Key,
     /// `None` if the node has never loaded files in this cluster.
     pub(crate) loaded: Option<&'a LoadedFiles>,
-    /// Whether other nodes have already gone past the files with this digest.
-    pub(crate) is_superseded: &'a dyn Fn(Digest) -> bool,
+    /// Where the files with this digest stand among the cluster's versions.
+    pub(crate) standing: &'a dyn Fn(Digest) -> Standing,
     /// Whether the node may delete a resource at all.
     pub(crate) may_delete: &'a dyn Fn(&StoredResource) -> bool,
 }
@@ -58,10 +59,12 @@ pub(crate) struct Merged {
 /// Decides on each write and deletion of one plan.
 pub(super) struct Merge<'a> {
     past: Past<'a>,
-    is_superseded: bool,
+    standing: Standing,
     result: Merged,
     /// The resources that the plan deletes in the very version that the node had loaded.
     deleted: BTreeSet<u64>,
+    /// The resources that the plan overwrites although the cluster had already replaced the node's version.
+    overwritten: BTreeSet<u64>,
 }
 
 impl<'a> Merge<'a> {
@@ -99,9 +102,10 @@ impl<'a> Merge<'a> {
         }
         Self {
             past,
-            is_superseded: (past.is_superseded)(loaded.digest),
+            standing: (past.standing)(loaded.digest),
             result: Merged { loaded, ..Merged::default() },
             deleted: BTreeSet::new(),
+            overwritten: BTreeSet::new(),
         }
     }
 
@@ -117,18 +121,34 @@ impl<'a> Merge<'a> {
             return true;
         }
         let id = self.past.id(key);
-        let earlier =
-            self.past.loaded.and_then(|loaded| loaded.present.get(&id).or(loaded.outdated.get(&id)));
-        let is_news = !self.is_superseded && earlier != self.result.loaded.present.get(&id);
+        let is_news = self.is_news(id, stored);
         if defined.source().file == ENVIRONMENT_FILE {
             return is_news || stored.is_none();
         }
-        if is_news {
-            self.result.has_changes = true;
-        } else {
+        if !is_news {
             self.result.differing.push(name_of(key));
+            return false;
         }
-        is_news
+        if stored.is_none_or(|stored| !self.has_loaded(id, stored)) {
+            self.overwritten.insert(id);
+        }
+        self.result.has_changes = true;
+        true
+    }
+
+    /// Whether the files' version of a resource has yet to take effect.
+    fn is_news(&self, id: u64, stored: Option<&StoredResource>) -> bool {
+        let defined = self.result.loaded.present.get(&id);
+        match (self.standing, self.past.loaded) {
+            (Standing::Superseded, _) => false,
+            (_, Some(earlier)) => earlier.present.get(&id) != defined && earlier.outdated.get(&id) != defined,
+            // Another node has applied this text, so only the variables of a new node can be news.
+            (Standing::Newest, None) => {
+                stored.map(|stored| self.past.digest(&stored.entry.written).text)
+                    == defined.map(|digest| digest.text)
+            }
+            (Standing::Unordered | Standing::New, None) => true,
+        }
     }
 
     /// Whether to delete a stored resource that the files do not define.
@@ -138,18 +158,26 @@ impl<'a> Merge<'a> {
             return false;
         }
         let id = self.past.id(key);
-        let is_own = self.past.loaded.is_none_or(|loaded| loaded.present.contains_key(&id));
-        if self.is_superseded || !is_own {
-            if !is_provider_copy(stored) {
-                self.result.differing.push(name_of(key));
-            }
-            return false;
+        let has_loaded = self.has_loaded(id, stored);
+        let is_news = match (self.standing, self.past.loaded) {
+            (Standing::Superseded, _) | (Standing::Newest, None) => false,
+            (Standing::Newest | Standing::Unordered, Some(_)) => self.earlier(id).is_some(),
+            // The deletion of an old version leaves a newer one alone, unless it revokes keys.
+            (Standing::New, Some(_)) => has_loaded || (key.kind == CONSUMER && self.earlier(id).is_some()),
+            (Standing::Unordered | Standing::New, None) => true,
+        };
+        if is_news {
+            self.result.has_changes = true;
+            self.deleted.extend(has_loaded.then_some(id));
+        } else if !is_provider_copy(stored) {
+            self.result.differing.push(name_of(key));
         }
-        if self.earlier(id) == Some(self.past.digest(&stored.entry.written)) {
-            self.deleted.insert(id);
-        }
-        self.result.has_changes = true;
-        true
+        is_news
+    }
+
+    /// Whether the store has the text of a resource that this node has loaded last.
+    fn has_loaded(&self, id: u64, stored: &StoredResource) -> bool {
+        self.earlier(id).is_some_and(|earlier| earlier.text == self.past.digest(&stored.entry.written).text)
     }
 
     /// Notes that a stored resource stays as it is for now, so that a later plan can still change or delete it.
@@ -177,13 +205,18 @@ impl<'a> Merge<'a> {
     pub(super) fn finish(mut self, is_complete: bool) -> Merged {
         let loaded = &mut self.result.loaded;
         loaded.outdated.clear();
-        let is_in_step = is_complete && self.result.differing.is_empty();
+        // New files that agree with the store prove nothing: they may be the first half of old ones.
+        let is_in_step = is_complete && self.result.differing.is_empty() && self.standing != Standing::New;
         if let Some(earlier) = self.past.loaded
             && !is_in_step
         {
-            let all = earlier.outdated.iter().chain(&earlier.present);
-            let gone = all.filter(|(id, _)| !loaded.present.contains_key(id) && !self.deleted.contains(id));
-            loaded.outdated = gone.map(|(id, digest)| (*id, *digest)).collect();
+            let is_outdated = |id: &u64| {
+                self.overwritten.contains(id)
+                    || !(loaded.present.contains_key(id) || self.deleted.contains(id))
+            };
+            let replaced = earlier.present.iter().filter(|(id, _)| is_outdated(id));
+            let outdated = replaced.chain(&earlier.outdated).map(|(id, digest)| (*id, *digest)).collect();
+            loaded.outdated = outdated;
         }
         self.result
     }

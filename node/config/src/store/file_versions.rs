@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_cluster::state::Proposal;
-use tollgate_cluster::state::file_versions::{Digest, FileVersions, FilesLoaded, SINCE_FORMAT};
+use tollgate_cluster::state::file_versions::{Digest, FileVersions, FilesLoaded, SINCE_FORMAT, Standing};
 
 use super::Store;
 
@@ -16,9 +16,9 @@ impl Store {
         self.member.node.replica().with_state(|state| read(state.file_versions()))
     }
 
-    /// Whether other nodes have already gone past these files.
-    pub(crate) fn are_files_superseded(&self, digest: Digest) -> bool {
-        self.with_file_versions(|versions| versions.is_superseded(self.node_id(), digest))
+    /// Where these files stand for this node.
+    pub(crate) fn standing_of_files(&self, digest: Digest) -> Standing {
+        self.with_file_versions(|versions| versions.standing(self.node_id(), digest))
     }
 
     /// The files that took effect last.
