@@ -1,6 +1,7 @@
 //! Manifests applied with kubectl to a real API server take effect on every node. An invalid object keeps its last good
 //! version and reports the error in its status. A deleted object is removed, even if the event was missed.
 
+mod changes;
 mod chart_upgrade;
 mod clusters;
 mod endpoints;

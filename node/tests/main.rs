@@ -15,6 +15,7 @@ mod budgets;
 mod bursts;
 mod callers;
 mod capacity;
+mod changes;
 mod chart;
 mod chat_only;
 mod chat_signatures;

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use tollgate_cluster::raft::types::Member;
 use tollgate_cluster::state::erasures::Erasure;
+use tollgate_cluster::state::file_versions::{Digest, FilesLoaded, Standing};
 use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::nodes::{NodeStart, Registration};
 use tollgate_cluster::state::presence::{PresenceChange, Run};
@@ -59,6 +60,9 @@ async fn start(world: &World, run: Run) -> Option<()> {
         world.fail(Violation::new(PROPERTY, format!("the start of {run:?} got {applied:?}")));
         return None;
     }
+    // Each run has new files, which its incarnation identifies.
+    let loaded = FilesLoaded { node: run.node, digest: Some(files_of(run)), is_applied: true };
+    propose(world, |_| Proposal::FilesLoaded(loaded)).await?;
     world.with(|world| world.truth.absentee = Some(run));
     Some(())
 }
@@ -90,6 +94,10 @@ async fn change_presence(world: &World, change: PresenceChange) -> Option<()> {
     propose(world, |_| Proposal::Presence(change.clone())).await.map(drop)
 }
 
+const fn files_of(run: Run) -> Digest {
+    Digest { text: run.incarnation, content: run.incarnation }
+}
+
 fn member() -> Member {
     Member { name: "absentee".to_owned(), address: "absentee:7000".to_owned(), ..Member::default() }
 }
@@ -101,6 +109,15 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
     let is_member = nodes.node(run.node).is_some_and(|node| node.incarnation == run.incarnation);
     if !is_member || nodes.is_stopped(run.node) || nodes.is_expired(run.node) {
         return Err(Violation::new(PROPERTY, format!("{run:?} is running, but the nodes are {nodes:?}")));
+    }
+
+    // For a new node, the files of the latest run are known.
+    let standing = state.file_versions().standing(u64::MAX, files_of(run));
+    if !matches!(standing, Standing::Newest | Standing::Superseded) {
+        return Err(Violation::new(
+            "versions of files are kept",
+            format!("those of {run:?} are {standing:?}"),
+        ));
     }
 
     let erasures = state.history().erasures.after(0);

@@ -1,10 +1,13 @@
 //! Clients that edit a shared resource with compare-and-swap and perform linearizable reads. The resource is a counter
-//! that each edit increments, so a lost or duplicated edit produces a wrong value.
+//! that each edit increments, so a lost or duplicated edit produces a wrong value. Each edit is also a revision,
+//! from which the counter's past must be readable.
 
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
 use tollgate_cluster::state::resources::{Edit, Expected, Manifest, ResourceKey};
+use tollgate_cluster::state::revisions::{Authorship, ChangeSource, RecordedEdit};
 use tollgate_cluster::state::{Applied, Proposal, Refused, State};
+use tollgate_ratelimit::time::Timestamp;
 
 use super::client::propose;
 use super::world::{RunningNode, World, now_ms, sleep, with_timeout};
@@ -26,9 +29,7 @@ pub(super) async fn run(world: World, name: &'static str) {
         let (expects, count) = running.replica.with_state(|state| read_counter(state, &key));
         let edit = Edit { key: key.clone(), expects, manifest: Some(counter_manifest(count + 1)) };
         let from_ms = now_ms();
-        let Some((index, applied)) = propose(&world, |_| Proposal::Edit(vec![edit.clone()])).await else {
-            return;
-        };
+        let Some((index, applied)) = propose(&world, |at| recorded(&edit, at)).await else { return };
         // A successful edit's revision is the index of its log entry.
         if applied == (Applied::ResourcesEdited { revision: index }) {
             let is_unique = world.with(|world| {
@@ -50,6 +51,12 @@ pub(super) async fn run(world: World, name: &'static str) {
             world.fail(Violation::new("an edit succeeds or conflicts", format!("{edit:?}: {applied:?}")));
         }
     }
+}
+
+fn recorded(edit: &Edit, at: Timestamp) -> Proposal {
+    let authorship = Authorship { at, by: "editor".to_owned(), source: ChangeSource::Api };
+    let edit = RecordedEdit { edits: vec![edit.clone()], listed: vec![0], audit: Vec::new(), authorship };
+    Proposal::RecordedEdit(Box::new(edit))
 }
 
 /// Performs a linearizable read, and checks that it includes every entry that was acknowledged before it began. Returns
@@ -94,6 +101,16 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
         if count < acknowledged {
             let detail = format!("{name} is {count}, but an edit to {acknowledged} was acknowledged");
             return Err(Violation::new("acknowledged edits are durable", detail));
+        }
+
+        let changes = state.revisions().all().flat_map(|revision| &revision.changes);
+        let replaced = changes.filter(|change| change.key == key(name));
+        let past: Vec<_> =
+            replaced.map(|change| change.before.as_ref().map(|old| old.manifest.clone())).collect();
+        let expected: Vec<_> = (0..count).map(|value| (value > 0).then(|| counter_manifest(value))).collect();
+        if past != expected {
+            let detail = format!("{name} is {count}, but its revisions have replaced {past:?}");
+            return Err(Violation::new("each edit is one revision", detail));
         }
     }
     Ok(())

@@ -44,6 +44,8 @@ pub(super) enum Change {
     Restart,
     /// That node restarts with a typo in the file's path.
     MistypedRestart,
+    /// That file gets a Budget whose `match` has a typo.
+    MistypedBudget,
     /// A follower is lost with its disk, and removed after the traffic.
     LostMachine,
     /// The same for the leader.
@@ -116,6 +118,7 @@ impl Change {
             | Self::FarNode
             | Self::Restart
             | Self::MistypedRestart
+            | Self::MistypedBudget
             | Self::StalledDisks
             | Self::LargeApply
             | Self::LeavingVoter

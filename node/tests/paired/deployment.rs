@@ -188,6 +188,17 @@ impl Deployment {
         }
     }
 
+    /// Adds an invalid resource to the configuration file, and waits until the cluster reports it.
+    pub(super) async fn append(&self, invalid: &str) {
+        let text = fs::read_to_string(self.path(FILE)).unwrap();
+        fs::write(self.path(FILE), format!("{text}\n{invalid}")).unwrap();
+        until("the problem", async || {
+            let status = self.admin_json("/v1/status").await;
+            status["config"]["problems"].to_string().contains("rejected").then_some(())
+        })
+        .await;
+    }
+
     pub(super) async fn apply(&self, name: &str, manifest: &str) {
         fs::write(self.path(name), manifest).unwrap();
         self.command(&["apply", "-f", &self.path(name)]).await;

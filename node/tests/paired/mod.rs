@@ -63,6 +63,11 @@ async fn a_mistyped_restart() {
 }
 
 #[tokio::test]
+async fn a_typo_in_a_new_budget() {
+    row(&[], Change::MistypedBudget).await;
+}
+
+#[tokio::test]
 async fn a_lost_machine() {
     row(&[], Change::LostMachine).await;
 }

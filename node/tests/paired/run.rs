@@ -166,6 +166,12 @@ impl Run {
         if has(Change::MistypedRestart) {
             self.deployment.restart_with_typo().await;
         }
+        if has(Change::MistypedBudget) {
+            let budget = "match: {teams: writers}, unit: requests, limit: 1, window: {every: day}";
+            self.deployment
+                .append(&format!("---\nkind: Budget\nmetadata: {{name: typo}}\nspec: {{{budget}}}\n"))
+                .await;
+        }
         if has(Change::NeedlessFailOpen) {
             self.deployment.command(&["budget", "fail-open", "--for", "1h"]).await;
         }

@@ -274,7 +274,7 @@ def admin_pages_and_filters(page):
     page.fill("#token", "root")
     page.keyboard.press("Enter")
     expect(page.locator("h1")).to_have_text("Overview")
-    for title in [*PAGES, "Cluster", "Audit log"]:
+    for title in [*PAGES, "Cluster", "History", "Audit log"]:
         visit(page, title)
         inspect(page, title)
     visit(page, "Keys")
@@ -329,6 +329,22 @@ def admin_lowers_a_limit(page, nodes):
     until("the limit to end", lambda: status(nodes[0], "sk-7") == 200)
 
 
+def admin_undoes_a_change(page, nodes):
+    visit(page, "History")
+    newest = page.locator("#history tbody tr").first
+    expect(newest).to_contain_text("Budget default/calls deleted")
+    newest.get_by_role("button", name="Show").click()
+    expect(page.locator("#revision")).to_contain_text("spec.limit")
+    inspect(page, "revision")
+    page.keyboard.press("Escape")
+    newest.get_by_role("button", name="Undo").click()
+    expect(page.locator("#rollback")).to_contain_text("Budget default/calls created")
+    inspect(page, "rollback")
+    page.get_by_role("button", name="Roll back").click()
+    expect(newest).to_contain_text("rollback")
+    until("the limit to return", lambda: status(nodes[0], "sk-7") in [402, 429])
+
+
 def main():
     print(f"logs and screenshots are in {WORK}")
     nodes, errors = cluster(), []
@@ -344,6 +360,7 @@ def main():
         page = open_page(browser, errors)
         admin_pages_and_filters(page)
         admin_lowers_a_limit(page, nodes)
+        admin_undoes_a_change(page, nodes)
     assert not errors, errors
 
 

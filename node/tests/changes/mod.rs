@@ -1,0 +1,9 @@
+//! Every change can be previewed and undone, a mistake stays local, and a restart is not a change.
+
+mod editor;
+mod files;
+mod history;
+mod messages;
+mod previews;
+mod seeded;
+mod site;
