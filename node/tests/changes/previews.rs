@@ -56,7 +56,7 @@ async fn a_diff_shows_values_and_effects_and_changes_nothing() {
         "These models would appear: new.",
         "These models would disappear: old.",
         "The caller default/eve would lose the key main.",
-        "The budget default/chat would be exhausted at once.",
+        "The budget default/chat would be exhausted at once for everybody.",
         "3 of team search's requests in the last hour would get 404",
         "2 of team chat's requests in the last hour would get 429",
         "1 of default/eve's requests in the last hour would get 401",

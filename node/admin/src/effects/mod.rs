@@ -14,6 +14,7 @@ use tollgate_admin_types::resources::{BudgetEffect, ChangeResult};
 use tollgate_config::ActiveConfig;
 use tollgate_config::edit::Edits;
 use tollgate_config::store::StoreView;
+use tollgate_identity::consumer::ANONYMOUS;
 
 use super::Admin;
 
@@ -78,13 +79,12 @@ fn summarize(effects: &Effects, budgets: &[BudgetEffect]) -> Vec<String> {
 fn describe_replay(Replay { judged, not_judged, gaps, refusals }: &Replay) -> Vec<String> {
     let mut lines = Vec::new();
     for PredictedRefusal { team, consumer, requests, status, reason } in refusals.iter().take(MAX_SENTENCES) {
-        let caller = match team {
-            Some(team) => format!("team {team}"),
-            None => consumer.clone().unwrap_or_default(),
+        let whose = match (team, consumer) {
+            (Some(team), _) => format!("team {team}'s"),
+            (None, Some(consumer)) if consumer != ANONYMOUS => format!("{consumer}'s"),
+            (None, _) => "the anonymous".to_owned(),
         };
-        lines.push(format!(
-            "{requests} of {caller}'s requests in the last hour would get {status}: {reason}."
-        ));
+        lines.push(format!("{requests} of {whose} requests in the last hour would get {status}: {reason}."));
     }
     if refusals.len() > MAX_SENTENCES {
         let more: usize = refusals[MAX_SENTENCES..].iter().map(|refusal| refusal.requests).sum();

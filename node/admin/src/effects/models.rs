@@ -58,7 +58,7 @@ pub(super) fn declared(config: &ActiveConfig) -> BTreeSet<String> {
     names
 }
 
-/// The regular expressions by which a rule matches models.
+/// The regular expressions by which a rule matches models, with `*` for any text.
 fn patterns(rule: &Value) -> Vec<String> {
     let headers = items(&rule["matches"]).flat_map(|one| items(&one["headers"]));
     let of_model: Vec<&Value> = headers.filter(|header| header["name"] == MODEL_HEADER).collect();
@@ -66,7 +66,8 @@ fn patterns(rule: &Value) -> Vec<String> {
         return vec!["*".to_owned()];
     }
     let expressions = of_model.into_iter().filter(|header| header["type"] == "RegularExpression");
-    expressions.filter_map(|header| header["value"].as_str()).map(str::to_owned).collect()
+    let as_pattern = |expression: &str| expression.replace(".*", "*").replace(".+", "*");
+    expressions.filter_map(|header| header["value"].as_str()).map(as_pattern).collect()
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

@@ -136,7 +136,8 @@ fn find_caller(request: &Request<'_>, old: &ConsumerTable, table: &ConsumerTable
     if request.key.is_empty() {
         return table.by_name(&request.consumer).cloned().map(Named::Consumer);
     }
-    table.by_hash(&old.hash_of(&request.key)?).cloned().map(Named::Key)
+    let hash = old.hash_of(&format!("{}/{}", request.consumer, request.key))?;
+    table.by_hash(&hash).cloned().map(Named::Key)
 }
 
 fn judge(run: &DryRun, request: &Request<'_>, spending: &mut Spending<'_>) -> Result<(), Verdict> {
