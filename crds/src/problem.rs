@@ -81,6 +81,8 @@ pub(crate) fn report_once(problems: &mut Vec<Problem>, problem: Problem) {
 
 /// Ends the `expected` text of the warning about a name that nothing has.
 pub(crate) const MATCHES_NOTHING: &str = "(this pattern matches nothing)";
+/// Ends the `expected` text of the warning about a restriction that has no value.
+pub(crate) const RESTRICTS_NOTHING: &str = "(a blank field restricts nothing)";
 /// Is part of the `expected` text of a problem that only follows from another resource's.
 pub(crate) const SEE_OTHER_PROBLEMS: &str = "see the problems reported for";
 /// Follows the name of a resource that a reference expects.
@@ -90,6 +92,11 @@ impl Problem {
     /// Whether it says that a name matches nothing.
     pub fn is_unmatched_name(&self) -> bool {
         self.expected.ends_with(MATCHES_NOTHING)
+    }
+
+    /// Whether it says that a restriction has no value.
+    pub fn is_blank_field(&self) -> bool {
+        self.expected.ends_with(RESTRICTS_NOTHING)
     }
 }
 

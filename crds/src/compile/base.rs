@@ -12,13 +12,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use super::consumers::{ConsumerCheck, KnownNames};
+use super::consumers::ConsumerCheck;
 use super::content::{content_logs, guardrails};
 use super::context::Context;
 use super::endpoints::UpstreamResolver;
 use super::http_routes::HttpTableBuilder;
 use super::index::Index;
 use super::quota::Reach;
+use super::served_names::KnownNames;
 use super::traffic_policies::TrafficPolicies;
 use super::{
     attach, backends, billing_accounts, client_traffic, egress, gateways, http_routes, mcp_routes, quota,
@@ -40,7 +41,7 @@ pub(super) struct Base {
     pub(super) budgets: Box<[Arc<CompiledBudget>]>,
     /// What the compilation of a Budget needs to know about routes and prices.
     pub(super) reach: Reach,
-    /// What the names in the `limitedTo` of Consumers can match.
+    /// What the names in Consumers and Budgets can match.
     pub(super) known_names: KnownNames,
     /// The patterns of Capacities, Guardrails and ContentLogs that should match a Consumer.
     pub(super) checks: Vec<ConsumerCheck>,
@@ -81,9 +82,11 @@ impl Base {
         };
 
         let reach = Reach::new(&index, &snapshot);
+        let known_names = KnownNames::new(&index, &snapshot);
+        problems.extend(known_names.unmatched_models(&index));
         Self {
             blanket_refusals: blanket_refusals(&index, &snapshot),
-            known_names: KnownNames::new(&index, &snapshot),
+            known_names,
             // The references record which Secrets, ConfigMaps, Services and similar objects were looked up.
             snapshot: Snapshot { references: index.into_references(), ..snapshot },
             budgets,

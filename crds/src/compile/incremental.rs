@@ -154,6 +154,7 @@ impl Compilation {
     /// not included.
     pub fn problems(&self) -> Vec<Problem> {
         let unmatched_limits = self.consumers.unmatched_limits(&self.base.known_names);
+        let unmatched_models = self.budgets.unmatched_models(&self.base.known_names);
         let all = self
             .shared
             .warnings()
@@ -161,7 +162,8 @@ impl Compilation {
             .chain(self.base.checks.iter().filter_map(|check| check.problem(&self.consumers)))
             .chain(self.consumers.problems())
             .chain(&unmatched_limits)
-            .chain(self.budgets.problems());
+            .chain(self.budgets.problems())
+            .chain(&unmatched_models);
 
         // Each resource that uses an invalid Secret reports it, so the duplicates are removed.
         let mut secret_problems = HashSet::new();

@@ -49,6 +49,7 @@ mod quota;
 mod roles;
 mod rules;
 mod security;
+mod served_names;
 mod services;
 mod settings;
 mod stages;

@@ -10,6 +10,7 @@
 //! *Shorthands*, or short forms, are abbreviations that an operator's files may use, such as `models` in a route's
 //! rule. They are expanded into standard fields.
 
+mod blank;
 mod foreign;
 mod inline_backend;
 mod intended;

@@ -10,6 +10,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use serde_json::{Map, Value};
 
+use super::blank;
 use super::inline_backend::{self, InlineBackend};
 use super::intended;
 use super::lines::Lines;
@@ -173,6 +174,7 @@ fn load_one(
         known.shape().correct_quotes(stored);
         known.shape().correct_quotes(&mut fields);
     }
+    let blank_fields = blank::fields(&json);
     let (resource, inline) = match content(&named, &lines, known, fields) {
         Ok(content) if origin.is_complete => content,
         Ok(_) => (rejected(known, &json), InlineBackend::default()),
@@ -194,6 +196,7 @@ fn load_one(
     let object = Loaded::new(resource, kind, name, Details { json, metadata, models, inline, lines }, source);
     if !object.is_rejected() {
         problems.extend(unexpanded::warnings(&object, suspects));
+        problems.extend(blank::warnings(&object, &blank_fields));
     }
     loaded.push(object);
 }
@@ -247,11 +250,16 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     let metadata = match metadata(&origin, lines, fields.remove("metadata")) {
         Ok(metadata) => metadata,
         Err(mut errors) => {
-            // `metadata` may be misspelled, which the content's unknown field then says.
             if json.get("metadata").is_none()
-                && fields.keys().any(|name| intended::is_near(name, "metadata", 2))
+                && let Some(name) = fields.keys().find(|name| intended::is_near(name, "metadata", 2)).cloned()
             {
-                errors.clear();
+                fields.remove(&name);
+                errors = vec![origin.problem(
+                    lines,
+                    &name,
+                    String::new(),
+                    "a known field name, probably metadata",
+                )];
             }
             // The content is checked too, so that all errors are reported at once.
             errors.extend(content(&origin, lines, known, fields).err().into_iter().flatten());

@@ -41,7 +41,10 @@ pub(super) fn import(
     let (loaded, mut problems) =
         tollgate_crds::parse("out.yaml", &format!("{}{gateway}", output.manifests), &variable);
     let (snapshot, more) = tollgate_crds::compile(&loaded);
-    problems.extend(more);
+    // LiteLLM lets a key name models that its configuration lacks.
+    let is_unserved_model =
+        |one: &tollgate_crds::Problem| one.is_unmatched_name() && one.field.contains("limitedTo.models");
+    problems.extend(more.into_iter().filter(|one| !is_unserved_model(one)));
     assert!(problems.is_empty(), "{problems:#?}\n{}\n{}", files[0].1, output.manifests);
     Ok(Imported { manifests: output.manifests, report: output.report, loaded, snapshot })
 }

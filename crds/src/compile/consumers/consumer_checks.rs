@@ -5,8 +5,9 @@ use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use super::ConsumerSet;
 use super::consumer_set::is_consumer_attribute;
 use crate::compile::index::Index;
+use crate::compile::quota::covers;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::Problem;
 
 /// One pattern of a resource's `match` that should fit at least one Consumer.
 ///
@@ -42,9 +43,8 @@ impl ConsumerCheck {
             }
 
             for pattern in patterns {
-                let expected =
-                    format!("a value that a Consumer has (no {dimension} matches {})", excerpt(pattern));
-                let warning = loaded.ignored(field, expected);
+                let field = covers::condition_field(field, dimension, 0);
+                let warning = loaded.unmatched(&field, pattern, "a value that a Consumer has");
                 checks.push(Self { dimension: dimension.clone(), pattern: pattern.clone(), warning });
             }
         }

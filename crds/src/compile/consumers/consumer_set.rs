@@ -12,10 +12,10 @@ use imbl::{OrdMap, OrdSet};
 use tollgate_ratelimit::selector::{self, Dimension};
 
 use super::consumer::{self, Credential, Prepared};
-use super::limit_names::{KnownNames, LimitNames};
 use crate::compile::base::Base;
 use crate::compile::changes::Changes;
 use crate::compile::index::{Entry, Index};
+use crate::compile::served_names::{KnownNames, NameIndex};
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{ConsumerSpec, Resource};
@@ -52,7 +52,7 @@ pub(in crate::compile) struct ConsumerSet {
     losers: imbl::HashMap<Credential, OrdSet<Arc<str>>>,
     /// The number of Consumers with each attribute. Consumer names are not counted here, because `table` has them.
     attribute_counts: OrdMap<Attribute, u32>,
-    limit_names: LimitNames,
+    limit_names: NameIndex,
     /// Each Consumer's problems, in the order of files and lines.
     problems: OrdMap<Position, Arc<[Problem]>>,
 }
@@ -227,9 +227,7 @@ impl ConsumerSet {
     /// again.
     fn remove(&mut self, name: &Arc<str>, old: &Compiled, toggled: &mut BTreeSet<Attribute>) {
         self.by_name.remove(name);
-        if let Some(entry) = entry(&old.loaded) {
-            self.limit_names.remove(name, entry);
-        }
+        self.limit_names.remove(name, &old.loaded);
         self.problems.remove(&Position(Arc::clone(&old.loaded)));
         for credential in &old.credentials {
             self.losers.remove(credential);
@@ -267,7 +265,7 @@ impl ConsumerSet {
         if let Some(prepared) = prepared
             && let Some(entry) = entry(&loaded)
         {
-            self.limit_names.add(&name, entry);
+            self.limit_names.add(&name, &loaded);
             toggle(toggled, Attribute::new(Dimension::Consumer, &*name));
             for attribute in attributes(&prepared.consumer) {
                 if let Some(count) = self.attribute_counts.get_mut(&attribute) {

@@ -3,9 +3,7 @@
 mod consumer;
 mod consumer_checks;
 mod consumer_set;
-mod limit_names;
 
 pub(super) use consumer::{concurrency_window, prepare};
 pub(super) use consumer_checks::ConsumerCheck;
 pub(super) use consumer_set::{Attribute, ConsumerSet, attributes, entry, is_consumer_attribute};
-pub(super) use limit_names::KnownNames;

@@ -9,7 +9,7 @@ use crate::compile::consumers::ConsumerCheck;
 use crate::compile::context::Context;
 use crate::compile::quota::covers;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::Problem;
 use crate::resources::BudgetMatch;
 use crate::snapshot::{Condition, Coverage, short_name};
 
@@ -74,9 +74,11 @@ fn report_unmatched(
             continue;
         };
 
-        for pattern in patterns.iter().filter(|pattern| !names.iter().any(|name| matches(pattern, name))) {
-            let expected = format!("an existing {dimension} (none matches {})", excerpt(pattern));
-            problems.push(loaded.ignored("spec.match", expected));
+        for (i, pattern) in patterns.iter().enumerate() {
+            if !names.iter().any(|name| matches(pattern, name)) {
+                let field = covers::condition_field("spec.match", dimension, i);
+                problems.push(loaded.unmatched(&field, pattern, &format!("an existing {dimension}")));
+            }
         }
     }
 }

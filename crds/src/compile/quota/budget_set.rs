@@ -16,6 +16,7 @@ use crate::compile::base::Base;
 use crate::compile::changes::Changes;
 use crate::compile::consumers::{Attribute, is_consumer_attribute};
 use crate::compile::index::Index;
+use crate::compile::served_names::{KnownNames, NameIndex};
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{OnExhaustedSpec, Resource};
@@ -36,6 +37,7 @@ pub(in crate::compile) struct BudgetSet {
     problems: OrdMap<Position, Arc<[Problem]>>,
     /// The invalid Budgets that refuse all requests, because they have no readable `match`.
     blanket_refusals: OrdSet<Arc<str>>,
+    model_names: NameIndex,
     /// The tenants that have a Budget. A tenant stays in the set after its last Budget is removed.
     tenants: OrdSet<String>,
 }
@@ -59,6 +61,11 @@ impl BudgetSet {
     /// The invalid Budgets that refuse all requests of the platform, or of their tenant.
     pub(in crate::compile) fn blanket_refusals(&self) -> impl Iterator<Item = &Arc<Loaded>> {
         self.blanket_refusals.iter().filter_map(|name| self.get(name))
+    }
+
+    /// The warnings about models in `match` that no route serves.
+    pub(in crate::compile) fn unmatched_models(&self, known: &KnownNames) -> Vec<Problem> {
+        self.model_names.warnings(known, |name| self.get(name).map(Arc::as_ref))
     }
 
     pub(in crate::compile) fn problems(&self) -> impl Iterator<Item = &Problem> {
@@ -174,6 +181,7 @@ impl BudgetSet {
         if budget.as_ref().is_some_and(|one| one.is_invalid && one.budget.covers.matchers.is_empty()) {
             self.blanket_refusals.insert(Arc::clone(name));
         }
+        self.model_names.add(name, loaded);
         if context.index.is_tenant(loaded) && !self.tenants.contains(&loaded.name.namespace) {
             self.tenants.insert(loaded.name.namespace.clone());
         }
@@ -195,6 +203,7 @@ impl BudgetSet {
         self.problems.remove(&Position(Arc::clone(&old.loaded)));
         self.routed.remove(name);
         self.blanket_refusals.remove(name);
+        self.model_names.remove(name, &old.loaded);
         let Dependencies { patterns, overridden, .. } = Dependencies::of(&old.loaded, index);
         for pattern in patterns.into_iter().chain(overridden) {
             let set = if pattern.is_wildcard() { &mut self.wildcards } else { &mut self.exact };

@@ -129,15 +129,19 @@ fn report_unmatched(
     for Matcher { dimension, patterns } in matchers {
         for (i, pattern) in patterns.iter().enumerate() {
             let Some(expected) = find_unmatched(context, dimension, pattern) else { continue };
-            let field = if let Dimension::Label(name) = dimension {
-                format!("spec.match.labels.{name}")
-            } else if matches!(dimension, Dimension::Route | Dimension::Backend) {
-                format!("spec.match.{dimension}s[{i}]")
-            } else {
-                format!("spec.match.{dimension}")
-            };
-            problems.push(loaded.unmatched(&field, pattern, expected));
+            problems.push(loaded.unmatched(&condition_field("spec.match", dimension, i), pattern, expected));
         }
+    }
+}
+
+/// The field of the pattern at `position` in a condition of the `match` at `parent`.
+pub(in crate::compile) fn condition_field(parent: &str, dimension: &Dimension, position: usize) -> String {
+    if let Dimension::Label(name) = dimension {
+        format!("{parent}.labels.{name}")
+    } else if matches!(dimension, Dimension::Route | Dimension::Backend) {
+        format!("{parent}.{dimension}s[{position}]")
+    } else {
+        format!("{parent}.{dimension}")
     }
 }
 

@@ -1,7 +1,8 @@
-//! Warns about names in a Consumer's `limitedTo` that match nothing, because a typo would lock the caller out.
+//! Warns about names in a Consumer's `limitedTo`, and models in a policy's `match`, that nothing serves. A typo would
+//! lock the caller out, or leave requests uncovered.
 //!
-//! Consumers are not compiled again when routes change. So their names are indexed, and each distinct one is checked
-//! whenever the problems are listed.
+//! Consumers and Budgets are not compiled again when routes change. So their names are indexed, and each distinct one
+//! is checked whenever the problems are listed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -10,15 +11,15 @@ use http::HeaderMap;
 use imbl::{OrdMap, OrdSet};
 use tollgate_ratelimit::selector::matches;
 
-use crate::compile::index::{Entry, Index};
+use crate::compile::index::Index;
 use crate::compile::quota::covers;
 use crate::compile::rules::read_header;
 use crate::load::Loaded;
 use crate::problem::Problem;
-use crate::resources::{ConsumerSpec, HttpHeaderMatch};
+use crate::resources::{BudgetMatch, ConsumerSpec, HttpHeaderMatch, Pattern, Resource};
 use crate::snapshot::{HeaderMatch, MODEL_HEADER, Snapshot};
 
-/// The number of Consumers that get a warning for one name. Each warning reads a manifest again.
+/// The number of resources that get a warning for one name. Each warning reads a manifest again.
 const MAX_WARNINGS: usize = 20;
 /// Stands for the provider's own choice of fallback models.
 const DEFAULT_FALLBACKS: &str = "default";
@@ -39,13 +40,13 @@ struct Name {
     pattern: String,
 }
 
-/// The Consumers that have each name.
+/// The resources that have each name.
 #[derive(Clone, Default)]
-pub(super) struct LimitNames(OrdMap<Name, OrdSet<Arc<str>>>);
+pub(super) struct NameIndex(OrdMap<Name, OrdSet<Arc<str>>>);
 
 /// What the names can match.
 #[derive(Default)]
-pub(in crate::compile) struct KnownNames {
+pub(super) struct KnownNames {
     models: BTreeSet<String>,
     /// The conditions of all rules on the model. `None` if a rule takes any model.
     conditions: Option<Vec<HttpHeaderMatch>>,
@@ -57,48 +58,62 @@ pub(in crate::compile) struct KnownNames {
     backends: BTreeSet<String>,
 }
 
-impl LimitNames {
-    pub(super) fn add(&mut self, consumer: &Arc<str>, entry: Entry<'_, ConsumerSpec>) {
-        for (_, name) in names(entry) {
-            self.0.entry(name).or_default().insert(Arc::clone(consumer));
+impl NameIndex {
+    pub(super) fn add(&mut self, resource: &Arc<str>, loaded: &Loaded) {
+        for (_, name) in names(loaded) {
+            self.0.entry(name).or_default().insert(Arc::clone(resource));
         }
     }
 
-    pub(super) fn remove(&mut self, consumer: &Arc<str>, entry: Entry<'_, ConsumerSpec>) {
-        for (_, name) in names(entry) {
-            let Some(consumers) = self.0.get_mut(&name) else { continue };
-            consumers.remove(consumer);
-            if consumers.is_empty() {
+    pub(super) fn remove(&mut self, resource: &Arc<str>, loaded: &Loaded) {
+        for (_, name) in names(loaded) {
+            let Some(resources) = self.0.get_mut(&name) else { continue };
+            resources.remove(resource);
+            if resources.is_empty() {
                 self.0.remove(&name);
             }
         }
     }
 
-    /// `find` looks up a Consumer.
+    /// `find` looks up a resource.
     pub(super) fn warnings<'a>(
         &self,
         known: &KnownNames,
         find: impl Fn(&str) -> Option<&'a Loaded>,
     ) -> Vec<Problem> {
         let mut warnings = Vec::new();
-        // A configuration without routes gets them from each node's environment.
-        if known.routes.is_empty() {
-            return warnings;
-        }
-        for (name, consumers) in self.0.iter().filter(|(name, _)| !known.has(name)) {
-            for entry in consumers.iter().take(MAX_WARNINGS).filter_map(|name| super::entry(find(name)?)) {
-                let places = names(entry).into_iter().filter(|(_, own)| own == name);
+        for (name, resources) in self.0.iter().filter(|(name, _)| !known.has(name)) {
+            for loaded in resources.iter().take(MAX_WARNINGS).filter_map(|name| find(name)) {
+                let places = names(loaded).into_iter().filter(|(_, own)| own == name);
                 let expected = name.list.expected();
                 warnings
-                    .extend(places.map(|(field, _)| entry.loaded.unmatched(&field, &name.pattern, expected)));
+                    .extend(places.map(|(field, _)| loaded.unmatched(&field, &name.pattern, expected)));
             }
         }
         warnings
     }
 }
 
-/// The names in the `limitedTo` of a Consumer and of its keys, each with its field.
-fn names(Entry { loaded, spec }: Entry<'_, ConsumerSpec>) -> Vec<(String, Name)> {
+/// The names in a resource, each with its field.
+fn names(loaded: &Loaded) -> Vec<(String, Name)> {
+    if let Resource::Consumer(spec) = &loaded.resource {
+        limit_names(loaded, spec)
+    } else if let Resource::Budget(spec) = &loaded.resource {
+        model_names(&spec.covers)
+    } else {
+        Vec::new()
+    }
+}
+
+fn model_names(covers: &BudgetMatch) -> Vec<(String, Name)> {
+    let named = |(i, pattern): (usize, &Pattern)| {
+        (format!("spec.match.models[{i}]"), Name { list: List::Models, pattern: pattern.to_string() })
+    };
+    covers.models.iter().enumerate().map(named).collect()
+}
+
+/// The names in the `limitedTo` of a Consumer and of its keys.
+fn limit_names(loaded: &Loaded, spec: &ConsumerSpec) -> Vec<(String, Name)> {
     let of_keys = spec.api_keys.iter().enumerate().map(|(position, key)| (Some(position), &key.limited_to));
     let mut all = Vec::new();
     for (key, limits) in [(None, &spec.limited_to)].into_iter().chain(of_keys) {
@@ -137,7 +152,7 @@ impl List {
 }
 
 impl KnownNames {
-    pub(in crate::compile) fn new(index: &Index<'_>, snapshot: &Snapshot) -> Self {
+    pub(super) fn new(index: &Index<'_>, snapshot: &Snapshot) -> Self {
         let rules = snapshot.routes.rules();
         let backends = snapshot.backends.iter().map(|backend| backend.name.to_string());
         Self {
@@ -151,6 +166,19 @@ impl KnownNames {
         }
     }
 
+    /// The warnings about the models in the `match` of Guardrails and ContentLogs.
+    pub(super) fn unmatched_models(&self, index: &Index<'_>) -> Vec<Problem> {
+        let guardrails = index.guardrails.iter().map(|entry| (entry.loaded, &entry.spec.covers));
+        let logs = index.content_logs.iter().map(|entry| (entry.loaded, &entry.spec.covers));
+        let mut warnings = Vec::new();
+        for (loaded, covers) in guardrails.chain(logs) {
+            for (field, name) in model_names(covers).into_iter().filter(|(_, name)| !self.has(name)) {
+                warnings.push(loaded.unmatched(&field, &name.pattern, name.list.expected()));
+            }
+        }
+        warnings
+    }
+
     fn has(&self, Name { list, pattern }: &Name) -> bool {
         let names = match list {
             List::Models => &self.models,
@@ -158,7 +186,9 @@ impl KnownNames {
             List::Gateways => &self.gateways,
             List::Backends => &self.backends,
         };
-        names.contains(pattern)
+        // A configuration without routes gets them from each node's environment.
+        self.routes.is_empty()
+            || names.contains(pattern)
             || (pattern.contains('*') && names.iter().any(|name| matches(pattern, name)))
             || (*list == List::Models && self.may_serve(pattern))
     }
