@@ -80,6 +80,13 @@ fn provider_names<'a>(route: &'a ResourceKey, json: &'a Value) -> impl Iterator<
     backends.filter_map(|backend| provider_name(route, backend)).map(str::to_owned)
 }
 
+/// Whether no Gateway is in force, and some route can use the default one.
+pub(super) fn needs_default_gateway(written: &ResourceMap) -> bool {
+    let mut routes = ROUTE_KINDS.into_iter().flat_map(|kind| of_kind(written, kind));
+    of_kind(written, "Gateway").all(|(_, stored)| stored.entry.is_new_and_held())
+        && routes.any(|(_, stored)| can_use_defaults(stored))
+}
+
 /// Returns `written` plus the defaults that it needs, or `None` if it needs none.
 pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Option<ResourceMap> {
     if defaults.is_empty() {
@@ -87,9 +94,7 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
     }
 
     let of_kind = |kind: &'static str| of_kind(written, kind);
-    // The default Gateway is needed if none is defined and some route can use it.
-    let needs_gateway = of_kind("Gateway").next().is_none()
-        && ROUTE_KINDS.into_iter().flat_map(of_kind).any(|(_, stored)| can_use_defaults(stored));
+    let needs_gateway = needs_default_gateway(written);
     let uses_default_class = |stored: &StoredResource| {
         can_use_defaults(stored)
             && stored

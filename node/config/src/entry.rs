@@ -122,6 +122,11 @@ pub(crate) enum DecodeError {
 }
 
 impl Entry {
+    /// Whether the resource waits for a broken policy, and has never been in force.
+    pub(crate) fn is_new_and_held(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.earlier.is_none())
+    }
+
     /// The version that serves: the last valid one if it is kept, and otherwise the latest.
     pub(crate) fn active(&self) -> &ResourceSource {
         self.good.as_ref().unwrap_or(&self.written)

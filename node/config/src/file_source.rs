@@ -46,6 +46,8 @@ pub(super) struct FileSource {
     synced: Option<Synced>,
     /// What the cluster has yet to learn about this node's files.
     unannounced: Option<FilesLoaded>,
+    /// The store's revision, if this node reports that its files differ from it.
+    difference_at: Option<u64>,
     /// Whether some of the loaded resources are not in the store yet. The `Watcher` then calls `retry`.
     pub(super) needs_retry: bool,
 }
@@ -65,6 +67,7 @@ impl FileSource {
             loaded: Vec::new(),
             synced: None,
             unannounced: None,
+            difference_at: None,
             needs_retry: true,
         }
     }
@@ -138,6 +141,7 @@ impl FileSource {
     /// Plans and writes the changes. After a conflict with another writer, plans again.
     fn store_texts(&mut self, texts: Vec<FileText>, caught_up: Result<(), StoreWriteError>) {
         self.history.record(&texts);
+        self.difference_at = None;
         let earlier = std::mem::replace(&mut self.loaded, texts);
         let bytes: usize = self.loaded.iter().map(|file| file.text.as_ref().map_or(0, String::len)).sum();
         // Without `synced`, the files are planned in full.
@@ -263,12 +267,17 @@ impl FileSource {
         }
         // Old files do not become the newest by getting other variables.
         let is_applied = plan.is_complete || (has_changes && (has_new_text || differing.is_empty()));
-        self.unannounced = Some(FilesLoaded { node: self.store.node_id(), digest: Some(digest), is_applied });
-        self.announce();
+        // Files that differ only by what cannot be read are no other version.
+        if is_applied || !differing.is_empty() {
+            self.unannounced =
+                Some(FilesLoaded { node: self.store.node_id(), digest: Some(digest), is_applied });
+            self.announce();
+        }
         // If the files are not the newest, every node reports that.
         if !differing.is_empty() && self.store.newest_files().is_none_or(|newest| newest.text == digest.text)
         {
             plan.problems.push(self.difference_warning(&differing));
+            self.difference_at = Some(self.store.view().revision);
         }
     }
 
@@ -281,6 +290,11 @@ impl FileSource {
         );
         let resource = format!("files of node {}", self.store.node_name());
         Problem { severity: Severity::Ignored, ..rejection(resource, expected) }
+    }
+
+    /// Whether this node reports a difference from a store that has changed since.
+    pub(super) fn has_outdated_difference(&self) -> bool {
+        self.difference_at.is_some_and(|revision| revision != self.store.view().revision)
     }
 
     /// Tells the cluster which files this node has, if it does not know yet.

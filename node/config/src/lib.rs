@@ -31,6 +31,7 @@ mod file_source;
 mod files;
 mod hold;
 mod identities;
+mod lifted;
 mod local_file;
 mod local_objects;
 pub mod mcp_servers;

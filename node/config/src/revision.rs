@@ -17,10 +17,10 @@ use tollgate_crds::{
 };
 use tollgate_ratelimit::quota_state::limits::MAX_BUDGETS;
 
-use super::defaults;
 use super::entry::{ResourceMap, StoredResource, key_of, name_of, rejection};
 use super::hold::{self, Breakage};
 use super::resource_map::{Difference, differences};
+use super::{defaults, lifted};
 
 /// Checks a budget against the quota state. If existing usage was counted in an incompatible way, returns the offending
 /// field and its expected value.
@@ -137,7 +137,12 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
     let mut found = attempt.problems();
     let mut references = attempt.compilation.snapshot().references;
     let mut harmful = takeovers(&attempt, &selected, &found, context);
-    harmful.extend(lost_matches(&selected, &found));
+    harmful.extend(lifted_restrictions(&selected, &found));
+    // A warning that has become an error is reported once.
+    problems.retain(|problem| {
+        !problem.is_blank_field()
+            || !harmful.contains(&Problem { severity: Severity::Rejected, ..problem.clone() })
+    });
     // Switches the named resources to their last valid versions, compiles again, and updates `found`.
     let mut swap = |names: &BTreeSet<String>, found: &mut Vec<Problem>| {
         let swaps = fall_back(&mut selected, names);
@@ -160,8 +165,9 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
         invalid.extend(of_layer);
     }
 
-    let broken_policies: Vec<_> =
+    let mut broken_policies: Vec<_> =
         attempt.compilation.blanket_refusals().iter().map(|one| key_of(one)).collect();
+    broken_policies.extend(hold::held_broken_gateways(&irregular));
     let compiled = |stored: &StoredResource| match selected.iter().find(|one| one.stored == stored) {
         Some(one) => Some(Arc::clone(&one.version)),
         None => first_choice(stored),
@@ -205,11 +211,12 @@ pub fn revise_change(
 ) -> (Revision, Vec<Problem>) {
     let revision = revise(after, context);
     // Without an earlier configuration, nobody is served yet, so a broken policy refuses all requests.
-    let can_contain = !revision.broken_policies.is_empty() && !before.is_empty();
+    let mut policies = revision.broken_policies.clone();
+    policies.extend(hold::broken_first_gateways(before, after));
+    let can_contain = !policies.is_empty() && !before.is_empty();
     match context.next_revision {
         Some(since) if can_contain => {
-            let breakage =
-                Breakage { policies: &revision.broken_policies, since, settings: context.settings };
+            let breakage = Breakage { policies: &policies, since, settings: context.settings };
             let warnings = hold::contain(before, after, breakage);
             (revise(after, context), warnings)
         }
@@ -324,25 +331,17 @@ fn takeovers(
     new.map(|(edit, problem)| edit.version.problem("spec", "", expected(problem))).collect()
 }
 
-/// Returns an error for each edit that puts a name which matches nothing into a policy's `match`. In a new policy that
-/// is only a warning, but here a typo would lift a limit that is in force.
-fn lost_matches(selected: &[SelectedVersion<'_>], found: &[Problem]) -> Vec<Problem> {
+/// Returns an error for each edit that probably lifts a restriction by mistake: see [`lifted`].
+fn lifted_restrictions(selected: &[SelectedVersion<'_>], found: &[Problem]) -> Vec<Problem> {
     let mut unmatched = HashMap::<&str, Vec<&Problem>>::new();
     for problem in found.iter().filter(|problem| problem.is_unmatched_name()) {
         unmatched.entry(&problem.resource).or_default().push(problem);
     }
     let mut errors = Vec::new();
     for SelectedVersion { stored, version } in selected {
-        let (Some(good), Some(warnings)) = (&stored.good, unmatched.get(&*display_name(version))) else {
-            continue;
-        };
-        for warning in warnings {
-            let Some(field) = warning.field.strip_prefix("spec.match.") else { continue };
-            let field = field.split(['.', '[']).next().unwrap_or_default();
-            if good.to_json()["spec"]["match"][field] != version.to_json()["spec"]["match"][field] {
-                errors.push(Problem { severity: Severity::Rejected, ..Problem::clone(warning) });
-            }
-        }
+        let Some(good) = &stored.good else { continue };
+        let unmatched = unmatched.get(&*display_name(version)).into_iter().flatten().copied();
+        errors.extend(lifted::errors(good, version, unmatched.chain(&stored.problems)));
     }
     errors
 }

@@ -63,7 +63,7 @@ fn run(mut source: FileSource, mut directories: DirectoryWatcher, changes: &Rece
                 continue;
             }
             PollResult::Stable(texts) => source.apply(texts),
-            PollResult::Unchanged if source.needs_retry => source.retry(),
+            PollResult::Unchanged if source.needs_retry || source.has_outdated_difference() => source.retry(),
             PollResult::Unchanged => {
                 source.announce();
                 std::thread::sleep(DEBOUNCE_INTERVAL);

@@ -71,6 +71,70 @@ async fn old_files_undo_nothing_and_are_reported() {
 }
 
 #[tokio::test]
+async fn a_comment_in_old_files_brings_no_key_back() {
+    let mut site = Site::new().await;
+    let new = site.base(&consumer("stays", ""));
+    let old = new.clone() + &consumer("leaver", "");
+    site.add(&old).await;
+    site.add(&old).await;
+    site.write(0, &new);
+    site.wait_for("leaver", "m", 401).await;
+
+    site.write(1, &(old + "# a comment\n" + &consumer("later", "")));
+    site.wait_for("later", "m", 200).await;
+    site.expect("leaver", 401).await;
+}
+
+#[tokio::test]
+async fn a_slip_in_an_edit_lifts_no_restriction() {
+    let mut site = Site::new().await;
+    let callers = consumer("search", "team: search") + &consumer("chat", "team: chat");
+    let limit = "match: {team: search, models: [m]}, unit: requests, limit: 0, window: {every: day}";
+    let guard = "match: {team: chat, routes: [chat]}, rules: [{name: all, patterns: ['.']}]";
+    let valid = site.base(&callers)
+        + &consumer("barred", "limitedTo: {models: [other]}")
+        + &consumer("free", "")
+        + &resource("Budget", "search", limit)
+        + &resource("Guardrail", "chat", guard);
+    site.add(&valid).await;
+
+    let slips = [
+        ("team: search, models", "team: , models", "spec.match.team"),
+        ("search, models: [m]", "search, models: [mm]", "spec.match.models[0]"),
+        ("team: chat, routes", "team: caht, routes", "spec.match.team"),
+        ("routes: [chat]", "routes: [caht]", "spec.match.routes[0]"),
+        ("{models: [other]}", "{models: }", "spec.limitedTo.models"),
+    ];
+    for (number, (right, wrong, field)) in slips.into_iter().enumerate() {
+        let marker = format!("marker-{number}");
+        site.write(0, &(valid.replace(right, wrong) + &consumer(&marker, "")));
+        site.wait_for(&marker, "m", 200).await;
+        site.wait_for_problems(0, |problems| problems.contains(field)).await;
+        for (name, status) in [("search", 429), ("chat", 400), ("barred", 403), ("free", 200)] {
+            site.expect(name, status).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_first_gateway_leaves_the_default_one_serving() {
+    let mut site = Site::new().await;
+    let served = site.base(&consumer("search", ""));
+    site.add(&served).await;
+
+    let gateway = resource("Gateway", "front", "gatewayClassName: tollgate, listners: []");
+    let route = resource("AIGatewayRoute", "new", "rules: [{models: [new], backendRefs: [{name: up}]}]");
+    site.write(0, &(served.clone() + &gateway + &route));
+    site.wait_for_problems(0, |problems| problems.contains("listners")).await;
+    site.expect("search", 200).await;
+    site.wait_for("search", "new", 404).await;
+    assert_has(&site.command(&["key", "create", "late"]).await, &["a valid Gateway default/front"]);
+
+    site.write(0, &(served + &route));
+    site.wait_for("search", "new", 200).await;
+}
+
+#[tokio::test]
 async fn a_half_written_old_file_brings_no_key_back() {
     let mut site = Site::new().await;
     let half = site.base(&consumer("stays", ""));

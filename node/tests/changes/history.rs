@@ -61,7 +61,7 @@ async fn a_rollback_revives_no_credential() {
         consumer("leaver", "user: leaver@example.com"),
         consumer("ended", ""),
         rotated("sk-leaked", "old"),
-        resource("Consumer", "in-secret", "apiKeys: [{name: k, secretRef: {name: keys}}]"),
+        resource("Consumer", "in-secret", "apiKeys: [{name: k, secretRef: {name: keys, key: apiKey}}]"),
         secret("sk-old-secret"),
     ];
     site.apply(&site.base(&consumers.concat())).await;

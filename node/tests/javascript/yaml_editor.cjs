@@ -68,9 +68,9 @@ async function main() {
   const head = (kind) => `${starter}---\n${COMMENT}kind: ${kind}\nmetadata: {name: a}\nspec:\n`;
   const offers = [
     [`${COMMENT}kind: `, "Guardrail"],
-    [`${head("AIServiceBackend")}  `, "apiKey"],
+    [`${head("AIServiceBackend")}  api`, "apiKey"],
     [`${head("AIServiceBackend")}  provider: `, "groq"],
-    [`${head("AIGatewayRoute")}  rules:\n  - name: a\n    `, "models"],
+    [`${head("AIGatewayRoute")}  rules:\n  - name: a\n    mod`, "models"],
     [`${head("Budget")}  window:\n    every: `, "month"],
   ];
   for (const [text, word] of offers) {

@@ -17,7 +17,7 @@ const MAX_VERSIONS: usize = 10_000;
 pub struct Digest {
     /// Covers the text of the documents.
     pub text: u64,
-    /// Covers the text and the values of its variables.
+    /// Covers the text without its comments and layout, and the values of its variables.
     pub content: u64,
 }
 
@@ -93,7 +93,8 @@ impl FileVersions {
     pub fn differing_nodes(&self) -> impl Iterator<Item = u64> {
         // Variables are left out, because some nodes may lack a provider's key on purpose.
         let newest = self.newest().map(|digest| digest.text);
-        let differing = self.nodes.iter().filter(move |(_, files)| Some(files.digest.text) != newest);
+        let differing =
+            self.nodes.iter().filter(move |(_, files)| newest.is_some_and(|text| text != files.digest.text));
         differing.map(|(node, _)| *node)
     }
 

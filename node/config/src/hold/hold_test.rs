@@ -1,3 +1,5 @@
+//! Tests who is served while a policy is broken, for sequences of edits to a file.
+
 use super::*;
 use crate::plan::{Change, FileText, PlanInput, plan};
 use crate::revision::{CompileContext, Revision, revise};

@@ -12,6 +12,8 @@
 //! | A deleted policy of the same kind | It stays, because the broken one may be its replacement |
 //! | Anything else, such as a revocation | It applies |
 //!
+//! An invalid Gateway counts as such a policy if it would displace the default Gateway.
+//!
 //! [`contain`] marks the held entries when a change is planned, so all nodes agree on them, also after a restart.
 //! [`substitutions`] chooses their versions when the store is compiled. This module does no I/O.
 
@@ -24,9 +26,10 @@ use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{CompileSettings, Loaded, Problem, Replacement, ResourceSource, Severity};
 
 use self::widening::{merge_consumer, widens};
+use super::defaults::needs_default_gateway;
 use super::entry::{Entry, Hold, ResourceMap, StoredResource, key_of, name_of, rejection};
 use super::fail_closed::{AUTH_KINDS, CONSUMER};
-use super::resource_map::differences;
+use super::resource_map::{differences, of_kind};
 
 /// The policies that select requests with `match`, in any namespace. All others have targets in their own namespace.
 const MATCHING_KINDS: [&str; 3] = ["Budget", "Guardrail", "ContentLog"];
@@ -86,7 +89,7 @@ pub(crate) fn contain(before: &ResourceMap, after: &mut ResourceMap, breakage: B
         if change.after.is_some() {
             mark(after, &change.key, hold_of_grant(change, &broken));
         } else if let Some(deleted) = &change.before
-            && !is_new_and_held(deleted)
+            && !deleted.entry.is_new_and_held()
             && let Some(policy) = broken.iter().find(|policy| may_replace(&policy.key, &change.key))
         {
             after.insert(change.key.clone(), Arc::clone(deleted));
@@ -153,9 +156,20 @@ fn may_replace(new: &ResourceKey, old: &ResourceKey) -> bool {
     new.kind == old.kind && new.namespace == old.namespace
 }
 
-/// Whether a resource has never been in force.
-fn is_new_and_held(stored: &StoredResource) -> bool {
-    stored.entry.hold.as_ref().is_some_and(|hold| hold.earlier.is_none())
+/// The invalid Gateways in `after`, if the routes have been served by the default Gateway so far.
+pub(crate) fn broken_first_gateways(before: &ResourceMap, after: &ResourceMap) -> Vec<ResourceKey> {
+    if !needs_default_gateway(before) {
+        return Vec::new();
+    }
+    let invalid = of_kind(after, "Gateway").filter(|(_, stored)| !stored.is_valid());
+    invalid.map(|(key, _)| key.clone()).collect()
+}
+
+/// The invalid Gateways that an earlier change has held.
+pub(crate) fn held_broken_gateways(resources: &ResourceMap) -> impl Iterator<Item = ResourceKey> {
+    let held = of_kind(resources, "Gateway")
+        .filter(|(_, stored)| stored.entry.is_new_and_held() && !stored.is_valid());
+    held.map(|(key, _)| key.clone())
 }
 
 /// Those of `policies` that are marked. Any other had no earlier configuration, and refuses all requests.

@@ -141,7 +141,17 @@ impl<'a> Merge<'a> {
         let defined = self.result.loaded.present.get(&id);
         match (self.standing, self.past.loaded) {
             (Standing::Superseded, _) => false,
-            (_, Some(earlier)) => earlier.present.get(&id) != defined && earlier.outdated.get(&id) != defined,
+            (_, Some(earlier)) => {
+                // If the cluster has gone past this node's version, a new comment or layout does not bring it back.
+                let is_current = stored.is_some_and(|stored| self.has_loaded(id, stored));
+                let is_same = |known: &Digest| {
+                    defined.is_some_and(
+                        |new| if is_current { new == known } else { new.content == known.content },
+                    )
+                };
+                !earlier.present.get(&id).is_some_and(is_same)
+                    && !earlier.outdated.get(&id).is_some_and(is_same)
+            }
             // Another node has applied this text, so only the variables of a new node can be news.
             (Standing::Newest, None) => {
                 stored.map(|stored| self.past.digest(&stored.entry.written).text)
@@ -240,12 +250,13 @@ impl Past<'_> {
 pub(crate) fn digest(key: &hmac::Key, source: &ResourceSource) -> Digest {
     // The first document of a file needs no separator.
     let document = source.text().trim_start_matches("---").trim();
-    let text = hash(key, [document]);
-    if source.variables().next().is_none() {
-        return Digest { text, content: text };
-    }
+    let words =
+        document.lines().flat_map(|line| line.split_whitespace().take_while(|word| !word.starts_with('#')));
+    let without_comments = words.collect::<Vec<_>>().join(" ");
     let variables = source.variables().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
-    Digest { text, content: hash(key, [document].into_iter().chain(variables)) }
+    let mut content = vec![without_comments.as_str()];
+    content.extend(variables);
+    Digest { text: hash(key, [document]), content: hash(key, content) }
 }
 
 fn hash<'t>(key: &hmac::Key, texts: impl IntoIterator<Item = &'t str>) -> u64 {

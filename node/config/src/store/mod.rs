@@ -276,7 +276,6 @@ impl Store {
         let supports = |state: &State| state.cluster().is_some_and(|cluster| cluster.format >= format);
         self.member.node.replica().with_state(supports)
     }
-
 }
 
 impl StoreView {
@@ -288,7 +287,8 @@ impl StoreView {
     /// Whether the store defines routing, or may do so in an unreadable entry. Other resources, such as a Budget, are
     /// added to the generated routes instead of replacing them.
     fn defines_routing(&self) -> bool {
-        let is_defined = |kind: &&str| of_kind(&self.resources, kind).next().is_some();
+        let is_defined =
+            |kind: &&str| of_kind(&self.resources, kind).any(|(_, stored)| !stored.entry.is_new_and_held());
         !self.unreadable.is_empty() || ["Gateway", "AIGatewayRoute", "HTTPRoute"].iter().any(is_defined)
     }
 
@@ -323,4 +323,3 @@ impl StoreView {
         Edit { key: Registry::key(), expects, manifest: Some(Manifest::Plain(bytes)) }
     }
 }
-
