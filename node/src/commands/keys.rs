@@ -63,7 +63,7 @@ fn create(
         ..KeyChange::default()
     };
     let added = add_key(target, &request)?;
-    eprintln!("{added} is created, and is valid on all reachable nodes. The key is not shown again:");
+    eprintln!("{added} is created, and all reachable nodes have it. The key is not shown again:");
     Ok(key)
 }
 
@@ -83,6 +83,9 @@ fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, St
 /// Sends a change that adds a key. Returns the key's name and expiry, for a message.
 fn add_key(target: &AdminArgs, request: &KeyChange) -> Result<String, String> {
     let result: KeyChangeResult = parse_response(&post_json(target, PATH, request)?)?;
+    for warning in &result.change.warnings {
+        super::report(warning);
+    }
     // An older node does not say which key it has added.
     let Some(AddedKey { consumer, name, not_after, .. }) = result.added else {
         return Ok("the key".to_owned());

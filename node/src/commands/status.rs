@@ -51,9 +51,10 @@ fn format_status(status: &Status, target: &AdminArgs) -> String {
             None => String::new(),
         };
         let resource = cell(&problem.resource);
-        let field = cell(&problem.field);
+        let field =
+            if problem.field.is_empty() { String::new() } else { format!(" {}", cell(&problem.field)) };
         let expected = cell(&problem.expected);
-        let _infallible = writeln!(text, "problem: {at}{resource} {field}: expected {expected}");
+        let _infallible = writeln!(text, "problem: {at}{resource}{field}: expected {expected}");
     }
     text
 }

@@ -43,6 +43,10 @@ pub(crate) struct Run {
     #[arg(long, conflicts_with = "listen")]
     port: Option<u16>,
 
+    /// Short for `--listen IP:1975`, or with --port for `--listen IP:PORT`.
+    #[arg(long, value_name = "IP", conflicts_with = "listen")]
+    host: Option<std::net::IpAddr>,
+
     /// Always open all Gateway ports, on the IP address of --listen. This is the default without --listen.
     #[arg(long)]
     gateway_ports: bool,
@@ -221,13 +225,14 @@ impl Run {
     pub(crate) fn listen(&self) -> SocketAddr {
         let mut address =
             self.listen.unwrap_or_else(|| DEFAULT_LISTEN.parse().expect("the default address is valid"));
+        address.set_ip(self.host.unwrap_or(address.ip()));
         address.set_port(self.port.unwrap_or(address.port()));
         address
     }
 
     /// Whether all Gateway ports are opened, even if the `--listen` address reaches every listener.
     pub(crate) fn opens_all_ports(&self) -> bool {
-        self.gateway_ports || (self.listen.is_none() && self.port.is_none())
+        self.gateway_ports || (self.listen.is_none() && self.port.is_none() && self.host.is_none())
     }
 
     /// The data directory.
