@@ -43,7 +43,7 @@ pub(super) fn import(
     let (snapshot, more) = tollgate_crds::compile(&loaded);
     // LiteLLM lets a key name models that its configuration lacks.
     let is_unserved_model =
-        |one: &tollgate_crds::Problem| one.is_unmatched_name() && one.field.contains("limitedTo.models");
+        |one: &tollgate_crds::Problem| one.is_unmatched_name() && one.field.contains(".models[");
     problems.extend(more.into_iter().filter(|one| !is_unserved_model(one)));
     assert!(problems.is_empty(), "{problems:#?}\n{}\n{}", files[0].1, output.manifests);
     Ok(Imported { manifests: output.manifests, report: output.report, loaded, snapshot })

@@ -93,7 +93,7 @@ async fn a_dry_run_knows_the_default_routes_and_anonymous_callers() {
     assert_has(&site.command(&["apply", "--dry-run", "-f", &routes]).await, &[
         "+ spec.rules[0].models[0]: m",
         "These models would disappear: tollgate-demo.",
-        "1 of anonymous's requests in the last hour would get 404",
+        "1 of the anonymous requests in the last hour would get 404",
     ]);
     let first_key = site.save("key.yaml", &consumer("ann", ""));
     let output = site.command(&["apply", "--dry-run", "-f", &first_key]).await;
