@@ -100,8 +100,13 @@ fn compare(path: &str, old: Side<'_>, new: Side<'_>, fields: &mut Vec<FieldChang
     }
     compare_items(path, &old.items(), &new.items(), fields);
 
-    let before = old.text();
-    let after = new.text();
+    let mut before = old.text();
+    let mut after = new.text();
+    // A number that gets or loses its quotes would look unchanged.
+    if before.is_some() && before == after && old.shown != new.shown {
+        before = Some(old.shown.to_string());
+        after = Some(new.shown.to_string());
+    }
     if before.is_some() || after.is_some() {
         fields.push(FieldChange { path: path.to_owned(), before, after });
     }
@@ -160,6 +165,7 @@ mod tests {
         let rows = [
             ("{team: a}",                        "{team: b}",                     "spec.team a b"),
             ("{team: a}",                        "{team: 'a'} # a comment",       ""),
+            ("{limitedTo: {requestsAtOnce: 1}}", "{limitedTo: {requestsAtOnce: '1'}}", "spec.limitedTo.requestsAtOnce 1 \"1\""),
             ("{limitedTo: {models: [a, b, c]}}", "{limitedTo: {models: [b, c]}}", "spec.limitedTo.models[0] a -"),
             ("{apiKeys: [{key: sk-1}]}",         "{apiKeys: [{key: sk-2}]}",      "spec.apiKeys[0].key (hidden) (hidden)"),
         ];
