@@ -20,6 +20,8 @@ use super::plan::{FileText, Plan, PlanInput, is_in_directory, plan};
 use super::publisher::FileStatus;
 use super::store::{Author, Store, StoreView, StoreWriteError};
 
+/// Precedes a node's name where its files are the author of a change, or have a warning.
+pub const NODE_FILES: &str = "files of node";
 /// Timeout for one call to the cluster.
 pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between debounce polls, longer than a writer's pauses between chunks. `MAX_POLLS` bounds the total wait.
@@ -181,7 +183,7 @@ impl FileSource {
 
     /// Stores the changes in one atomic write, or in several if they are too large for one.
     fn write(&self, plan: &Plan) -> Result<(), StoreWriteError> {
-        let name = format!("files of node {}", self.store.node_name());
+        let name = format!("{NODE_FILES} {}", self.store.node_name());
         let author = Author { name: &name, source: ChangeSource::Files };
         let batches = split_changes(&plan.changes, &plan.after);
         for (number, batch) in (1..).zip(&batches) {
@@ -288,7 +290,7 @@ impl FileSource {
             differing.len(),
             differing[..differing.len().min(MAX_NAMED)].join(", ")
         );
-        let resource = format!("files of node {}", self.store.node_name());
+        let resource = format!("{NODE_FILES} {}", self.store.node_name());
         Problem { severity: Severity::Ignored, ..rejection(resource, expected) }
     }
 

@@ -65,6 +65,7 @@ use tollgate_upstream::Upstream;
 
 use crate::revocation::{RevocationError, RevocationList};
 
+pub use file_source::NODE_FILES;
 pub use files::{FileError, read as read_files, read_as_is as read_files_as_is};
 pub use publisher::{add_defaults, default_resources, omits_routing};
 pub use reload::{ConfigSources, Reloader, Setup, StartError};

@@ -22,6 +22,7 @@ use tollgate_upstream::Upstreams;
 use super::defaults::{ENVIRONMENT_FILE, with_defaults};
 use super::entry::{Entry, ResourceMap, Source, StoredResource, key_of, rejection};
 use super::fail_closed::AUTH_KINDS;
+use super::file_source::NODE_FILES;
 use super::resource_map::{differences, infrastructure};
 use super::revision::{Revision, revise};
 use super::store::{Store, StoreView};
@@ -231,7 +232,7 @@ impl Publisher {
 
 fn other_files_warning(node: &str) -> Problem {
     let expected = "the same files as the node that changed them last (its own differ, and do not apply)";
-    Problem { severity: Severity::Ignored, ..rejection(format!("files of node {node}"), expected.to_owned()) }
+    Problem { severity: Severity::Ignored, ..rejection(format!("{NODE_FILES} {node}"), expected.to_owned()) }
 }
 
 fn log_new_problems(problems: &[Problem], known: &[Problem]) {

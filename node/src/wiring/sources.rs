@@ -4,6 +4,7 @@ use std::error::Error;
 use std::net::SocketAddr;
 
 use tollgate_config::{self as config, Config, ConfigSources, environment};
+use tollgate_crds::Problem;
 use tollgate_kubernetes::{self as kubernetes};
 use tollgate_runtime::tasks::Spawner;
 use tollgate_telemetry::metrics::Metrics;
@@ -70,7 +71,13 @@ pub(super) fn require_usable_config(settings: &Run, config: &Config) -> Result<(
         return Ok(()); // Stored resources can be fixed through the admin API.
     }
     let is_empty = config.snapshot.backends.is_empty() && config.snapshot.listeners.is_empty();
-    if is_empty && !config.problems.is_empty() {
+    // These warnings do not explain why nothing is served.
+    let is_advice = |problem: &Problem| {
+        problem.resource.starts_with(config::NODE_FILES)
+            || problem.is_unmatched_name()
+            || problem.is_blank_field()
+    };
+    if is_empty && !config.problems.iter().all(is_advice) {
         let files: Vec<String> = settings.files().iter().map(|path| path.display().to_string()).collect();
         return Err(format!("no usable configuration in {}; see the problems above", files.join(", ")));
     }
