@@ -61,6 +61,7 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("GET /v1/budgets/forecast",     "", "", 200),
     ("POST /v1/budgets/reset",       "", r#"{"budget": "monthly", "reason": "test"}"#, 200),
     ("POST /v1/budgets/give",        "", r#"{"budget": "trial", "amount": 5, "reason": "test"}"#, 200),
+    ("POST /v1/budgets/take-back",   "", r#"{"budget": "trial", "amount": 2, "reason": "test"}"#, 200),
     ("GET /v1/budgets/log",          "", "", 200),
     ("POST /v1/volumes/close",       "", "", 200),
     ("POST /v1/volumes/retention",   "", r#"{"keep": "400d"}"#, 409), // It is not confirmed.
@@ -77,6 +78,12 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("POST /v1/guardrails/test",     "", r#"{"text": "ann@example.org"}"#, 400), // There is no Guardrail.
     ("POST /v1/resources",           "", GUARDRAIL, 200),
     ("POST /v1/guardrails/test",     "", r#"{"text": "ann@example.org"}"#, 200),
+    ("POST /v1/diff",                "", CLASS, 200),
+    ("GET /v1/history",              "", "", 200),
+    ("GET /v1/history/{revision}",   "", "", 200),
+    ("GET /v1/history/{revision}",   "/v1/history/0", "", 404),
+    ("POST /v1/rollback",            "", r#"{"dry_run": true}"#, 200),
+    ("POST /v1/rollback",            "", r#"{"to": 1, "only": 1}"#, 400),
     ("GET /v1/resources",            "", "", 200),
     ("GET /v1/resources",            "/v1/resources/?kind=budgets", "", 200),
     ("DELETE /v1/resources",         "/v1/resources?dry-run=true", CONSUMER, 200),
@@ -123,6 +130,8 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
         assert!(document["components"]["schemas"][released_name].is_object(), "{released_name}");
     }
     let node = send(&gateway, TestRequest::get("/v1/nodes")).await.json()[0]["id"].to_string();
+    let history = send(&gateway, TestRequest::get("/v1/history")).await.json();
+    let revision = history["revisions"][0]["revision"].to_string();
     let paths = document["paths"].as_object().unwrap().iter();
     let documented = paths.flat_map(|(path, item)| {
         item.as_object().unwrap().keys().map(move |method| format!("{} {path}", method.to_uppercase()))
@@ -132,7 +141,9 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
     for (name, path, body, status) in CALLS {
         let (method, template) = name.split_once(' ').unwrap();
         let operation = &document["paths"][template][method.to_lowercase()];
-        let path = if path.is_empty() { template } else { path }.replace("{id}", &node);
+        let path = if path.is_empty() { template } else { path }
+            .replace("{id}", &node)
+            .replace("{revision}", &revision);
         let request = TestRequest { method: method.parse().unwrap(), ..TestRequest::post(&path, *body) };
 
         let is_public = ["/healthz", "/readyz"].contains(&template) || template.starts_with("/auth/");
@@ -182,9 +193,12 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
     for (path, item) in document["paths"].as_object().unwrap() {
         // There is no SignIn, and no BillingAccount.
         let status = if path.starts_with("/auth/") || path.ends_with("/reconciliation") { 404 } else { 200 };
-        // The token has no readContent.
-        let (path, status) =
-            if path.ends_with("/content") { ("/v1/requests/any/content", 403) } else { (&**path, status) };
+        let (path, status) = match &**path {
+            // The token has no readContent.
+            "/v1/requests/{id}/content" => ("/v1/requests/any/content", 403),
+            "/v1/history/{revision}" => ("/v1/history/0", 404),
+            path => (path, status),
+        };
         let parameters = item["get"]["parameters"].as_array().into_iter().flatten();
         for parameter in parameters.filter(|parameter| parameter["in"] == "query") {
             let name = parameter["name"].as_str().unwrap();

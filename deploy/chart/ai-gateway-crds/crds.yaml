@@ -125,7 +125,7 @@ spec:
                 - message: the kind of a parent must be Gateway
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               rules:
-                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among rules with `matches`, the match with the most headers wins, then the first rule. At most 15."
+                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among rules with `matches`, the match with the most headers wins, then the first rule. At most 15 in Kubernetes, and 1,000 in a file."
                 items:
                   description: "A routing rule: match conditions and the backends for matching requests."
                   properties:
@@ -518,7 +518,7 @@ spec:
                 - message: the kind of a parent must be Gateway
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               rules:
-                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among rules with `matches`, the match with the most headers wins, then the first rule. At most 15."
+                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among rules with `matches`, the match with the most headers wins, then the first rule. At most 15 in Kubernetes, and 1,000 in a file."
                 items:
                   description: "A routing rule: match conditions and the backends for matching requests."
                   properties:

@@ -27,7 +27,11 @@ pub(super) const LIST_PARAMETERS: [Parameter; 4] = [
         Values::Text,
         "Only revisions that change a resource whose name contains this text.",
     ),
-    Parameter::new("source", Values::Text, "Only revisions from this source, such as `files` or `api`."),
+    Parameter::new(
+        "source",
+        Values::OneOf(&["files", "api", "kubernetes", "keys", "rollback"]),
+        "Only revisions from this source.",
+    ),
     Parameter::new("before", Values::PositiveInteger, "Only revisions older than this one."),
     Parameter::new("limit", Values::PositiveInteger, "The maximum number of revisions. The default is 50."),
 ];

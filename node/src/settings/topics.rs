@@ -22,7 +22,7 @@ pub(super) const COMMANDS: [(&str, &[&str]); 7] = [
 #[rustfmt::skip]
 const RUN_OPTIONS: [(&str, &[&str]); 10] = [
     ("Configuration",     &["file", "mcp-config", "data"]),
-    ("Client port",       &["listen", "port", "gateway-ports", "trusted-proxy", "path-prefix", "client-url"]),
+    ("Client port",       &["listen", "host", "port", "gateway-ports", "trusted-proxy", "path-prefix", "client-url"]),
     ("Admin port",        &["admin"]),
     ("Cluster",           &["cluster", "advertise", "join", "voters", "learner", "node", "keep-format", "leave-on-stop",
                             "remove-after"]),

@@ -28,7 +28,9 @@ async fn a_mistake_is_reported_and_limits_nothing() {
     for (mistake, field) in rows {
         std::fs::write(&file, manifest(&mock_provider) + &mistake).unwrap();
         let (code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
-        assert!(code == 1 && output.contains(field), "{field}: {output}");
+        // A name that matches nothing is a warning.
+        let expected_code = i32::from(!field.starts_with("spec.match."));
+        assert!(code == expected_code && output.contains(field), "{field}: {output}");
         let is_reported = async || gateway.admin_json("/v1/status").await.to_string().contains(field);
         until(field, async || is_reported().await.then_some(())).await;
         let _second_slot = hold(&gateway).await;

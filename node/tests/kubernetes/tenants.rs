@@ -153,6 +153,8 @@ async fn a_tenant_affects_only_itself() {
         &format!("{}{}---\n{policy}", openai("provider", &mock_provider.address()), routes.concat()),
     )
     .await;
+    assert_eq!(lab.status("theirs", "sk-bob").await, 404, "a new route waits for its tenant's broken Budget");
+    lab.apply("other", &own("Budget", "typo", one_a_day)).await;
     assert_eq!(lab.status("theirs", "sk-bob").await, 403);
     for expected in [200, 200, 200, 200, 200, 429] {
         assert_eq!(lab.status("sim", "sk-bob").await, expected);

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use tollgate_harness::{Client, Process, TestRequest, ports, until};
 
 const FILE: &str = "tollgate.yaml";
+const INVALID_FOLLOWS: &str = "\n# The rest is invalid.\n";
 const VOTERS: usize = 3;
 
 /// A cluster whose nodes keep their addresses when they restart.
@@ -191,12 +192,20 @@ impl Deployment {
     /// Adds an invalid resource to the configuration file, and waits until the cluster reports it.
     pub(super) async fn append(&self, invalid: &str) {
         let text = fs::read_to_string(self.path(FILE)).unwrap();
-        fs::write(self.path(FILE), format!("{text}\n{invalid}")).unwrap();
+        fs::write(self.path(FILE), format!("{text}{INVALID_FOLLOWS}{invalid}")).unwrap();
         until("the problem", async || {
             let status = self.admin_json("/v1/status").await;
             status["config"]["problems"].to_string().contains("rejected").then_some(())
         })
         .await;
+    }
+
+    /// Removes what [`Self::append`] has added, if anything.
+    pub(super) fn remove_invalid(&self) {
+        let text = fs::read_to_string(self.path(FILE)).unwrap_or_default();
+        if let Some((valid, _)) = text.split_once(INVALID_FOLLOWS) {
+            fs::write(self.path(FILE), valid).unwrap();
+        }
     }
 
     pub(super) async fn apply(&self, name: &str, manifest: &str) {

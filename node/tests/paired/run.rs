@@ -96,6 +96,8 @@ impl Run {
         let mut results = self.play_phase(calls, Phase::Before).await;
         let (during, ()) = tokio::join!(self.play_phase(calls, Phase::During), self.play_events(calls));
         results.extend(during);
+        // A new key would be held while a policy is broken.
+        self.deployment.remove_invalid();
         self.deployment.apply("newcomers.yaml", &manifest::consumer(Team::Newcomers)).await;
         self.wait_for_key(Team::Newcomers).await;
         results.extend(self.play_phase(calls, Phase::After).await);

@@ -20,9 +20,9 @@ const values = (changes) =>
     h("h3", {}, `${resource} ${action}`),
     table(
       [
-        ["Field", "text"],
-        ["Before", "text"],
-        ["After", "text"],
+        ["Field", "wrap"],
+        ["Before", "wrap"],
+        ["After", "wrap"],
       ],
       fields.map(({ path, before, after }) => [path, before ?? faint("none"), after ?? faint("none")]),
       "No value differs.",
