@@ -30,17 +30,14 @@ pub(super) fn given_id(stored: &str) -> &str {
 }
 
 /// The top-ups of each bucket in the current window, minus those that were taken back. If `by` is set, only that
-/// operator's top-ups count.
+/// operator's entries count.
 pub(super) fn sums<'l>(context: BudgetContext<'l>, by: Option<&str>) -> BTreeMap<&'l Key, i64> {
     let window = context.budget.window.span_at(context.now).map(|span| span.start);
     let mut sums = BTreeMap::<_, i64>::new();
     for recorded in context.quota_state.adjustments().filter(|recorded| recorded.entry.id.ends_with(SUFFIX)) {
         let is_own = by.is_none_or(|by| by == recorded.entry.by);
         for change in &recorded.entry.buckets {
-            if change.bucket.budget == context.budget_id
-                && change.window == window
-                && (is_own || change.amount < 0)
-            {
+            if is_own && change.bucket.budget == context.budget_id && change.window == window {
                 let sum = sums.entry(&change.bucket.key).or_default();
                 *sum = sum.saturating_add(change.amount);
             }
@@ -58,8 +55,12 @@ pub(super) fn take_back(
     by: Option<&str>,
 ) -> Result<BucketAdjustment, ApiError> {
     let budget = context.budget;
-    // A team admin can undo only their own top-ups.
-    let sums = sums(context, if context.operator.principal.scope().is_some() { by } else { None });
+    let all = sums(context, None);
+    // A team admin can undo only their own top-ups, as far as nobody else has.
+    let mut sums = sums(context, if context.operator.principal.scope().is_some() { by } else { None });
+    for (key, sum) in &mut sums {
+        *sum = all[key].min(*sum);
+    }
     let mut buckets = select_buckets(context, selector)?;
     buckets.retain(|bucket| sums.get(&bucket.name.key).is_some_and(|sum| *sum > 0));
     let bucket = match buckets.as_slice() {
