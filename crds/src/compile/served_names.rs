@@ -86,8 +86,7 @@ impl NameIndex {
             for loaded in resources.iter().take(MAX_WARNINGS).filter_map(|name| find(name)) {
                 let places = names(loaded).into_iter().filter(|(_, own)| own == name);
                 let expected = name.list.expected();
-                warnings
-                    .extend(places.map(|(field, _)| loaded.unmatched(&field, &name.pattern, expected)));
+                warnings.extend(places.map(|(field, _)| loaded.unmatched(&field, &name.pattern, expected)));
             }
         }
         warnings
