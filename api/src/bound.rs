@@ -188,9 +188,9 @@ pub fn may_have_attachments(body: &[u8]) -> bool {
     !is_prose && WORDS.iter().any(|word| word.find(body).is_some())
 }
 
-/// Unpacks the tokenizers' vocabularies, which the first [`count`] would otherwise wait for. Later calls do nothing.
-pub fn load_tokenizers() {
-    tokenizer::load();
+/// Whether a [`count`] for `model` can start at once. The first one has to unpack the tokenizer's vocabulary.
+pub fn is_tokenizer_loaded(model: &str) -> bool {
+    tokenizer::is_loaded(model)
 }
 
 /// Whether the built-in tokenizer matches the provider's tokenizer for this model.

@@ -6,6 +6,7 @@
 //! `bpe-openai` is as safe and fast but adds 47 MB to the binary and a minute to the build.
 
 use std::iter;
+use std::sync::OnceLock;
 
 use tiktoken::CoreBpe;
 
@@ -20,12 +21,13 @@ const OPENAI_PREFIXES: [&str; 9] =
 /// The length at which text without a word boundary is cut.
 const MAX_RUN_BYTES: usize = 4_096;
 
-/// Unpacks both vocabularies.
-pub(crate) fn load() {
-    // One model of each encoding is looked up. `tiktoken` keeps what it has unpacked, so the result is not needed.
-    for model in ["gpt-4", "gpt-5"] {
-        encoding_for(model);
-    }
+static CL100K: OnceLock<&CoreBpe> = OnceLock::new();
+static O200K: OnceLock<&CoreBpe> = OnceLock::new();
+
+/// Whether the vocabulary for `model` is unpacked.
+pub(crate) fn is_loaded(model: &str) -> bool {
+    let (_, encoding) = vocabulary_for(model);
+    encoding.get().is_some()
 }
 
 /// Counts the tokens of `text`. The count is exact only for OpenAI's models.
@@ -97,9 +99,14 @@ pub(crate) fn is_openai_model(model: &str) -> bool {
 }
 
 fn encoding_for(model: &str) -> &'static CoreBpe {
+    let (name, encoding) = vocabulary_for(model);
+    encoding.get_or_init(|| tiktoken::get_encoding(name).expect("both encodings are built in"))
+}
+
+/// The name of the model's vocabulary, and where it is kept once it is unpacked.
+fn vocabulary_for(model: &str) -> (&'static str, &'static OnceLock<&'static CoreBpe>) {
     let is_older = model == "gpt-4" || CL100K_PREFIXES.iter().any(|start| model.starts_with(start));
-    let name = if is_older { "cl100k_base" } else { "o200k_base" };
-    tiktoken::get_encoding(name).expect("both encodings are built in")
+    if is_older { ("cl100k_base", &CL100K) } else { ("o200k_base", &O200K) }
 }
 
 #[cfg(test)]

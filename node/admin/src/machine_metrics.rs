@@ -1,5 +1,5 @@
-//! Metrics of backups, disk space, certificates and clocks. Each scrape uses a new recorder, so the series of a removed
-//! listener ends, and so does the backup age on a former leader.
+//! Metrics of backups, disk space, certificates, clocks and workers. Each scrape uses a new recorder, so the series of
+//! a removed listener ends, and so does the backup age on a former leader.
 
 #![expect(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
 
@@ -14,7 +14,7 @@ use tollgate_ledger::backup::ScheduleStatus;
 use tollgate_runtime::files;
 use tollgate_telemetry::metrics::{
     BACKUP_AGE, BACKUP_FAILURES, BACKUP_INTERVAL, CERTIFICATE_EXPIRY, CLOCK_CORRECTION, CLUSTER_TIME_AHEAD,
-    DISK_FREE,
+    DISK_FREE, WORKER_LAG,
 };
 
 use super::Admin;
@@ -32,6 +32,10 @@ pub(crate) fn render(admin: &Admin) -> String {
     record_certificates(&recorder, admin);
     set_gauge(&recorder, CLOCK_CORRECTION, &[], clock::correction_ms() as f64 / 1e3);
     set_gauge(&recorder, CLUSTER_TIME_AHEAD, &[], admin.gateway.member.node.time_ahead().as_secs_f64());
+    for (index, status) in admin.gateway.workers.statuses().enumerate() {
+        let labels = [Label::new("worker", index.to_string())];
+        set_gauge(&recorder, WORKER_LAG, &labels, status.lag.as_secs_f64());
+    }
     recorder.handle().render()
 }
 

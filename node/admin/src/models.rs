@@ -17,7 +17,7 @@ use tollgate_pipeline::driver::Sample;
 use tollgate_pipeline::session_token::{TokenCipher, TokenKind};
 use tollgate_protocols::console::ConsoleCall;
 use tollgate_runtime::clock;
-use tollgate_runtime::workers::Workers;
+use tollgate_runtime::compute;
 use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 
@@ -35,8 +35,6 @@ pub struct ClientPort {
     pub url: Option<Uri>,
     /// The port of `--listen`.
     pub port: u16,
-    /// The threads that serve clients.
-    pub workers: Workers,
 }
 
 /// Handles `/v1/models`.
@@ -85,8 +83,12 @@ fn on_worker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     request: &AdminRequest,
     task: F,
 ) -> impl Future<Output = Result<T, ApiError>> + use<T, F> {
-    let spawned =
-        request.admin.client_port.workers.next().spawn(async { tokio::time::timeout(TIMEOUT, task).await });
+    let spawned = request
+        .admin
+        .gateway
+        .workers
+        .next()
+        .spawn(compute::movable(async { tokio::time::timeout(TIMEOUT, task).await }));
     async {
         let result = spawned.await.map_err(|_| ApiError::unavailable("this node is shutting down"))?;
         result.map_err(|_| ApiError::unavailable("there was no response within two minutes"))

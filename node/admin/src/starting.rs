@@ -77,7 +77,10 @@ impl StartupServer {
             };
             match accepted {
                 Ok((stream, _peer)) => open.push(self.serve(stream, port, waiting_for)),
-                Err(_transient) => sleep(ACCEPT_BACKOFF).await,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection; trying again");
+                    sleep(ACCEPT_BACKOFF).await;
+                }
             }
         };
         // Let the open connections finish.

@@ -62,7 +62,7 @@ pub(super) async fn ready(AdminRequest { admin, .. }: AdminRequest) -> Result<St
 
 /// The liveness probe. Fails only if the node needs a restart.
 pub(super) async fn healthy(AdminRequest { admin, .. }: AdminRequest) -> Result<String, ApiError> {
-    match admin.gateway.member.restart_reason() {
+    match admin.gateway.restart_reason() {
         Some(failure) => Err(ApiError::unavailable(format!("this node must be restarted: {failure}"))),
         None => Ok("ok\n".to_owned()),
     }

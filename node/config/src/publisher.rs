@@ -11,10 +11,8 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use tollgate_api::bound;
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_crds::{CompiledBudget, ConsumerTable, Loaded, Problem, ReservationMode, Severity};
-use tollgate_ratelimit::unit::Unit;
+use tollgate_crds::{ConsumerTable, Loaded, Problem, Severity};
 use tollgate_runtime::clock;
 use tollgate_telemetry::metrics::Gauges;
 use tollgate_upstream::Upstreams;
@@ -183,14 +181,10 @@ impl Publisher {
             );
         }
 
-        // `changed` has the names of the added, changed and removed budgets. If one of them needs the tokenizers, load
-        // them before publishing, so that no request waits for them.
+        // `changed` has the names of the added, changed and removed budgets.
         let budgets = &snapshot.quota.budgets;
         let mut changed: Vec<String> =
             budgets.changed_since(&previous.snapshot.quota.budgets).map(str::to_owned).collect();
-        if changed.iter().filter_map(|name| budgets.get(name)).any(|budget| counts_tokens(budget)) {
-            bound::load_tokenizers();
-        }
         // Readers wait until the quota state has followed the budgets in `changed`. The first revision has no
         // predecessor, so only the quota state shows which budgets were removed.
         if previous.revision == 0 {
@@ -248,11 +242,6 @@ fn log_new_problems(problems: &[Problem], known: &[Problem]) {
     if more > 0 {
         tracing::error!("the configuration has {more} more new problems; `tollgate get` lists them");
     }
-}
-
-/// Whether admission under this budget may count the tokens of a prompt.
-fn counts_tokens(budget: &CompiledBudget) -> bool {
-    budget.reservation_mode == ReservationMode::MaxCost && budget.budget.unit != Unit::Requests
 }
 
 /// Whether the files have resources, and all of them are of `NON_ROUTING_KINDS`. Routes are then generated from the

@@ -48,12 +48,14 @@ impl Batch {
         let contexts: Vec<RequestContext> = self.messages.iter().map(|_| context.for_part()).collect();
 
         let run = |out| self.run(authorized, contexts, out);
-        if context.streamed {
-            return admitted.respond(Ok(McpStream::new(run).into_sse_response()), context).await;
-        }
-        // The messages are served only while the stream is polled, so read it to its end.
-        generate(run).count().await;
-        admitted.respond(Ok(empty_response(StatusCode::ACCEPTED)), context).await
+        let response = if context.streamed {
+            McpStream::new(run).into_sse_response()
+        } else {
+            // The messages are served only while the stream is polled, so read it to its end.
+            generate(run).count().await;
+            empty_response(StatusCode::ACCEPTED)
+        };
+        Ok(admitted.respond(Ok(response), context).await?.into_inner())
     }
 
     /// Serves each message in turn, and sends its response to `out` as SSE events.

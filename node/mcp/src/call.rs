@@ -14,7 +14,8 @@ use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, Response, StatusCode, header};
 use hyper::body::Body as _;
 use tokio::time::{Instant, timeout_at};
-use tollgate_api::mcp::{Kind, Message, Subject, stateless_status};
+use tollgate_api::mcp::{Kind, Subject, stateless_status};
+use tollgate_pipeline::CheckedMessage;
 use tollgate_telemetry::context::RequestContext;
 
 use super::broker::{self, Action, Event, Events, Operation, Placement};
@@ -42,7 +43,7 @@ const STATELESS_JSON_WAIT: Duration = Duration::from_millis(500);
 pub(crate) struct ServerCall {
     /// The server, as this client uses it.
     pub(super) link: Link,
-    pub(super) message: Message,
+    pub(super) message: CheckedMessage,
     /// The tool, prompt, resource or task, under the name that the server uses.
     pub(super) subject: Option<Subject>,
     /// If the subject is a task, the node whose connection started it. The request must go to that node.

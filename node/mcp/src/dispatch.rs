@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use http::{Method, Response};
 use serde_json::json;
-use tollgate_api::mcp::{JsonRpcError, Kind, LISTEN, Message, list_member};
+use tollgate_api::mcp::{JsonRpcError, Kind, LISTEN, list_member};
+use tollgate_pipeline::CheckedMessage;
 use tollgate_telemetry::context::RequestContext;
 
 use super::call::ServerCall;
@@ -21,7 +22,7 @@ pub(crate) enum Content {
     /// A request that names a tool, prompt, resource or task.
     Call(ServerCall),
     /// Any other message.
-    Other(Message),
+    Other(CheckedMessage),
 }
 
 impl McpContext {
@@ -45,7 +46,7 @@ impl McpContext {
     /// Handles a message that names no tool, prompt, resource or task.
     async fn handle(
         self: &Arc<Self>,
-        message: Message,
+        message: CheckedMessage,
         admitted: &mut Admitted,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {

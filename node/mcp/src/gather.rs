@@ -7,8 +7,9 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout, timeout_at};
-use tollgate_api::mcp::{Message, UNKNOWN_METHOD};
+use tollgate_api::mcp::UNKNOWN_METHOD;
 use tollgate_crds::McpTransport;
+use tollgate_pipeline::CheckedMessage;
 
 use super::health::{Health, MAX_PROBES, PROBE_PERIOD};
 use super::link::Link;
@@ -84,7 +85,7 @@ where
 }
 
 /// Repeats a failed list request in the background, and tells the principal's listeners when it succeeds.
-pub(crate) fn probe(link: Link, mut request: Message) {
+pub(crate) fn probe(link: Link, mut request: CheckedMessage) {
     // Each principal has at most one probe.
     let mut probed = lock(&link.health().probed);
     if probed.len() >= MAX_PROBES || !probed.insert(link.principal.clone()) {

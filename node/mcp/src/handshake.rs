@@ -21,6 +21,7 @@ use tollgate_api::mcp::{
     Fields, Message, SESSION_VERSIONS, STATELESS, discover_result, initialize_result, remove_task_list,
 };
 use tollgate_crds::McpTransport;
+use tollgate_pipeline::CheckedMessage;
 use tollgate_telemetry::context::RequestContext;
 
 use super::broker::{Action, Event};
@@ -56,7 +57,7 @@ impl McpContext {
     /// Initializes all servers and combines their sessions into one client session.
     pub(super) async fn initialize(
         self: &Arc<Self>,
-        request: &Message,
+        request: &CheckedMessage,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
@@ -218,7 +219,7 @@ fn infos(links: &[Link], outcomes: impl Iterator<Item = Result<Fields, Failure>>
 
 /// Initializes a server in its own task, which continues if the caller stops waiting. The client then never learns of
 /// the new session, so the task ends it.
-async fn initialize_detached(link: Link, request: Message) -> Result<Negotiated, Failure> {
+async fn initialize_detached(link: Link, request: CheckedMessage) -> Result<Negotiated, Failure> {
     let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
         let result = link.initialize(&request).await;
@@ -234,7 +235,7 @@ async fn initialize_detached(link: Link, request: Message) -> Result<Negotiated,
 
 impl Link {
     /// Initializes one server: directly if it speaks Streamable HTTP, and otherwise through the broker.
-    async fn initialize(&self, request: &Message) -> Result<Negotiated, Failure> {
+    async fn initialize(&self, request: &CheckedMessage) -> Result<Negotiated, Failure> {
         let gateway = &*self.context.gateway;
         let server = self.server().name.clone();
         if self.server().transport == McpTransport::Http {

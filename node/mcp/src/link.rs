@@ -15,6 +15,7 @@ use futures_util::StreamExt as _;
 use http::Response;
 use tollgate_api::mcp::{Kind, Message, Naming, Relay};
 use tollgate_crds::{McpServer, McpTransport};
+use tollgate_pipeline::CheckedMessage;
 
 use super::broker::{self, Action, Client, Event, Events, Operation, Placement, Spec};
 use super::context::McpContext;
@@ -133,7 +134,7 @@ impl Link {
     }
 
     /// Builds a direct request, with the client's other `Mcp-*` headers.
-    pub(super) fn post(&self, message: &Message, session: &BackendSession) -> Outgoing {
+    pub(super) fn post(&self, message: &CheckedMessage, session: &BackendSession) -> Outgoing {
         let mut outgoing = Outgoing::post(message, session);
         let is_copied = |name: &http::HeaderName| {
             name.as_str().starts_with("mcp-")
@@ -246,7 +247,7 @@ impl Link {
     }
 
     /// Sends a request that the server should answer at once, and returns the response.
-    pub(super) async fn request(&self, request: &Message) -> Result<Message, Failure> {
+    pub(super) async fn request(&self, request: &CheckedMessage) -> Result<Message, Failure> {
         if let Some(session) = self.direct_session().await? {
             let direct = async {
                 let response = self.send(&session, &self.post(request, &session), SHORT_TIMEOUT).await?;

@@ -20,6 +20,7 @@ use tollgate_api::mcp::{
     ACKNOWLEDGED, Block, EventCursor, Fields, JsonRpcError, LISTEN, Message, REFUSED, Relay,
     SUBSCRIPTION_META,
 };
+use tollgate_pipeline::CheckedMessage;
 use tollgate_telemetry::context::RequestContext;
 
 use super::broker::{Action, Event, selects_list_change};
@@ -108,7 +109,7 @@ impl McpContext {
     /// Handles `subscriptions/listen`, in which the client selects its notifications.
     pub(super) fn subscribe(
         self: &Arc<Self>,
-        request: &Message,
+        request: &CheckedMessage,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
@@ -123,7 +124,7 @@ impl McpContext {
     fn merge(
         self: &Arc<Self>,
         links: Vec<Link>,
-        request: Option<Message>,
+        request: Option<CheckedMessage>,
         cursor: EventCursor,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
@@ -159,7 +160,7 @@ struct Merger {
     links: Vec<Link>,
     relays: Vec<Relay>,
     /// A stateless client's `subscriptions/listen`.
-    request: Option<Message>,
+    request: Option<CheckedMessage>,
     cursor: EventCursor,
 }
 
@@ -261,14 +262,14 @@ impl Merger {
 
 impl Link {
     /// A relay for messages that answer no request, so its method is empty. `node` holds the connection, if any.
-    fn listener_relay(&self, request: Option<&Message>, node: Option<u64>) -> Relay {
+    fn listener_relay(&self, request: Option<&CheckedMessage>, node: Option<u64>) -> Relay {
         let mut relay = self.relay("", node);
         relay.subscription = request.map(|request| request.id_or_null().to_owned());
         relay
     }
 
     /// Reduces a `subscriptions/listen` request to this server's resources and tasks that the client may follow.
-    pub(super) fn allowed_subscription(&self, request: &Message) -> Message {
+    pub(super) fn allowed_subscription(&self, request: &CheckedMessage) -> CheckedMessage {
         let mut request = request.clone();
         request.edit_params(|params| {
             let mut filter = params.object("notifications").unwrap_or_default();
@@ -282,7 +283,12 @@ impl Link {
     }
 
     /// Keeps the server's stream open. Returns if the server offers none.
-    async fn follow(&self, request: Option<&Message>, mut last_event_id: Option<String>, out: &Sink<Update>) {
+    async fn follow(
+        &self,
+        request: Option<&CheckedMessage>,
+        mut last_event_id: Option<String>,
+        out: &Sink<Update>,
+    ) {
         // The client's lists may lack a server that was not available at `initialize`.
         let mut was_missing = self.context.client.session.is_some() && self.leg().is_none();
         let mut backoff = Backoff::new();
@@ -311,7 +317,7 @@ impl Link {
     async fn follow_directly(
         &self,
         session: &BackendSession,
-        request: Option<&Message>,
+        request: Option<&CheckedMessage>,
         last_event_id: &mut Option<String>,
         attempt: &Attempt<'_>,
     ) -> Result<(), Failure> {
@@ -389,7 +395,7 @@ impl Attempt<'_> {
     }
 }
 
-fn filter_of(request: &Message) -> Fields {
+fn filter_of(request: &CheckedMessage) -> Fields {
     request.params().object("notifications").unwrap_or_default()
 }
 

@@ -10,9 +10,8 @@ use hashbrown::HashSet;
 use http::Response;
 use serde_json::json;
 use serde_json::value::RawValue;
-use tollgate_api::mcp::{
-    Fields, Message, Naming, Page, Subject, UNKNOWN_METHOD, add_stateless_meta, merge_pages,
-};
+use tollgate_api::mcp::{Fields, Naming, Page, Subject, UNKNOWN_METHOD, add_stateless_meta, merge_pages};
+use tollgate_pipeline::CheckedMessage;
 
 use super::context::McpContext;
 use super::gather::{gather, probe};
@@ -28,7 +27,10 @@ const MAX_PAGES: usize = 100;
 
 impl McpContext {
     /// Handles a request for a list. Servers that fail are left out, unless all do.
-    pub(super) async fn list(self: &Arc<Self>, request: &Message) -> Result<Response<Unmetered>, Refusal> {
+    pub(super) async fn list(
+        self: &Arc<Self>,
+        request: &CheckedMessage,
+    ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
         let outcomes = gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await }).await;
         // Fail if a server's authentication challenge has to reach the client.
@@ -73,7 +75,7 @@ impl McpContext {
             return owners.pop();
         }
         let method = if matches!(subject, Subject::Tool(_)) { "tools/list" } else { "prompts/list" };
-        let mut request = Message::request(&negotiate::request_id(), method, &json!({}));
+        let mut request = CheckedMessage::request(&negotiate::request_id(), method, &json!({}));
         if self.client.is_stateless {
             add_stateless_meta(&mut request, &self.client.capabilities);
         }
@@ -94,7 +96,7 @@ fn entry_name(method: &str, entry: &RawValue) -> String {
 
 impl Link {
     /// Returns the server's complete list or, if it is the route's only server, the page that the client requested.
-    async fn list(&self, request: &Message) -> Result<Page, Failure> {
+    async fn list(&self, request: &CheckedMessage) -> Result<Page, Failure> {
         let mcp = &self.context;
         let method = request.method();
         // A list may depend on who asks and on the client's capabilities, so both are part of the cache key.
@@ -134,7 +136,7 @@ impl Link {
     /// Fetches the list, one result per page. For a route's only server, that is just the requested page, because the
     /// client follows the cursor itself. With several servers, it is up to `MAX_PAGES` pages, and a server that does
     /// not support the method returns no pages instead of an error.
-    async fn fetch_pages(&self, mut request: Message) -> Result<Vec<Fields>, Failure> {
+    async fn fetch_pages(&self, mut request: CheckedMessage) -> Result<Vec<Fields>, Failure> {
         let is_only_server = self.context.namings.len() == 1;
         let mut results = Vec::new();
         for _ in 0..MAX_PAGES {

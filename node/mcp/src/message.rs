@@ -10,9 +10,8 @@ use http::{Response, StatusCode};
 use tollgate_api::mcp::{
     CAPABILITIES_META, JsonRpcError, Kind, Message, STATELESS, Subject, VERSION_META, is_stateless,
 };
-use tollgate_api::spans::Format;
 use tollgate_pipeline::ResponseBody;
-use tollgate_pipeline::driver::Authorized;
+use tollgate_pipeline::driver::{Authorized, MessageCheck};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_telemetry::context::RequestContext;
 use tollgate_telemetry::mcp::McpMessageInfo;
@@ -21,9 +20,18 @@ use super::broker::QuestionId;
 use super::call::ServerCall;
 use super::context::McpContext;
 use super::dispatch::Content;
+use super::link::Link;
 use super::relayed::ServerError;
 use super::session::random_id;
 use super::transport::{METHOD_HEADER, NAME_HEADER, VERSION_HEADER, decode_header_value, header_str};
+
+/// Where a message that names a subject goes. See [`ServerCall`] for the fields.
+struct Destination {
+    link: Link,
+    subject: Subject,
+    node: Option<u64>,
+    resumes: Option<u64>,
+}
 
 /// The details of a message for logs and metrics.
 pub(crate) fn describe(message: &Message) -> McpMessageInfo {
@@ -40,36 +48,10 @@ impl McpContext {
         mut authorized: Authorized,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        let mut request = Content::None;
-        if let Some(message) = message {
-            if self.client.is_stateless && !self.server_checks_headers(&message).await? {
-                self.check_headers(&message)?;
-            }
-            request = self.resolve(message).await?;
-        }
-
-        if let Content::Call(ServerCall { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &request
-        {
-            // For logs, budgets and prices, a tool's name takes the place of a model's.
-            context.original_model.clone_from(tool);
-            context.set_rule(&self.route.rules[link.index]);
-            // The request that started a suspended call has paid for it.
-            if resumes.is_none() {
-                authorized.select_tool(&self.servers, link.index, tool);
-            }
-        }
-        // If a guardrail masks part of the message, the masked message is validated and authorized again.
-        if let Content::Call(ServerCall { message, .. }) | Content::Other(message) = &request
-            && authorized.is_guarded(context)?
-            && let Some(masked) = authorized.guard(&message.to_json(), Format::API, context).await?
-        {
-            request = self.resolve(Message::read(&masked)?).await?;
-        }
-        if let Content::Call(ServerCall { message, .. }) = &request {
-            // Store the message in the ContentLog, if one applies.
-            authorized.record(|| message.to_json(), context)?;
-        }
-
+        let request = match message {
+            Some(message) => self.check(message, &mut authorized, context).await?,
+            None => Content::None,
+        };
         let mut admitted = authorized.admit(context).await?;
         let mut response = self.forward(request, &mut admitted, context).await;
         // `forward` attaches the error code of the server's response as an extension. Move it to the request's record.
@@ -78,16 +60,49 @@ impl McpContext {
         if let Some(message) = &mut context.mcp {
             message.error = error.and_then(|ServerError(code)| code);
         }
-        admitted.respond(response, context).await
+        Ok(admitted.respond(response, context).await?.into_inner())
+    }
+
+    /// Validates a message, finds its server, and has the driver check its content.
+    async fn check(
+        self: &Arc<Self>,
+        message: Message,
+        authorized: &mut Authorized,
+        context: &mut RequestContext,
+    ) -> Result<Content, Refusal> {
+        if self.client.is_stateless && !self.server_checks_headers(&message).await? {
+            self.check_headers(&message)?;
+        }
+        let mut destination = self.resolve(&message).await?;
+        if let Some(Destination { link, subject: Subject::Tool(tool), resumes, .. }) = &destination {
+            // For logs, budgets and prices, a tool's name takes the place of a model's.
+            context.original_model.clone_from(tool);
+            context.set_rule(&self.route.rules[link.index]);
+            // The request that started a suspended call has paid for it.
+            if resumes.is_none() {
+                authorized.select_tool(&self.servers, link.index, tool);
+            }
+        }
+
+        let MessageCheck { message, is_masked } = authorized.check_message(message, context).await?;
+        if is_masked {
+            destination = self.resolve(&message).await?;
+        }
+        Ok(match destination {
+            Some(Destination { link, subject, node, resumes }) => {
+                Content::Call(ServerCall { link, message, subject: Some(subject), node, resumes })
+            }
+            None => Content::Other(message),
+        })
     }
 
     /// Validates a message. If it names a tool, prompt, resource or task, finds the owner and authorizes the call.
-    async fn resolve(self: &Arc<Self>, message: Message) -> Result<Content, Refusal> {
+    async fn resolve(self: &Arc<Self>, message: &Message) -> Result<Option<Destination>, Refusal> {
         let method = message.method();
         // The stateless protocol has `subscriptions/listen` instead.
         let is_removed =
             self.client.is_stateless && matches!(method, "resources/subscribe" | "resources/unsubscribe");
-        let subject = match (message.kind(), Subject::of(&message)) {
+        let subject = match (message.kind(), Subject::of(message)) {
             // A JSON-RPC server would execute such a notification, bypassing authorization and billing.
             (Kind::Notification { .. }, _) if !method.starts_with("notifications/") => {
                 let reason = "a request needs an `id`; only `notifications/` methods have none";
@@ -106,13 +121,13 @@ impl McpContext {
                 .into());
             }
             (Kind::Request { .. } | Kind::Notification { .. } | Kind::Response, _) => {
-                return Ok(Content::Other(message));
+                return Ok(None);
             }
         };
 
         let (index, mut server_subject) =
             self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
-        self.authorize(index, &message, Some(&server_subject))?;
+        self.authorize(index, message, Some(&server_subject))?;
         let link = self.link(index);
         // A task's client-facing ID is signed, and names the node whose connection has the task.
         let mut node = None;
@@ -138,7 +153,7 @@ impl McpContext {
         {
             resumes = question.node;
         }
-        Ok(Content::Call(ServerCall { link, message, subject: Some(server_subject), node, resumes }))
+        Ok(Some(Destination { link, subject: server_subject, node, resumes }))
     }
 
     /// Whether the gateway can leave the validation of the MCP headers to the server. That requires a stateless server

@@ -12,7 +12,8 @@ use futures_util::future::join_all;
 use http::{Response, StatusCode};
 use serde_json::value::RawValue;
 use tokio::time::timeout;
-use tollgate_api::mcp::{JsonRpcError, Message, Naming, rewrite_related_task};
+use tollgate_api::mcp::{JsonRpcError, Naming, rewrite_related_task};
+use tollgate_pipeline::CheckedMessage;
 
 use super::broker::{self, Action, Event, Operation, Placement, QuestionId};
 use super::connection::apply_notice;
@@ -32,7 +33,7 @@ const MAX_ID_BYTES: usize = 1_024;
 
 impl McpContext {
     /// Forwards a notification. Without a session it is dropped, because its IDs could match another client's.
-    pub(super) async fn notify(self: &Arc<Self>, mut message: Message) -> Response<Unmetered> {
+    pub(super) async fn notify(self: &Arc<Self>, mut message: CheckedMessage) -> Response<Unmetered> {
         let mut links = self.links(&message);
         let params = message.params();
         match (message.method(), &self.client.session) {
@@ -73,14 +74,14 @@ impl McpContext {
     }
 
     /// Sends a message to every server that has a session with this client, and ignores the responses.
-    pub(super) async fn broadcast(self: &Arc<Self>, message: &Message) {
+    pub(super) async fn broadcast(self: &Arc<Self>, message: &CheckedMessage) {
         deliver(self.links(message), message).await;
     }
 
     /// Forwards the client's response to the server that sent the request.
     pub(super) async fn forward_response(
         self: &Arc<Self>,
-        mut response: Message,
+        mut response: CheckedMessage,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(&response);
         // Translate the ID of the task that the response belongs to. A task that is not this client's gets an empty ID.
@@ -112,7 +113,7 @@ impl McpContext {
 
     /// Delivers the client's response to the node whose connection asked `question`. Returns whether a call was waiting
     /// for it.
-    async fn answer(&self, question: QuestionId, links: &[Link], response: &Message) -> bool {
+    async fn answer(&self, question: QuestionId, links: &[Link], response: &CheckedMessage) -> bool {
         // The ID of an earlier release does not say which node waits, so all nodes are offered the response.
         let Some(node) = question.node else {
             let Ok(response) = serde_json::value::to_raw_value(response) else { return false };
@@ -146,7 +147,7 @@ impl McpContext {
 }
 
 /// Sends a message to each server in a task of its own, and waits for them up to `DELIVERY_WAIT`.
-async fn deliver(links: Vec<Link>, message: &Message) {
+async fn deliver(links: Vec<Link>, message: &CheckedMessage) {
     let send = |link: Link| {
         let message = message.clone();
         tokio::spawn(async move { link.deliver(message).await })
@@ -158,7 +159,7 @@ async fn deliver(links: Vec<Link>, message: &Message) {
 impl Link {
     /// Sends a message in the client's own session. A connection of the gateway gets only changes of roots and log
     /// level.
-    async fn deliver(&self, message: Message) {
+    async fn deliver(&self, message: CheckedMessage) {
         if let Some(session) = self.own_session() {
             if let Err(failure) = self.send(session, &self.post(&message, session), SHORT_TIMEOUT).await {
                 tracing::debug!(?failure, "cannot send a message to an MCP server");

@@ -9,6 +9,7 @@ use tollgate_pipeline::ResponseBody;
 use tollgate_pipeline::call::kind::Kind as CallKind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
 
 use super::batch::Batch;
@@ -37,11 +38,15 @@ pub async fn serve(
         context.request_bytes = body.len();
         // Only authorization rules parse a tool's arguments.
         let estimate = if route.authorization.is_some() { parsed_bytes } else { forwarded_message_bytes };
-        let _memory = authorized.call().memory_for(&body, estimate)?;
-        batch = Message::read_batch(&body).transpose()?;
-        if batch.is_none() {
-            message = Some(Message::read(&body)?);
-        }
+        let memory = authorized.call().memory_for(&body, estimate).await?;
+        let parse = || {
+            batch = Message::read_batch(&body).transpose()?;
+            if batch.is_none() {
+                message = Some(Message::read(&body)?);
+            }
+            Ok::<_, Refusal>(())
+        };
+        memory.owner().run_sized(Effort::Parse, body.len(), parse).await?;
         context.mcp = message.as_ref().map(describe).map(Box::new);
     }
 

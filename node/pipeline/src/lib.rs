@@ -29,6 +29,7 @@ pub mod state;
 mod steps;
 
 pub use billing::AttemptState;
+pub use call::checked::{Checked, CheckedMessage};
 pub use steps::authenticate::session_token;
 pub use steps::queue::Preview as CapacityPreview;
 pub use steps::relay::unmetered::{NextFrame, Source, ToolStream, Unmetered};

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use hashbrown::{DefaultHashBuilder, HashMap};
 use tollgate_identity::share::is_fair_share;
+use tollgate_runtime::compute::Owner;
 
 /// The table of principals is split into this many maps, each with its own lock.
 const SHARDS: usize = 16;
@@ -188,6 +189,11 @@ impl Permit {
         }
         self.principal = result.is_ok().then(|| principal.clone());
         result
+    }
+
+    /// Identifies the permit's principal in the queues for compute threads.
+    pub fn owner(&self) -> Owner {
+        self.principal.as_ref().map(|principal| Owner(Arc::as_ptr(&principal.0).addr())).unwrap_or_default()
     }
 
     pub const fn principal(&self) -> Option<&Principal> {

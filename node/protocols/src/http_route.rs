@@ -43,7 +43,7 @@ pub async fn serve(
             filter.response.apply(response.headers_mut());
         }
     }
-    admitted.respond(response, context).await
+    Ok(admitted.respond(response, context).await?.into_inner())
 }
 
 /// Returns the client's end-to-end headers, with the socket's address appended to `X-Forwarded-For`.

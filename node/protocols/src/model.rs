@@ -10,6 +10,7 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::{Malformed, Untranslatable};
 use tollgate_api::exchange::Adapter;
 use tollgate_api::peek::{self, PathParams, Peek};
+use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
 
 use tollgate_pipeline::ResponseBody;
@@ -64,7 +65,7 @@ async fn read(
     context.request_bytes = call.body.len();
     let peek = match &target.adapter {
         Some(adapter) => Box::pin(adapt(ingress, call, target, adapter)).await?,
-        None => parse(call, target)?,
+        None => call.memory.owner().run_sized(Effort::Skim, call.body.len(), || parse(call, target)).await?,
     };
     call.set_peek(peek)
 }
@@ -85,12 +86,17 @@ async fn adapt(
     // Collects the fields that the conversion leaves out.
     let mut dropped = Dropped::default();
     // Counts toward the node's memory limit until this function returns.
-    let _memory = call.memory_to_parse(&call.body)?;
-    let body = adapter.request(&mut call.headers, std::mem::take(&mut call.body), &mut dropped);
-    call.body =
-        body.map_err(|Untranslatable { message, param }| Refusal::Malformed(Malformed { message, param }))?;
+    let memory = call.memory_to_parse(&call.body).await?;
+    let bytes = call.body.len();
+    let convert = || {
+        let body = adapter.request(&mut call.headers, std::mem::take(&mut call.body), &mut dropped);
+        call.body = body
+            .map_err(|Untranslatable { message, param }| Refusal::Malformed(Malformed { message, param }))?;
+        parse(call, target)
+    };
+    let peek = memory.owner().run_sized(Effort::Parse, bytes, convert).await?;
 
-    let mut peek = Peek { dropped, ..parse(call, target)? };
+    let mut peek = Peek { dropped, ..peek };
     // Later steps must know how this request differs from one that a client sent in the dialect itself.
     adapter.mark(&mut peek);
     Ok(peek)

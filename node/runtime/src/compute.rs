@@ -1,72 +1,199 @@
-//! Runs CPU-bound work on a bounded number of blocking threads. A burst of requests would otherwise start hundreds of
-//! threads, each with its own memory, and leave the workers no CPU time.
+//! Runs CPU-bound work away from the workers, on a bounded number of threads. A burst of requests would otherwise start
+//! hundreds of threads, each with its own memory, and leave the workers no CPU time.
 //!
 //! There are two threads per core, and one owner gets at most half of them. Its backlog waits in its own queue, so it
 //! does not delay other owners.
+//!
+//! The work may borrow from its task, because the whole task moves to the other thread and back:
+//!
+//! ```text
+//! worker:   movable(task) … run(work) ─┐            ┌─▶ … the task continues
+//! compute:                             └─▶ work() ──┘
+//! ```
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
 
 use tokio::sync::Semaphore;
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::spawn_blocking;
 
-static CORES: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
-static THREADS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * *CORES));
+use crate::workers::cores;
 
-/// Runs `work` for `owner`. Fails if the work panics.
-pub async fn run<T: Send + 'static>(
-    owner: &str,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, JoinError> {
-    let (job, queue) = Job::register(owner);
-    let permits = (queue.acquire_owned().await, THREADS.acquire().await);
-    spawn_blocking(move || {
-        let _held_even_if_the_caller_gives_up = (permits, job);
-        work()
-    })
-    .await
+static THREADS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * cores()));
+
+thread_local! {
+    static PLACE: Cell<Place> = const { Cell::new(Place::Fixed) };
+}
+
+/// Where the task that this thread is polling runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// The task is not [`movable`].
+    Fixed,
+    Worker,
+    /// The task is on its worker, and wants its next poll to be on a compute thread.
+    Leaving,
+    Compute,
+}
+
+/// Identifies whose work it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Owner(pub usize);
+
+/// How much time work takes for each byte of its input.
+#[derive(Clone, Copy, Debug)]
+pub enum Effort {
+    /// Searches, copies or hashes the bytes.
+    Skim,
+    /// Decodes JSON, and perhaps encodes it again.
+    Parse,
+    /// Runs detectors over text.
+    Scan,
+}
+
+impl Effort {
+    /// Whether the work takes at most about a millisecond, so that it may run on a worker.
+    pub const fn is_quick(self, bytes: usize) -> bool {
+        let max_kib = match self {
+            Self::Skim => 512,
+            Self::Parse => 96,
+            Self::Scan => 8,
+        };
+        bytes <= max_kib * 1024
+    }
+}
+
+impl Owner {
+    /// Runs `work`, which reads `bytes`: at once if that is quick, and otherwise with [`Owner::run`].
+    pub async fn run_sized<T>(self, effort: Effort, bytes: usize, work: impl FnOnce() -> T) -> T {
+        if effort.is_quick(bytes) { work() } else { Box::pin(self.run(work)).await }
+    }
+
+    /// Runs `work` on a compute thread. The current task must be [`movable`]; any other task runs the work itself.
+    pub async fn run<T>(self, work: impl FnOnce() -> T) -> T {
+        let (job, queue) = Job::register(self);
+        let permits = (queue.acquire().await, THREADS.acquire().await);
+        poll_fn(leave_worker).await;
+        let output = work();
+        drop((permits, job));
+        poll_fn(return_to_worker).await;
+        output
+    }
+}
+
+/// Wraps the whole of a task, so that it can use [`Owner::run`].
+pub fn movable<F>(task: F) -> impl Future<Output = F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    let mut task = Box::pin(task);
+    async move {
+        loop {
+            let on_worker = poll_fn(|cx| match poll_at(Place::Worker, task.as_mut(), cx) {
+                (Poll::Ready(output), _) => Poll::Ready(Ok(output)),
+                (Poll::Pending, Place::Leaving) => Poll::Ready(Err(cx.waker().clone())),
+                (Poll::Pending, _) => Poll::Pending,
+            });
+            let waker = match on_worker.await {
+                Ok(output) => return output,
+                Err(waker) => waker,
+            };
+            let on_compute_thread = spawn_blocking(move || {
+                let (poll, _) = poll_at(Place::Compute, task.as_mut(), &mut Context::from_waker(&waker));
+                (poll, task)
+            });
+            task = match on_compute_thread.await {
+                Ok((Poll::Ready(output), _)) => return output,
+                Ok((Poll::Pending, task)) => task,
+                Err(error) => match error.try_into_panic() {
+                    Ok(panic) => std::panic::resume_unwind(panic),
+                    // The runtime is shutting down, and is about to drop this future.
+                    Err(_cancelled) => std::future::pending().await,
+                },
+            };
+        }
+    }
+}
+
+/// Polls a task at `place`. Also returns what the task has made of that place.
+fn poll_at<F: Future>(place: Place, task: Pin<&mut F>, cx: &mut Context<'_>) -> (Poll<F::Output>, Place) {
+    /// Resets the place, also after a panic.
+    struct Reset;
+    impl Drop for Reset {
+        fn drop(&mut self) {
+            PLACE.set(Place::Fixed);
+        }
+    }
+
+    let _reset = Reset;
+    PLACE.set(place);
+    let poll = task.poll(cx);
+    (poll, PLACE.get())
+}
+
+fn leave_worker(cx: &mut Context<'_>) -> Poll<()> {
+    if matches!(PLACE.get(), Place::Fixed | Place::Compute) {
+        return Poll::Ready(());
+    }
+    PLACE.set(Place::Leaving);
+    // Some combinators poll only the futures that have been woken.
+    cx.waker().wake_by_ref();
+    Poll::Pending
+}
+
+fn return_to_worker(cx: &mut Context<'_>) -> Poll<()> {
+    if PLACE.get() != Place::Compute {
+        return Poll::Ready(());
+    }
+    cx.waker().wake_by_ref();
+    Poll::Pending
 }
 
 /// The state of an owner that has queued or running jobs.
-struct Owner {
+struct Backlog {
     queue: Arc<Semaphore>,
     jobs: usize,
 }
 
 /// Keeps its owner registered.
 struct Job {
-    owner: String,
+    owner: Owner,
 }
 
 impl Job {
-    fn register(name: &str) -> (Self, Arc<Semaphore>) {
-        let mut owners = owners();
-        let new = || Owner { queue: Arc::new(Semaphore::new(*CORES)), jobs: 0 };
-        let owner = owners.entry(name.to_owned()).or_insert_with(new);
-        owner.jobs += 1;
-        (Self { owner: name.to_owned() }, Arc::clone(&owner.queue))
+    fn register(owner: Owner) -> (Self, Arc<Semaphore>) {
+        let mut backlogs = backlogs();
+        let new = || Backlog { queue: Arc::new(Semaphore::new(cores())), jobs: 0 };
+        let backlog = backlogs.entry(owner).or_insert_with(new);
+        backlog.jobs += 1;
+        (Self { owner }, Arc::clone(&backlog.queue))
     }
 }
 
 impl Drop for Job {
     fn drop(&mut self) {
-        let mut owners = owners();
-        let Some(owner) = owners.get_mut(&self.owner) else { return };
-        owner.jobs -= 1;
-        if owner.jobs == 0 {
-            owners.remove(&self.owner);
+        let mut backlogs = backlogs();
+        let Some(backlog) = backlogs.get_mut(&self.owner) else { return };
+        backlog.jobs -= 1;
+        if backlog.jobs == 0 {
+            backlogs.remove(&self.owner);
         }
     }
 }
 
-fn owners() -> MutexGuard<'static, BTreeMap<String, Owner>> {
-    static OWNERS: Mutex<BTreeMap<String, Owner>> = Mutex::new(BTreeMap::new());
-    OWNERS.lock().unwrap_or_else(PoisonError::into_inner)
+fn backlogs() -> MutexGuard<'static, BTreeMap<Owner, Backlog>> {
+    static BACKLOGS: Mutex<BTreeMap<Owner, Backlog>> = Mutex::new(BTreeMap::new());
+    BACKLOGS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::thread;
     use std::time::Duration;
 
     use tokio::sync::RwLock;
@@ -76,32 +203,54 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn only_long_work_leaves_the_thread_and_the_task_returns() {
+        let home = thread::current().id();
+        let task = movable(async move {
+            let mut places = Vec::new();
+            for bytes in [1 << 10, 1 << 20] {
+                let work = || places.push(thread::current().id() == home);
+                Owner(0).run_sized(Effort::Scan, bytes, work).await;
+                places.push(thread::current().id() == home);
+            }
+            places
+        });
+        assert_eq!(task.await, [true, true, false, true]);
+    }
+
+    #[tokio::test]
+    async fn a_panic_in_the_work_ends_its_task() {
+        let task = tokio::spawn(movable(Owner(0).run(|| assert_eq!(cores(), 0))));
+        assert!(task.await.unwrap_err().is_panic());
+    }
+
+    #[tokio::test]
     async fn a_burst_of_computations_waits_for_permits() {
         static RUNNING: AtomicUsize = AtomicUsize::new(0);
         let work = || {
             let running = RUNNING.fetch_add(1, Ordering::SeqCst) + 1;
-            std::thread::sleep(Duration::from_millis(5));
+            thread::sleep(Duration::from_millis(5));
             RUNNING.fetch_sub(1, Ordering::SeqCst);
             running
         };
-        let burst: JoinSet<_> =
-            (0..20 * *CORES).map(|owner| async move { run(&owner.to_string(), work).await }).collect();
-        let counts: Vec<usize> = burst.join_all().await.into_iter().map(Result::unwrap).collect();
-        assert!(counts.iter().all(|running| *running <= 2 * *CORES), "{counts:?}");
+        let burst: JoinSet<_> = (0..20 * cores()).map(|owner| movable(Owner(owner).run(work))).collect();
+        let counts: Vec<usize> = burst.join_all().await;
+        assert!(counts.iter().all(|running| *running <= 2 * cores()), "{counts:?}");
     }
 
     #[tokio::test]
     async fn the_backlog_of_one_owner_does_not_block_another() {
+        const ALICE: Owner = Owner(usize::MAX);
+        const BOB: Owner = Owner(usize::MAX - 1);
         static GATE: RwLock<()> = RwLock::const_new(());
         let closed = GATE.write().await;
         let backlog: JoinSet<_> =
-            (0..4 * *CORES).map(|_| run("alice", || drop(GATE.blocking_read()))).collect();
-        while owners().get("alice").is_none_or(|alice| alice.jobs < backlog.len()) {
+            (0..4 * cores()).map(|_| movable(ALICE.run(|| drop(GATE.blocking_read())))).collect();
+        while backlogs().get(&ALICE).is_none_or(|alice| alice.jobs < backlog.len()) {
             yield_now().await;
         }
-        timeout(Duration::from_secs(30), run("bob", || ())).await.expect("bob gets a thread").unwrap();
+        timeout(Duration::from_secs(30), movable(BOB.run(|| ()))).await.expect("bob gets a thread");
         drop(closed);
         backlog.join_all().await;
-        assert!(!owners().contains_key("alice"));
+        assert!(!backlogs().contains_key(&ALICE));
     }
 }

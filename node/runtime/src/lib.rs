@@ -9,4 +9,5 @@ pub mod machine;
 pub mod stop;
 pub mod tasks;
 pub mod threads;
+pub mod throttle;
 pub mod workers;

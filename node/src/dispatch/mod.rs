@@ -66,9 +66,9 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
                 Box::pin(models::serve(ingress, incoming, dialect, query, &mut context)).await
             }
             Ok(Target::KeyInfo) => Box::pin(key_info::serve(ingress, incoming, &mut context)).await,
-            Ok(Target::Object(route)) => {
-                Box::pin(endpoint::serve(ingress, incoming, *route, &mut context)).await
-            }
+            Ok(Target::Object(route)) => Box::pin(endpoint::serve(ingress, incoming, *route, &mut context))
+                .await
+                .map(tollgate_pipeline::Checked::into_inner),
             Ok(Target::WebSocket(api)) => {
                 Box::pin(websocket::handle(ingress, incoming, api, &mut context)).await
             }

@@ -10,11 +10,14 @@ const LONG_BODY_BYTES: u64 = 128 * 1024;
 /// hyper doubles its read buffer whenever a read fills it, and keeps it for the whole response. It is 16 KiB after the
 /// first read, so a read of one byte less never fills it.
 const SHORT_READ_BYTES: u64 = 16 * 1024 - 1;
+/// A longer write is not only HTTP/2's pings and settings, even with the overhead of TLS.
+const MAX_CONTROL_BYTES: usize = 256;
 
-/// Shared by all tasks of one connection. They run on one thread, so relaxed ordering is sufficient.
+/// Shared by all tasks of one connection. No other data depends on these values, so relaxed ordering is sufficient.
 #[derive(Default)]
 pub(crate) struct Activity {
-    has_requests: AtomicBool,
+    /// A request has ended, or a part of a response was written, since the last call of `was_used`.
+    used: AtomicBool,
     in_flight: AtomicUsize,
     /// A write is waiting for the client to read.
     blocked: AtomicBool,
@@ -33,7 +36,6 @@ pub(crate) struct RequestGuard {
 impl Activity {
     /// Records the start of a request.
     pub(crate) fn begin(self: &Arc<Self>) -> RequestGuard {
-        self.has_requests.store(true, Ordering::Relaxed);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         RequestGuard { activity: Arc::clone(self) }
     }
@@ -48,14 +50,19 @@ impl Activity {
         self.has_long_body.load(Ordering::Relaxed).then_some(SHORT_READ_BYTES)
     }
 
-    /// Whether the connection has received any request.
-    pub(crate) fn has_requests(&self) -> bool {
-        self.has_requests.load(Ordering::Relaxed)
+    /// Whether a request is in flight, or the connection has served one since the previous call.
+    pub(crate) fn was_used(&self) -> bool {
+        let used = self.used.swap(false, Ordering::Relaxed);
+        used || self.in_flight.load(Ordering::Relaxed) > 0
     }
 
     /// Records that bytes were written.
-    pub(crate) fn record_write(&self) {
+    pub(crate) fn record_write(&self, bytes: usize) {
         self.written.store(true, Ordering::Relaxed);
+        // HTTP/2 can still buffer a response for a slow client after its request has ended.
+        if bytes > MAX_CONTROL_BYTES {
+            self.used.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Records that a write is waiting for the client.
@@ -78,6 +85,7 @@ impl Activity {
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
+        self.activity.used.store(true, Ordering::Relaxed);
         self.activity.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
@@ -89,17 +97,21 @@ mod tests {
     #[test]
     fn requests_and_pending_writes_keep_a_connection_active() {
         let activity = Arc::new(Activity::default());
-        assert!(activity.is_idle() && !activity.has_requests(), "nothing yet");
+        assert!(activity.is_idle() && !activity.was_used(), "nothing yet");
         let one = activity.begin();
         let two = activity.begin();
         drop(one);
         assert!(!activity.is_idle(), "the second runs");
-        activity.record_write();
+        activity.record_write(1);
         activity.block();
         drop(two);
         assert!(!activity.is_idle(), "bytes went out, and more wait");
         assert!(!activity.is_idle(), "more wait");
         activity.unblock();
-        assert!(activity.is_idle() && activity.has_requests(), "all is over");
+        assert!(activity.is_idle() && activity.was_used(), "all is over");
+        activity.record_write(17);
+        assert!(!activity.was_used(), "a ping");
+        activity.record_write(16_384);
+        assert!(activity.was_used(), "the rest of a response");
     }
 }

@@ -14,9 +14,10 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming as IncomingBody};
+use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper::{Request, Version};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
@@ -28,6 +29,7 @@ use tollgate_pipeline::call::Incoming;
 use tollgate_pipeline::call::client::{ClientCertificate, Remote};
 use tollgate_pipeline::call::connection::Connection;
 use tollgate_protocols::websocket::Session;
+use tollgate_runtime::compute;
 
 use super::activity::Activity;
 use super::linger::Lingering;
@@ -42,6 +44,8 @@ const TLS_HANDSHAKE: u8 = 22;
 const MAX_H2_STREAMS: u32 = 1_024;
 /// Max total size of one request's headers.
 const MAX_HEADER_BYTES: u32 = 64 * 1024;
+/// How often a connection is checked for activity within the client timeout.
+const IDLE_CHECKS: u32 = 4;
 /// Time that an idle connection gets to complete a graceful shutdown.
 const CLOSE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
@@ -179,12 +183,12 @@ impl ClientConnection {
         let builder = builder(self.client_timeout());
         let stream = TokioIo::new(Lingering::new(stream, Arc::clone(&self.activity)));
         let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
-        // A graceful shutdown starts when the node drains, the first request is late, or the connection is refused. The
+        // A graceful shutdown starts when the node drains, the client is idle, or the connection is refused. The
         // task wakes several times per request, and `FuturesUnordered` polls these futures only when they cause the
         // wakeup. `left_future` and `right_future` give them one type.
         let mut stop = FuturesUnordered::from_iter([
             self.draining().left_future(),
-            self.first_request_timeout().left_future().right_future(),
+            self.idle_timeout().left_future().right_future(),
             self.link.refused().right_future().right_future(),
         ]);
         tokio::select! {
@@ -207,11 +211,12 @@ impl ClientConnection {
         self.context.gateway.limits.client_timeout
     }
 
-    /// Completes if the first request does not arrive in time. The HTTP timeouts cover later requests.
-    async fn first_request_timeout(&self) {
-        tokio::time::sleep(self.client_timeout()).await;
-        if self.activity.has_requests() {
-            std::future::pending::<()>().await;
+    /// Completes once nothing has happened on the connection for the client timeout. Pings do not count.
+    async fn idle_timeout(&self) {
+        let mut idle_checks = 0;
+        while idle_checks < IDLE_CHECKS {
+            tokio::time::sleep(self.client_timeout() / IDLE_CHECKS).await;
+            idle_checks = if self.activity.was_used() { 0 } else { idle_checks + 1 };
         }
     }
 
@@ -234,8 +239,18 @@ async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
     Ok(matches!(peeked, Ok(Ok(1))) && first[0] == TLS_HANDSHAKE)
 }
 
-fn builder(timeout: Duration) -> Builder<TokioExecutor> {
-    let mut builder = Builder::new(TokioExecutor::new());
+/// Spawns the task of an HTTP/2 request.
+#[derive(Clone, Copy)]
+struct StreamExecutor;
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamExecutor {
+    fn execute(&self, request: F) {
+        tokio::spawn(compute::movable(request));
+    }
+}
+
+fn builder(timeout: Duration) -> Builder<StreamExecutor> {
+    let mut builder = Builder::new(StreamExecutor);
     // Bound the read buffer and the time for headers: until they are complete, the client is unauthenticated.
     builder
         .http1()

@@ -22,14 +22,14 @@ use tollgate_config::ActiveConfig;
 use tollgate_mcp::McpGateway;
 use tollgate_pipeline::call::connection::Connection;
 use tollgate_pipeline::pools::{Pool, Resource};
+use tollgate_runtime::compute;
 use tollgate_runtime::tasks::Spawner;
-use tollgate_runtime::workers::Workers;
+use tollgate_runtime::throttle::Throttle;
+use tollgate_upstream::connect::enable_keepalive;
 
 use connection::Client;
 use tls::Certificates;
 
-/// Max open client connections. Further connections wait in the accept queue.
-const MAX_CONNECTIONS: usize = 16_384;
 /// File descriptors reserved for the log, the journal, peer connections and the admin API.
 const RESERVED_FILES: u64 = 256;
 /// Length of the kernel's accept queue.
@@ -55,7 +55,6 @@ pub(crate) struct Address {
 pub(crate) struct ListenerContext {
     pub(crate) gateway: Arc<McpGateway>,
     pub(crate) certificates: Certificates,
-    pub(crate) workers: Workers,
     pub(crate) spawner: Spawner,
     /// Becomes true on SIGTERM.
     pub(crate) draining: watch::Receiver<bool>,
@@ -67,16 +66,15 @@ pub(crate) struct ListenerContext {
 impl ListenerContext {
     pub(crate) fn new(
         gateway: Arc<McpGateway>,
-        workers: Workers,
         spawner: Spawner,
         draining: watch::Receiver<bool>,
-        open_files: u64,
+        max_connections: usize,
     ) -> Self {
         let certificates = Certificates::default();
         certificates.load(&gateway.config.latest().snapshot);
-        let connection_permits = Arc::new(Semaphore::new(max_connections(open_files)));
-        let connections = Pool::new(Resource::Connections, max_connections(open_files));
-        Self { gateway, certificates, workers, spawner, draining, connection_permits, connections }
+        let connection_permits = Arc::new(Semaphore::new(max_connections));
+        let connections = Pool::new(Resource::Connections, max_connections);
+        Self { gateway, certificates, spawner, draining, connection_permits, connections }
     }
 
     /// Counts an accepted connection toward the node's limit.
@@ -85,11 +83,14 @@ impl ListenerContext {
     }
 }
 
-/// Returns the connection limit for a file descriptor limit. Each connection may need a second descriptor for its
-/// upstream.
-fn max_connections(open_files: u64) -> usize {
-    let capacity = open_files.saturating_sub(RESERVED_FILES) / 2;
-    usize::try_from(capacity).unwrap_or(usize::MAX).clamp(1, MAX_CONNECTIONS)
+/// Lowers the `wanted` connection limit to what the file descriptor limit allows. Each connection may need a second
+/// descriptor for its upstream.
+pub(crate) fn max_connections(wanted: u32, open_files: u64) -> usize {
+    let capacity = (open_files.saturating_sub(RESERVED_FILES) / 2).max(1);
+    if capacity < u64::from(wanted) {
+        tracing::info!("the limit of {open_files} open files allows only {capacity} client connections");
+    }
+    usize::try_from(capacity.min(wanted.into())).unwrap_or(usize::MAX)
 }
 
 /// Binds with `SO_REUSEADDR`, so that a restart does not wait for old connections in `TIME_WAIT`.
@@ -109,21 +110,33 @@ pub(crate) async fn serve(
     mut closed: watch::Receiver<bool>,
 ) {
     let mut draining = context.draining.clone();
+    let warnings = Throttle::default();
     loop {
+        if context.connection_permits.available_permits() == 0 && warnings.is_due() {
+            let limit = context.connections.limit();
+            tracing::warn!(limit, "this node has reached its connection limit, so new connections wait");
+        }
         let accepted = tokio::select! {
             accepted = accept(&listener, &context.connection_permits) => accepted,
             Ok(_) = draining.wait_for(|draining| *draining) => return,
             Ok(_) = closed.wait_for(|closed| *closed) => return,
         };
-        let Ok((stream, peer, permit)) = accepted else {
-            tokio::time::sleep(ACCEPT_BACKOFF).await;
-            continue;
+        let (stream, peer, permit) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                if warnings.is_due() {
+                    tracing::warn!(port = address.port, %error, "cannot accept a client connection; trying again");
+                }
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+                continue;
+            }
         };
-        // This detaches the socket from the current runtime, so that it can move to a worker's.
-        let Ok(stream) = stream.into_std() else { continue };
+        // This fails only if the client has already gone. `into_std` detaches the socket from the current runtime, so
+        // that it can move to a worker's.
+        let Ok(stream) = configure(&stream).and_then(|()| stream.into_std()) else { continue };
         let link = context.connection(permit);
         let task = connection::serve(stream, Client { peer, address, link }, context.clone());
-        context.spawner.spawn_on(context.workers.next(), "connection", task);
+        context.spawner.spawn_on(context.gateway.workers.next(), "connection", compute::movable(task));
     }
 }
 
@@ -133,10 +146,14 @@ async fn accept(
 ) -> io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
     let permit = Arc::clone(permits).acquire_owned().await.map_err(io::Error::other)?;
     let (stream, peer) = listener.accept().await?;
+    Ok((stream, peer, permit))
+}
+
+fn configure(stream: &TcpStream) -> io::Result<()> {
     // Without this, the last chunk of a stream waits 40 ms for the client's delayed ACK.
     stream.set_nodelay(true)?;
-    limit_unsent_bytes(&stream)?;
-    Ok((stream, peer, permit))
+    enable_keepalive(stream)?;
+    limit_unsent_bytes(stream)
 }
 
 /// By default the kernel buffers megabytes and accepts no more until a third of them are sent. A slow client would then
@@ -161,46 +178,66 @@ pub(crate) enum PortPolicy {
 
 /// Updates the certificates and the open Gateway ports when the configuration changes. `own` is the `--listen` address.
 pub(crate) async fn reconcile_gateways(own: SocketAddr, ports: PortPolicy, context: ListenerContext) {
-    let address = own.ip();
-    // By open port, the sender that closes it.
-    let mut open: BTreeMap<u16, watch::Sender<bool>> = BTreeMap::new();
+    let mut open = GatewayPorts { own, open: BTreeMap::new(), failed: BTreeSet::new() };
     let mut draining = context.draining.clone();
     let mut seen_revision = 0;
+    let mut wanted = BTreeSet::new();
     loop {
         let config = context.gateway.config.latest();
         if config.revision != seen_revision {
             seen_revision = config.revision;
             context.certificates.load(&config.snapshot);
-            let wanted = wanted_ports(&config, own.port(), ports);
-            for (_, close) in open.extract_if(.., |port, _| !wanted.contains(port)) {
-                close.send_replace(true);
-            }
-            for port in wanted {
-                if open.contains_key(&port) {
-                    continue;
-                }
-                match bind(SocketAddr::new(address, port)) {
-                    Ok(listener) => {
-                        let (close, closed) = watch::channel(false);
-                        open.insert(port, close);
-                        tracing::info!(%address, port, "listening on a Gateway port");
-                        let address = Address { port, is_node_address: false };
-                        let task = serve(listener, address, context.clone(), closed);
-                        context.spawner.spawn("gateway port", task);
-                    }
-                    Err(error) => {
-                        tracing::warn!(
-                            %address, port, %error, %own,
-                            "cannot open a Gateway port: its listeners are reachable only through the --listen address"
-                        );
-                    }
-                }
-            }
+            wanted = wanted_ports(&config, own.port(), ports);
         }
         drop(config);
+        open.reconcile(&wanted, &context);
         tokio::select! {
             () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
             Ok(_) = draining.wait_for(|draining| *draining) => return,
+        }
+    }
+}
+
+/// The ports that are opened for Gateways.
+struct GatewayPorts {
+    /// The `--listen` address.
+    own: SocketAddr,
+    /// By open port, the sender that closes it.
+    open: BTreeMap<u16, watch::Sender<bool>>,
+    /// The ports whose failure has been logged.
+    failed: BTreeSet<u16>,
+}
+
+impl GatewayPorts {
+    /// Closes the ports that are not wanted, and tries to open the missing ones.
+    fn reconcile(&mut self, wanted: &BTreeSet<u16>, context: &ListenerContext) {
+        let own = self.own;
+        let address = own.ip();
+        self.failed.retain(|port| wanted.contains(port));
+        for (_, close) in self.open.extract_if(.., |port, _| !wanted.contains(port)) {
+            close.send_replace(true);
+        }
+        for &port in wanted {
+            if self.open.contains_key(&port) {
+                continue;
+            }
+            match bind(SocketAddr::new(address, port)) {
+                Ok(listener) => {
+                    let (close, closed) = watch::channel(false);
+                    self.open.insert(port, close);
+                    tracing::info!(%address, port, "listening on a Gateway port");
+                    let address = Address { port, is_node_address: false };
+                    context.spawner.spawn("gateway port", serve(listener, address, context.clone(), closed));
+                }
+                Err(error) if self.failed.insert(port) => {
+                    tracing::warn!(
+                        %address, port, %error, %own,
+                        "cannot open a Gateway port: its listeners are reachable only through the --listen address \
+                         until the port can be opened"
+                    );
+                }
+                Err(_already_logged) => {}
+            }
         }
     }
 }
@@ -224,8 +261,8 @@ mod tests {
 
     #[test]
     fn the_connection_limit_reserves_file_descriptors() {
-        for (open_files, connections) in [(1_024, 384), (100, 1), (1 << 20, MAX_CONNECTIONS)] {
-            assert_eq!(max_connections(open_files), connections, "{open_files}");
+        for (open_files, connections) in [(1_024, 384), (100, 1), (1 << 20, 16_384)] {
+            assert_eq!(max_connections(16_384, open_files), connections, "{open_files}");
         }
     }
 }

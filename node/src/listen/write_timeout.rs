@@ -29,16 +29,16 @@ impl<S> WriteTimeout<S> {
     }
 
     /// Returns the result of a write, or a timeout error if the write has been blocked for too long.
-    fn check_timeout<T>(
+    fn check_timeout(
         &mut self,
-        outcome: Poll<io::Result<T>>,
+        outcome: Poll<io::Result<usize>>,
         context: &mut Context<'_>,
-    ) -> Poll<io::Result<T>> {
-        if outcome.is_ready() {
+    ) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(result) = &outcome {
+            self.activity.record_write(result.as_ref().copied().unwrap_or(0));
             if self.stall.take().is_some() {
                 self.activity.unblock();
             }
-            self.activity.record_write();
             return outcome;
         }
         let timeout = self.timeout;

@@ -183,6 +183,14 @@ pub(crate) struct Run {
     #[arg(long = "max-concurrent-requests", alias = "max-running", value_name = "N", default_value_t = 16_384, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) max_running: u64,
 
+    /// Maximum number of open client connections. Further connections wait.
+    #[arg(long, value_name = "N", default_value_t = 16_384, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) max_connections: u32,
+
+    /// Number of threads that serve requests [default: one for each core that the node may use]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(crate) workers: Option<u16>,
+
     /// Maximum time that a request waits for budget before it is refused. A bare number is in milliseconds.
     ///
     /// By default, there are two limits. A request waits up to 250ms plus five times the measured latency of a lease for

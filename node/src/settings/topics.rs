@@ -29,7 +29,7 @@ const RUN_OPTIONS: [(&str, &[&str]); 10] = [
     ("Regions",           &["region", "zone", "no-region-quota", "partition-timeout"]),
     ("Kubernetes",        &["kubernetes", "controller-name", "platform-namespaces", "gateway-service", "service-per-gateway",
                             "pod", "join-secret", "bootstrap-node", "admin-token-secret"]),
-    ("Limits",            &["max-", "body-memory", "client-timeout", "admission-wait", "drain-timeout"]),
+    ("Limits",            &["max-", "workers", "body-memory", "client-timeout", "admission-wait", "drain-timeout"]),
     ("Logs and metrics",  &["access-log", "metric-", "request-log", "content-"]),
     ("Ledger and alerts", &["ledger-", "budget-webhook", "spend-alert"]),
     ("Backups",           &["backup-"]),

@@ -15,8 +15,8 @@ use tollgate_harness::mock::{Mock, Script, Step};
 use tollgate_harness::{WAIT_TIMEOUT, manifest};
 
 use super::*;
+use crate::listen::Address;
 use crate::listen::connection::Client;
-use crate::listen::{self, Address};
 use crate::settings::{Cli, Command};
 use crate::startup;
 
@@ -45,19 +45,14 @@ fn requests_allocate_little() {
     let provider = background.block_on(Mock::start(|request| respond(request.body())));
     let running = Running::start(directory.path(), &provider.address.to_string());
 
-    tokenizers_are_already_loaded();
     plain_request(&running);
     started_stream_drops_its_prompt(&running);
+    assert!(!tollgate_api::bound::is_tokenizer_loaded("gpt-4.1"), "an ample budget needs no tokenizer");
 
     let member = Arc::clone(&running.node.gateway.member);
     drop(running.runtime);
     running.node.workers.stop();
     member.stop(Duration::ZERO);
-}
-
-fn tokenizers_are_already_loaded() {
-    let allocated = allocation_counter::measure(tollgate_api::bound::load_tokenizers);
-    assert_eq!(allocated.bytes_total, 0, "{allocated:?}");
 }
 
 fn plain_request(running: &Running) {
@@ -133,14 +128,8 @@ impl Running {
         client.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let (stream, peer) = listener.accept().unwrap();
         stream.set_nonblocking(true).unwrap();
-        let Node { gateway, workers, tasks, drain, .. } = &self.node;
-        let context = ListenerContext::new(
-            Arc::clone(gateway),
-            workers.clone(),
-            tasks.spawner(),
-            drain.subscribe(),
-            1_024,
-        );
+        let Node { gateway, tasks, drain, .. } = &self.node;
+        let context = ListenerContext::new(Arc::clone(gateway), tasks.spawner(), drain.subscribe(), 1_024);
         let address = Address { port: 1975, is_node_address: true };
         let link = context.connection(Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap());
         self.runtime.spawn(listen::connection::serve(stream, Client { peer, address, link }, context));

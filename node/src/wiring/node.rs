@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tollgate_admin::{self as admin, Admin};
 use tollgate_cluster::member::Member;
@@ -15,9 +16,9 @@ use tollgate_pipeline::jobs;
 use tollgate_pipeline::state::gateway::{Gateway, GatewaySetup, Limits};
 use tollgate_pipeline::state::history::History;
 use tollgate_pipeline::state::{capacity, shared_health};
-use tollgate_runtime::files;
 use tollgate_runtime::tasks::Tasks;
-use tollgate_runtime::workers::Workers;
+use tollgate_runtime::workers::{self, Workers};
+use tollgate_runtime::{compute, files};
 use tollgate_telemetry::Telemetry;
 use tollgate_upstream::Upstreams;
 
@@ -27,7 +28,7 @@ use super::peer_queries::peer_handler;
 use super::ports::{BoundListeners, client_port, exposure, serve_admin, serve_clients};
 use super::sources::{require_usable_config, start_sources};
 use super::telemetry::{metrics, telemetry};
-use crate::listen::ListenerContext;
+use crate::listen::{self, ListenerContext};
 use crate::settings::Run;
 
 /// How long a leaving node waits until another node has all of its ledger segments.
@@ -62,9 +63,9 @@ impl Node {
         let background = Tasks::default();
         let prometheus = metrics.handle();
         let gauges = metrics.gauges();
-        let count = std::thread::available_parallelism().map_or(1, usize::from);
-        let workers =
-            Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
+        let count = settings.workers.map_or_else(workers::cores, usize::from);
+        let workers = Workers::start(count, &Handle::current())
+            .map_err(|error| format!("cannot start the worker threads: {error}"))?;
 
         let config = Config::open(&settings.data()?)?;
         let store = Store::new(Arc::clone(&member), config::default_resources(), settings.compile_settings());
@@ -103,6 +104,7 @@ impl Node {
             history,
             telemetry: Arc::clone(&telemetry),
             limits,
+            workers: workers.clone(),
             reverse_proxy: settings.network.reverse_proxy(),
             started,
         };
@@ -110,7 +112,7 @@ impl Node {
 
         // How the node's ports can be reached, which the admin API and peers can ask for.
         let exposure = exposure(settings, &admin_port);
-        spawn_background_tasks(&gateway, &workers, breakers);
+        spawn_background_tasks(&gateway, breakers);
         let handler = peer_handler(&gateway, differences.clone(), exposure.clone());
         gateway.member.node.peer_query().set_handler(handler);
 
@@ -133,7 +135,7 @@ impl Node {
             backups,
             data: settings.data()?,
             differences,
-            client_port: client_port(settings, &listener, &workers)?,
+            client_port: client_port(settings, &listener)?,
             limits: admin::ConcurrencyLimits::default(),
             caches: admin::Caches::default(),
         };
@@ -148,8 +150,9 @@ impl Node {
             .spawn("open routes", super::warnings::watch_open_routes(config, settings.listen()));
         let spawner = tasks.spawner();
         // Raises the process's limit on open files, and returns the new limit.
-        let files = files::raise_limit();
-        let context = ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, files);
+        let open_files = files::raise_limit();
+        let max_connections = listen::max_connections(settings.max_connections, open_files);
+        let context = ListenerContext::new(Arc::clone(&gateway), spawner, draining, max_connections);
         serve_clients(settings, listener, context, &serving)?;
         Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
     }
@@ -190,11 +193,7 @@ impl Node {
     }
 }
 
-fn spawn_background_tasks(
-    gateway: &Arc<McpGateway>,
-    workers: &Workers,
-    breakers: tollgate_upstream::Breakers,
-) {
+fn spawn_background_tasks(gateway: &Arc<McpGateway>, breakers: tollgate_upstream::Breakers) {
     let Gateway { config, member, .. } = &*gateway.pipeline;
     member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(member)));
     member.runtime().spawn(config::expiry::log_warnings(config.clone()));
@@ -203,7 +202,7 @@ fn spawn_background_tasks(
     member.runtime().spawn(shared_health::run(Arc::clone(&gateway.pipeline), breakers));
     member.runtime().spawn(capacity::reports::run(Arc::clone(&gateway.pipeline.queues)));
     // Reading the results of a batch takes CPU, which must not delay consensus.
-    workers.next().spawn(jobs::poller::run(Arc::clone(&gateway.pipeline)));
+    gateway.workers.next().spawn(compute::movable(jobs::poller::run(Arc::clone(&gateway.pipeline))));
 }
 
 fn upstreams(settings: &Run, workers: usize, member: &Member) -> Upstreams {

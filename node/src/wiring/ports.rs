@@ -9,7 +9,6 @@ use tollgate_admin::doctor::Exposure;
 use tollgate_admin::port::AdminPort;
 use tollgate_admin::starting::StartupServer;
 use tollgate_admin::{self as admin, Admin};
-use tollgate_runtime::workers::Workers;
 
 use crate::listen::{self, Address, ListenerContext};
 use crate::settings::Run;
@@ -82,11 +81,10 @@ pub(super) fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, Strin
 pub(super) fn client_port(
     settings: &Run,
     listener: &TcpListener,
-    workers: &Workers,
 ) -> std::io::Result<admin::models::ClientPort> {
     let url = settings.network.client_url.clone();
     let port = listener.local_addr()?.port();
-    Ok(admin::models::ClientPort { url, port, workers: workers.clone() })
+    Ok(admin::models::ClientPort { url, port })
 }
 
 pub(super) fn exposure(settings: &Run, admin_port: &AdminPort) -> Exposure {

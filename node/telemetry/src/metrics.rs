@@ -23,6 +23,8 @@ pub(super) const REQUEST_DURATION: &str = "gen_ai.server.request.duration";
 pub(super) const TIME_TO_FIRST_TOKEN: &str = "gen_ai.server.time_to_first_token";
 pub(super) const TIME_PER_OUTPUT_TOKEN: &str = "gen_ai.server.time_per_output_token";
 const ADMISSION_DURATION: &str = "tollgate.admission.duration";
+pub const UPSTREAM_FAILURES: &str = "tollgate.upstream.failures";
+pub const UPSTREAM_RESENDS: &str = "tollgate.upstream.resends";
 const REFUSALS: &str = "tollgate.refusals";
 pub(super) const UNPRICED: &str = "tollgate.requests.unpriced";
 pub(super) const UNKNOWN_USAGE: &str = "tollgate.usage.unknown";
@@ -42,7 +44,7 @@ const KUBERNETES_EXPIRED: &str = "tollgate.kubernetes.expired";
 const KUBERNETES_ERRORS: &str = "tollgate.kubernetes.errors";
 const KUBERNETES_PROPOSALS: &str = "tollgate.kubernetes.proposals";
 const KUBERNETES_STATUS_WRITES: &str = "tollgate.kubernetes.status_writes";
-const LOG_LINES_DROPPED: &str = "tollgate.access_log.lines_dropped";
+const ACCESS_LOG_LINES_DROPPED: &str = "tollgate.access_log.lines_dropped";
 pub(super) const COST: &str = "tollgate.cost.nano_usd";
 pub(super) const SPANS_DROPPED: &str = "tollgate.traces.spans_dropped";
 
@@ -104,6 +106,10 @@ pub const CLOCK_CORRECTION: (&str, &str) = (
     "tollgate.clock.correction_seconds",
     "What this node adds to its system clock, because that disagrees with the other nodes.",
 );
+pub const WORKER_LAG: (&str, &str) =
+    ("tollgate.worker.lag_seconds", "The longest recent wait of a task that was ready to run on a worker.");
+pub const LOG_LINES_DROPPED: (&str, &str) =
+    ("tollgate.log.lines_dropped", "Lines of the node's log that were dropped because nothing read them.");
 pub const CLUSTER_TIME_AHEAD: (&str, &str) =
     ("tollgate.cluster.time_ahead_seconds", "How far cluster time is ahead of this node's corrected clock.");
 
@@ -207,6 +213,11 @@ impl Metrics {
         }
         let descriptions = [
             (REFUSALS, "Refused requests, by reason."),
+            (UPSTREAM_FAILURES, "Upstream requests that got no response, by backend and cause."),
+            (
+                UPSTREAM_RESENDS,
+                "Upstream requests that were sent again, because the server had not processed them.",
+            ),
             (COST, "Cost of requests, in billionths of a US dollar."),
             (SPANS_DROPPED, "Spans dropped because the queue was full or the export failed."),
             (UNPRICED, "Requests to models that have no price."),
@@ -226,7 +237,7 @@ impl Metrics {
             (KUBERNETES_ERRORS, "API server and connection errors, by kind."),
             (KUBERNETES_PROPOSALS, "Configuration changes proposed to the cluster, by outcome."),
             (KUBERNETES_STATUS_WRITES, "Status updates sent to the API server, by outcome."),
-            (LOG_LINES_DROPPED, "Access log lines dropped due to a full buffer or a write error."),
+            (ACCESS_LOG_LINES_DROPPED, "Access log lines dropped due to a full buffer or a write error."),
         ];
         for (name, help) in descriptions.into_iter().chain(cluster_descriptions.iter().copied()) {
             let name = KeyName::from_const_str(name);
@@ -258,7 +269,7 @@ impl Metrics {
             in_flight: gauge(IN_FLIGHT),
             config_problems: gauge(CONFIG_PROBLEMS),
             config_revision: gauge(CONFIG_REVISION),
-            log_lines_dropped: counter(LOG_LINES_DROPPED),
+            log_lines_dropped: counter(ACCESS_LOG_LINES_DROPPED),
         }
     }
 

@@ -1,120 +1,230 @@
 //! The body of an upstream request: either buffered slices of the client's body, or the client's body as a stream.
+//!
+//! A request that the server has not processed is sent again, so each sending reads the body through a [`BodyReader`]
+//! of its own.
 
-use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::sync::mpsc;
 use tollgate_api::edit::Segments;
 
+/// A streamed body can be sent again until more than this has been read after its first chunk.
+pub const MAX_KEPT_BYTES: usize = 256 * 1024;
+
 /// Why a body could not be read to its end.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The body of an upstream request.
-pub enum UpstreamBody {
-    /// A body that is completely in memory.
-    Buffered(SegmentsBody),
-    /// A body that is still arriving from the client.
-    Streaming(Incoming),
-    /// A body that arrives in chunks, and ends with `None`. Closing the channel before that aborts the request.
+pub struct UpstreamBody {
+    shared: Arc<Mutex<Shared>>,
+    /// The size of the whole body, if it is known.
+    length: Option<u64>,
+}
+
+/// A body that is still arriving.
+pub enum Stream {
+    /// The body of the client's request.
+    Client(Incoming),
+    /// Chunks that end with `None`. Closing the channel before that aborts the request.
     Channel(mpsc::Receiver<Option<Bytes>>),
+}
+
+/// What the readers of a body share. Only the newest reader may use it.
+struct Shared {
+    /// The start of the body, which is all of a buffered one.
+    kept: Vec<Bytes>,
+    /// How many more bytes of `rest` may be kept. `None` once the body cannot be sent again.
+    room: Option<usize>,
+    /// `None` at the end of the body.
+    rest: Option<Stream>,
+    readers: usize,
+    /// Set when a chunk is read.
+    was_sent: Option<Arc<AtomicBool>>,
+}
+
+/// Reads a body from its start, without copying it.
+pub(crate) struct BodyReader {
+    shared: Arc<Mutex<Shared>>,
+    /// The value of `Shared::readers` while this is the newest reader.
+    number: usize,
+    /// The index of the next chunk in `Shared::kept`.
+    position: usize,
+    remaining_bytes: Option<u64>,
 }
 
 impl From<Segments> for UpstreamBody {
     fn from(segments: Segments) -> Self {
-        Self::Buffered(segments.into())
+        let length = segments.len() as u64;
+        Self::new(segments.into_parts(), None, Some(length))
+    }
+}
+
+impl From<Stream> for UpstreamBody {
+    fn from(stream: Stream) -> Self {
+        match &stream {
+            Stream::Client(body) if body.is_end_stream() => Segments::default().into(),
+            Stream::Client(body) => {
+                let length = body.size_hint().exact();
+                Self::new(Vec::new(), Some(stream), length)
+            }
+            Stream::Channel(_) => Self::new(Vec::new(), Some(stream), None),
+        }
     }
 }
 
 impl UpstreamBody {
-    /// Creates a buffered body that sets `was_sent` when its first chunk is sent.
-    pub fn with_sent_flag(segments: Segments, was_sent: &Arc<AtomicBool>) -> Self {
-        Self::Buffered(SegmentsBody::new(segments, Arc::clone(was_sent)))
+    fn new(kept: Vec<Bytes>, rest: Option<Stream>, length: Option<u64>) -> Self {
+        let shared = Shared { kept, room: Some(MAX_KEPT_BYTES), rest, readers: 0, was_sent: None };
+        Self { shared: Arc::new(Mutex::new(shared)), length }
+    }
+
+    /// Makes the body set `was_sent` when a chunk of it is sent.
+    pub(crate) fn report_to(&self, was_sent: &Arc<AtomicBool>) {
+        lock(&self.shared).was_sent = Some(Arc::clone(was_sent));
+    }
+
+    /// Ends all earlier readers. Returns a new one, or `None` if the start of the body is gone.
+    pub(crate) fn reader(&self) -> Option<BodyReader> {
+        let mut shared = lock(&self.shared);
+        shared.readers += 1;
+        shared.room?;
+        Some(BodyReader {
+            shared: Arc::clone(&self.shared),
+            number: shared.readers,
+            position: 0,
+            remaining_bytes: self.length,
+        })
     }
 }
 
-impl Body for UpstreamBody {
+impl Shared {
+    /// Reads the next frame of the stream.
+    fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        let frame = match &mut self.rest {
+            None => None,
+            Some(Stream::Client(body)) => ready!(Pin::new(body).poll_frame(cx).map_err(Into::into)),
+            Some(Stream::Channel(chunks)) => match ready!(chunks.poll_recv(cx)) {
+                Some(chunk) => chunk.map(|chunk| Ok(Frame::data(chunk))),
+                None => Some(Err("the client's body is incomplete".into())),
+            },
+        };
+        match &frame {
+            Some(frame) => self.keep(frame.as_ref().ok().and_then(Frame::data_ref)),
+            None => self.rest = None,
+        }
+        Poll::Ready(frame)
+    }
+
+    /// Keeps a chunk for the next reader if it fits. `None` stands for an error or trailers, which are not kept.
+    fn keep(&mut self, chunk: Option<&Bytes>) {
+        self.room = match (self.room, chunk) {
+            // The first chunk may be a whole file that is in memory anyway.
+            (room, Some(_)) if self.kept.is_empty() => room,
+            (Some(room), Some(chunk)) => room.checked_sub(chunk.len()),
+            (None, _) | (_, None) => None,
+        };
+        match (self.room, chunk) {
+            (Some(_), Some(chunk)) => self.kept.push(chunk.clone()),
+            (None, _) | (_, None) => self.kept.clear(),
+        }
+    }
+}
+
+impl Body for BodyReader {
     type Data = Bytes;
     type Error = BodyError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
-        context: &mut Context<'_>,
+        cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        match self.get_mut() {
-            Self::Buffered(body) => Pin::new(body).poll_frame(context).map_err(|never| match never {}),
-            Self::Streaming(body) => Pin::new(body).poll_frame(context).map_err(Into::into),
-            Self::Channel(chunks) => chunks.poll_recv(context).map(|next| match next {
-                Some(chunk) => chunk.map(|chunk| Ok(Frame::data(chunk))),
-                None => Some(Err("the client's body is incomplete".into())),
-            }),
+        let this = self.get_mut();
+        let mut shared = lock(&this.shared);
+        if shared.readers != this.number {
+            return Poll::Ready(Some(Err("the request was sent again".into())));
         }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        match self {
-            Self::Buffered(body) => body.is_end_stream(),
-            Self::Streaming(body) => body.is_end_stream(),
-            Self::Channel(_) => false,
-        }
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            Self::Buffered(body) => body.size_hint(),
-            Self::Streaming(body) => body.size_hint(),
-            Self::Channel(_) => SizeHint::default(),
-        }
-    }
-}
-
-/// A body of known length, which is sent as the slices (`Segments`) that it consists of, without copying them.
-pub struct SegmentsBody {
-    remaining: VecDeque<Bytes>,
-    remaining_bytes: u64,
-    was_sent: Arc<AtomicBool>,
-}
-
-impl From<Segments> for SegmentsBody {
-    fn from(segments: Segments) -> Self {
-        Self::new(segments, Arc::default())
-    }
-}
-
-impl SegmentsBody {
-    fn new(segments: Segments, was_sent: Arc<AtomicBool>) -> Self {
-        let remaining: VecDeque<Bytes> = segments.into_parts().into();
-        let remaining_bytes = remaining.iter().map(|part| part.len() as u64).sum();
-        Self { remaining, remaining_bytes, was_sent }
-    }
-}
-
-impl Body for SegmentsBody {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Some(part) = self.remaining.pop_front() else {
-            return Poll::Ready(None);
+        let frame = match shared.kept.get(this.position) {
+            Some(chunk) => Some(Ok(Frame::data(chunk.clone()))),
+            None => ready!(shared.poll_rest(cx)),
         };
-        self.was_sent.store(true, Ordering::Relaxed);
-        self.remaining_bytes -= part.len() as u64;
-        Poll::Ready(Some(Ok(Frame::data(part))))
+        if let Some(Ok(frame)) = &frame
+            && let Some(chunk) = frame.data_ref()
+        {
+            this.position += 1;
+            this.remaining_bytes = this.remaining_bytes.map(|bytes| bytes.saturating_sub(chunk.len() as u64));
+            if let Some(was_sent) = &shared.was_sent {
+                was_sent.store(true, Ordering::Relaxed);
+            }
+        }
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.remaining.is_empty()
+        let shared = lock(&self.shared);
+        let has_rest = match &shared.rest {
+            None => false,
+            Some(Stream::Client(body)) => !body.is_end_stream(),
+            Some(Stream::Channel(_)) => true,
+        };
+        shared.readers == self.number && self.position >= shared.kept.len() && !has_rest
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.remaining_bytes)
+        self.remaining_bytes.map_or_else(SizeHint::default, SizeHint::with_exact)
+    }
+}
+
+fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt as _;
+
+    use super::*;
+
+    /// A body whose chunks have these sizes, and consist of their index.
+    fn streamed(sizes: &[usize]) -> (UpstreamBody, Vec<u8>) {
+        let (sender, chunks) = mpsc::channel(sizes.len() + 1);
+        let mut whole = Vec::new();
+        for (index, size) in (0..).zip(sizes) {
+            whole.extend(vec![index; *size]);
+            sender.try_send(Some(vec![index; *size].into())).unwrap();
+        }
+        sender.try_send(None).unwrap();
+        (Stream::Channel(chunks).into(), whole)
+    }
+
+    #[tokio::test]
+    async fn a_stream_is_read_again_while_its_start_is_kept() {
+        #[rustfmt::skip]
+        let cases: [(&[usize], usize, bool, &str); 6] = [
+            // chunks                     read  again  why
+            (&[3, 4, 5],                  0,    true,  "nothing was read"),
+            (&[3, 4, 5],                  2,    true,  "the kept chunks, and then the rest"),
+            (&[3, 4, 5],                  4,    true,  "all of it was read"),
+            (&[1 << 20, MAX_KEPT_BYTES],  2,    true,  "the first chunk does not count"),
+            (&[3, MAX_KEPT_BYTES, 1, 1],  2,    true,  "it is too long only when it is read again"),
+            (&[3, MAX_KEPT_BYTES, 1, 1],  3,    false, "too much was read"),
+        ];
+        for (sizes, read, is_kept, why) in cases {
+            let (body, whole) = streamed(sizes);
+            let mut first = body.reader().unwrap();
+            for _ in 0..read {
+                first.frame().await.transpose().unwrap();
+            }
+            let second = body.reader();
+            assert!(first.frame().await.unwrap().is_err(), "the first reader has ended: {why}");
+            assert_eq!(second.is_some(), is_kept, "{why}");
+            if let Some(second) = second {
+                assert!(second.collect().await.unwrap().to_bytes() == whole, "{why}");
+            }
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Opens upstream connections over TCP, a Unix socket or a CONNECT proxy, with TLS if the backend requires it.
 
 mod environment;
+mod failure;
 mod proxy;
 mod race;
 mod stale;
@@ -26,11 +27,13 @@ use tollgate_crds::{Backend, Egress, Endpoint, Roots, UpstreamTls};
 use tower_service::Service;
 
 use super::tls;
-use race::tcp;
+pub use failure::ConnectFailure;
+use failure::Stage;
+pub use race::enable_keepalive;
 use stale::StaleDetector;
-pub use stale::is_stale;
+pub(crate) use stale::is_stale;
 
-/// Covers the TCP connection, the proxy's CONNECT response and the TLS handshake.
+/// Covers the name lookup, the TCP connection, the proxy's CONNECT response and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The settings of a connection. Backends with equal settings share a connection pool.
@@ -153,11 +156,7 @@ impl Service<Uri> for Connector {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let started = Instant::now();
-            let opened = tokio::time::timeout(CONNECT_TIMEOUT, shared.open(&uri)).await;
-            let stream = opened.map_err(|_| {
-                let message = format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs());
-                io::Error::new(io::ErrorKind::TimedOut, message)
-            })??;
+            let stream = shared.open(&uri, started + CONNECT_TIMEOUT).await?;
             let is_h2 = shared.is_h2_only || stream.is_h2();
             // A server may close an idle HTTP/1 connection just as it is reused. `StaleDetector` recognizes that case,
             // so that the request can be sent again safely.
@@ -167,23 +166,24 @@ impl Service<Uri> for Connector {
 }
 
 impl Shared {
-    async fn open(&self, uri: &Uri) -> io::Result<Box<dyn Stream>> {
+    async fn open(&self, uri: &Uri, deadline: Instant) -> io::Result<Box<dyn Stream>> {
         // A URI has an IPv6 address in brackets.
         let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let stream: Box<dyn Stream> = if let Some(path) = &self.unix {
-            Box::new(UnixStream::connect(path).await?)
+            Box::new(Stage::Socket.run(deadline, UnixStream::connect(path)).await?)
         } else if let Some(selected) = proxy::select(&self.egress, uri)? {
-            Box::new(proxy::open_tunnel(selected, host, port).await?)
+            Box::new(Stage::Proxy.run(deadline, proxy::open_tunnel(selected, host, port)).await?)
         } else {
-            Box::new(tcp((host, port)).await?)
+            let addresses = Stage::Dns.run(deadline, race::resolve((host, port))).await?;
+            Box::new(Stage::Socket.run(deadline, race::connect(addresses)).await?)
         };
         let Some((connector, name)) = &self.tls else { return Ok(stream) };
         let name = match name {
             Some(name) => name.clone(),
             None => tls::server_name(host).map_err(io::Error::other)?,
         };
-        Ok(Box::new(connector.connect(name, stream).await?))
+        Ok(Box::new(Stage::Tls.run(deadline, connector.connect(name, stream)).await?))
     }
 }
 

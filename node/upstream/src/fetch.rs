@@ -225,11 +225,6 @@ pub(super) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     if text.is_empty() { None } else { Some(text) }
 }
 
-/// An error's message followed by that of its cause, which hyper's messages omit.
-pub(crate) fn with_cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::{error_detail, redirect_target};

@@ -33,13 +33,14 @@ mod renewal;
 pub mod response;
 pub mod retry;
 pub mod selection;
+pub mod send;
 mod sharded_client;
 pub mod store;
 mod tls;
 pub mod tokens;
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -55,12 +56,13 @@ use tollgate_runtime::workers;
 
 use crate::breaker::CallerId;
 use auth::{AuthCache, BackendAuth};
-use body::UpstreamBody;
+use body::BodyReader;
 use breaker::{Breaker, Health};
 use capabilities::Capabilities;
 use choice::Readiness;
 use connect::{Connector, TransportConfig};
 use pool::{PoolHandle, Pools};
+use send::Learned;
 use sharded_client::ShardedClient;
 
 pub use capabilities::StreamingSupport;
@@ -91,7 +93,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024 * 1024;
 const CHAT_ONLY_MS: u64 = 10 * 60 * 1_000;
 
 /// A pool of connections to one address.
-pub type HttpClient = Client<Connector, UpstreamBody>;
+type HttpClient = Client<Connector, BodyReader>;
 
 /// One client per worker, so that a connection stays on the thread of the requests that use it.
 type PerWorker = Arc<[ShardedClient]>;
@@ -117,6 +119,7 @@ pub type Breakers = Arc<Mutex<HashMap<String, Arc<Breaker>>>>;
 
 /// The runtime state of one backend.
 pub struct Upstream {
+    name: Arc<str>,
     endpoints: Vec<Endpoint>,
     /// Set if endpoints are selected by load or by an endpoint picker instead of round robin.
     pool: Option<PoolHandle>,
@@ -135,6 +138,8 @@ pub struct Upstream {
 /// One address of a backend.
 #[derive(Clone)]
 pub struct Endpoint {
+    /// The name of the backend, for logs.
+    backend: Arc<str>,
     scheme: Scheme,
     authority: Authority,
     clients: PerWorker,
@@ -145,9 +150,7 @@ pub struct Endpoint {
     distance: Distance,
     /// The endpoint's circuit breaker.
     pub breaker: Arc<Breaker>,
-    /// Whether the last response came from a server that keeps its connections open after a stream. llama.cpp does not,
-    /// so its connections must not be reused.
-    pub keeps_connections: Arc<AtomicBool>,
+    learned: Arc<Learned>,
 }
 
 /// A configured backend that cannot be used.
@@ -241,6 +244,7 @@ fn build_upstream(
     retained: &mut Retained,
 ) -> Result<Upstream, String> {
     let mut endpoints = Vec::with_capacity(backend.endpoints.len());
+    let backend_name: Arc<str> = backend.name.to_string().into();
     let scheme = if backend.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
     // Returns the HTTP clients for these settings, which are built only if none exist yet.
     let mut clients_for = |config: TransportConfig| {
@@ -274,10 +278,11 @@ fn build_upstream(
         let breaker =
             retained.breakers.get(&name).or_else(|| breakers.get(&name)).cloned().unwrap_or_default();
         retained.breakers.insert(name, Arc::clone(&breaker));
-        endpoints
-            .push(Endpoint { grpc_clients, ..Endpoint::new(scheme.clone(), authority, clients, breaker) });
+        let endpoint = Endpoint::new(&backend_name, scheme.clone(), authority, clients);
+        endpoints.push(Endpoint { grpc_clients, breaker, ..endpoint });
     }
     Ok(Upstream {
+        name: backend_name,
         endpoints,
         pool: None,
         next_index: AtomicUsize::new(0),
@@ -301,7 +306,7 @@ fn build_clients(config: &TransportConfig, count: usize) -> Result<PerWorker, St
     builder.http2_keep_alive_interval(PING_INTERVAL);
     builder.http2_keep_alive_timeout(PING_TIMEOUT);
     let build = || builder.build(connector.clone());
-    Ok((0..count.max(1)).map(|_| ShardedClient::new(config, build)).collect())
+    Ok((0..count.max(1)).map(|_| ShardedClient::new(config, &connector, build)).collect())
 }
 
 /// The value of `Host` and `:authority`. Omits `default_port`, as other clients do.
@@ -360,7 +365,7 @@ impl Upstream {
         }
         let (scheme, clients) = self.picker_transport.clone()?;
         let authority = Authority::try_from(address).ok().filter(|address| address.port().is_some())?;
-        Some(Cow::Owned(Endpoint::new(scheme, authority, clients, Arc::default())))
+        Some(Cow::Owned(Endpoint::new(&self.name, scheme, authority, clients)))
     }
 
     /// The distance to the nearest endpoint.
@@ -417,15 +422,16 @@ impl Upstream {
 }
 
 impl Endpoint {
-    fn new(scheme: Scheme, authority: Authority, clients: PerWorker, breaker: Arc<Breaker>) -> Self {
+    fn new(backend: &Arc<str>, scheme: Scheme, authority: Authority, clients: PerWorker) -> Self {
         Self {
+            backend: Arc::clone(backend),
             scheme,
             authority,
             clients,
             grpc_clients: None,
             distance: Distance::Far,
-            breaker,
-            keeps_connections: Arc::default(),
+            breaker: Arc::default(),
+            learned: Arc::default(),
         }
     }
 
@@ -434,9 +440,13 @@ impl Endpoint {
         self.authority.as_str()
     }
 
-    /// Returns this worker's HTTP client for a request with these headers, and a stream permit. Hold the permit until
-    /// the response body ends.
-    pub fn client(&self, headers: &http::HeaderMap) -> (&HttpClient, StreamPermit) {
+    /// The name of the endpoint's backend.
+    pub const fn backend(&self) -> &Arc<str> {
+        &self.backend
+    }
+
+    /// Returns this worker's HTTP client for a request with these headers.
+    fn client(&self, headers: &http::HeaderMap) -> &ShardedClient {
         let is_grpc = || {
             let content_type = headers.get(http::header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
             content_type.and_then(|text| text.split(['+', ';']).next()) == Some("application/grpc")
@@ -445,7 +455,7 @@ impl Endpoint {
             Some(clients) if is_grpc() => clients,
             Some(_) | None => &self.clients,
         };
-        clients[workers::index().min(clients.len() - 1)].acquire()
+        &clients[workers::index().min(clients.len() - 1)]
     }
 
     /// The URI of `path` (with its query) at this endpoint.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::HttpClient;
-use super::connect::TransportConfig;
+use super::connect::{Connector, TransportConfig};
 
 /// Concurrent streams that every upstream should allow on one connection (RFC 9113, section 6.5.2).
 const MAX_STREAMS: usize = 100;
@@ -16,6 +16,9 @@ const MAX_SHARDS: usize = 16;
 /// A set of HTTP clients. HTTP/1.1 needs only one, because it uses a connection per request.
 pub(crate) struct ShardedClient {
     shards: Vec<Shard>,
+    pub(crate) connector: Connector,
+    /// Whether the connections use HTTP/2. `None` if the server decides.
+    pub(crate) is_http_2: Option<bool>,
 }
 
 /// One HTTP client and its number of in-flight requests.
@@ -31,10 +34,15 @@ pub struct StreamPermit {
 
 impl ShardedClient {
     /// Creates several shards if HTTP/2 is possible, and otherwise one.
-    pub(super) fn new(transport: &TransportConfig, build: impl Fn() -> HttpClient) -> Self {
+    pub(super) fn new(
+        transport: &TransportConfig,
+        connector: &Connector,
+        build: impl Fn() -> HttpClient,
+    ) -> Self {
         let count = if transport.may_h2() { MAX_SHARDS } else { 1 };
         let shard = || Shard { client: build(), in_flight: Arc::default() };
-        Self { shards: (0..count).map(|_| shard()).collect() }
+        let is_http_2 = if transport.may_h2() && !transport.h2 { None } else { Some(transport.h2) };
+        Self { shards: (0..count).map(|_| shard()).collect(), connector: connector.clone(), is_http_2 }
     }
 
     /// Returns the first shard with capacity, or else the least busy one.

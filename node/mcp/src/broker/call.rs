@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tollgate_api::mcp::{Kind, LISTEN, Message, add_stateless_meta};
+use tollgate_pipeline::CheckedMessage;
 
 use super::{Client, Closed, Connection, Transport, questions, roots};
 use crate::sync::lock;
@@ -43,7 +44,7 @@ impl Connection {
     /// `client` receives the server's requests and logs meanwhile.
     pub(super) fn start(
         self: &Arc<Self>,
-        mut request: Message,
+        mut request: CheckedMessage,
         client: Option<Arc<Client>>,
     ) -> Result<OpenCall, Failure> {
         if self.closed.borrow().is_some() {
@@ -72,7 +73,7 @@ impl Connection {
     /// Sends one of the gateway's own requests and returns the response.
     pub(super) async fn request(
         self: &Arc<Self>,
-        mut request: Message,
+        mut request: CheckedMessage,
         timeout: Duration,
     ) -> Result<Message, Failure> {
         if self.is_stateless() {
@@ -102,7 +103,8 @@ impl Connection {
         }
         let connection = Arc::clone(self);
         tokio::spawn(async move {
-            let pong = connection.request(Message::request(&0, "ping", &json!({})), PING_TIMEOUT).await;
+            let pong =
+                connection.request(CheckedMessage::request(&0, "ping", &json!({})), PING_TIMEOUT).await;
             if matches!(pong, Err(Failure::Timeout(_))) {
                 let target = connection.target();
                 tracing::warn!(server = %target.server, "replacing an MCP server that does not respond");
@@ -204,7 +206,7 @@ impl Drop for OpenCall {
         // that. Any other server needs a notification.
         let is_closed = connection.is_stateless() && matches!(connection.transport, Transport::Http(_));
         if self.state == State::Open && !is_closed {
-            connection.write_later(Message::notification(
+            connection.write_later(CheckedMessage::notification(
                 "notifications/cancelled",
                 &json!({"requestId": self.id}),
             ));

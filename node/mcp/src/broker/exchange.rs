@@ -25,6 +25,7 @@ use tollgate_api::mcp::{
     Fields, HEADER_MISMATCH, Kind, LOG_LEVEL_META, Message, REFUSED, Subject, add_stateless_fields,
     add_stateless_meta, downgrade_content, remove_stateless_meta,
 };
+use tollgate_pipeline::CheckedMessage;
 
 use super::call::OpenCall;
 use super::questions::{self, INPUT_TIMEOUT};
@@ -49,7 +50,7 @@ const INPUT_KEY: &str = "input";
 pub(super) struct Exchange {
     pub(super) client: Arc<Client>,
     /// The client's latest request. Its tool or prompt name is already the one that the server uses.
-    pub(super) request: Message,
+    pub(super) request: CheckedMessage,
     pub(super) events: mpsc::Sender<Event>,
     /// Notified by `notifications/cancelled`.
     pub(super) cancelled: Arc<Notify>,
@@ -128,8 +129,13 @@ impl Exchange {
                     // A stateless client cannot receive a request, so it gets the question as `input_required`.
                     let answer = self.suspend(connection, &message, &mut rounds).await;
                     let response = match &answer {
-                        Some(result) => Message::result(message.id_or_null(), result),
-                        None => Message::failure(message.id_or_null(), REFUSED, "the client did not respond"),
+                        // The answer is a part of the checked request that has resumed the call.
+                        Some(result) => CheckedMessage::result(message.id_or_null(), result),
+                        None => CheckedMessage::failure(
+                            message.id_or_null(),
+                            REFUSED,
+                            "the client did not respond",
+                        ),
                     };
                     questions::answer(connection, call.id, response);
                     if answer.is_none() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::Uri;
 use tollgate_api::mcp::Message;
+use tollgate_pipeline::CheckedMessage;
 
 use super::{Broker, Closed, Connection};
 use crate::session::BackendSession;
@@ -82,7 +83,7 @@ pub(super) async fn receive(connection: Arc<Connection>, mut events: EventReader
 pub(super) async fn post(
     connection: &Connection,
     endpoint: &MessageEndpoint,
-    message: &Message,
+    message: &CheckedMessage,
 ) -> Result<(), Failure> {
     let outgoing =
         Outgoing { path: Some(endpoint.path.clone()), ..Outgoing::post(message, &BackendSession::default()) };

@@ -38,6 +38,7 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tollgate_api::mcp::{Fields, Kind, Message, ParamHeaders};
+use tollgate_pipeline::CheckedMessage;
 
 use super::session::BackendSession;
 use super::sync::lock;
@@ -146,7 +147,7 @@ impl Connection {
     }
 
     /// Sends a message. For Streamable HTTP, also dispatches the messages that the server sends in reply to `call`.
-    async fn write(self: &Arc<Self>, message: &Message, call: Option<u64>) -> Result<(), Failure> {
+    async fn write(self: &Arc<Self>, message: &CheckedMessage, call: Option<u64>) -> Result<(), Failure> {
         match &self.transport {
             Transport::Stdio(stdin, _) => {
                 stdin.send(message.to_json()).await.map_err(|_| Failure::SessionLost)
@@ -157,7 +158,7 @@ impl Connection {
     }
 
     /// Sends a notification or a response in the background.
-    fn write_later(self: &Arc<Self>, message: Message) {
+    fn write_later(self: &Arc<Self>, message: CheckedMessage) {
         let connection = Arc::clone(self);
         let write: futures_util::future::BoxFuture<'static, ()> = Box::pin(async move {
             if let Err(failure) = within(SHORT_TIMEOUT, connection.write(&message, None)).await {

@@ -13,6 +13,7 @@ use futures_util::stream::{self, BoxStream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tollgate_api::mcp::{Fields, Kind, Message};
+use tollgate_pipeline::CheckedMessage;
 
 use super::exchange::{Exchange, call_owner};
 use super::waiters::Reply;
@@ -33,9 +34,9 @@ pub(crate) enum Operation {
     Use(Box<Spec>, Action),
     /// Delivers a client's response to a server's request, if that request went to one of `principals`. Produces
     /// [`Event::Ready`] if it was delivered.
-    Respond { principals: Vec<String>, response: Message },
+    Respond { principals: Vec<String>, response: CheckedMessage },
     /// Continues a suspended call with a stateless client's input.
-    Resume { principal: String, request: Message },
+    Resume { principal: String, request: CheckedMessage },
 }
 
 /// What an operation does with its connection.
@@ -44,9 +45,9 @@ pub(crate) enum Action {
     /// Only opens the connection. Produces [`Event::Ready`] and [`Event::Info`].
     Connect,
     /// Sends a request, and produces the server's messages up to its response.
-    Request(Message),
+    Request(CheckedMessage),
     /// Passes on a message that needs no response, if the connection is open.
-    Notify(Message),
+    Notify(CheckedMessage),
     /// Streams the messages that belong to no request. A stateless client has a filter.
     Listen(Option<Fields>),
 }
@@ -222,7 +223,7 @@ async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<
 }
 
 /// Passes a message to the principal's own session-based connection, if one is open.
-async fn notify(broker: &Broker, spec: &Spec, message: Message) {
+async fn notify(broker: &Broker, spec: &Spec, message: CheckedMessage) {
     let connection = broker.state.pool.slot(spec).ok().and_then(|slot| slot.current());
     let Some(connection) =
         connection.filter(|connection| !connection.is_shared() && !connection.is_stateless())

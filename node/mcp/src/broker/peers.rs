@@ -11,8 +11,8 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
 use serde_json::value::RawValue;
 use tokio::task::JoinHandle;
-use tollgate_api::mcp::Message;
 use tollgate_crds::McpTransport;
+use tollgate_pipeline::CheckedMessage;
 
 use super::waiters::Reply;
 use super::{Action, Broker, Event, Events, Operation, QuestionId};
@@ -129,7 +129,7 @@ pub(crate) fn serve_peer(broker: &Broker, operation: Operation) -> BoxStream<'st
 /// Delivers a client's response that a node of an earlier release has received. Such a node does not say which
 /// principal sent it, so the owner is not checked.
 pub(crate) fn deliver_response(broker: &Broker, response: &RawValue) -> bool {
-    Message::read(response.get().as_bytes()).is_ok_and(|message| {
+    serde_json::from_str::<CheckedMessage>(response.get()).is_ok_and(|message| {
         let id = QuestionId::of_message(&message);
         let reply = Reply { message, events: None };
         id.is_some_and(|id| broker.state.waiters.deliver(id, |_| true, reply))

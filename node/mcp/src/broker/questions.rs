@@ -10,6 +10,7 @@ use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 use tollgate_api::mcp::{Fields, Message, REFUSED, UNKNOWN_METHOD};
+use tollgate_pipeline::CheckedMessage;
 
 use super::mux::Recipient;
 use super::{Connection, QuestionId, roots};
@@ -26,14 +27,18 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Option<u64>) {
     let id = request.id_or_null();
     if request.method() == "ping" {
-        return connection.write_later(Message::result(id, &json!({})));
+        return connection.write_later(CheckedMessage::result(id, &json!({})));
     } else if connection.is_shared() {
         let reason = "a shared server cannot send requests to clients";
-        return connection.write_later(Message::failure(id, UNKNOWN_METHOD, reason));
+        return connection.write_later(CheckedMessage::failure(id, UNKNOWN_METHOD, reason));
     }
 
     let Ok(permit) = Arc::clone(&connection.questions).try_acquire_owned() else {
-        return connection.write_later(Message::failure(id, REFUSED, "too many open requests to the client"));
+        return connection.write_later(CheckedMessage::failure(
+            id,
+            REFUSED,
+            "too many open requests to the client",
+        ));
     };
     let recipient = lock(&connection.mux).recipient(origin);
     if let Some(recipient) = recipient {
@@ -48,7 +53,11 @@ pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Opti
                 return ask(&connection, request, recipient, permit);
             }
         }
-        connection.write_later(Message::failure(request.id_or_null(), REFUSED, "no client is listening"));
+        connection.write_later(CheckedMessage::failure(
+            request.id_or_null(),
+            REFUSED,
+            "no client is listening",
+        ));
     });
 }
 
@@ -62,7 +71,8 @@ fn ask(
     // `server_id` is the ID that the server gave its request. The response must have it again.
     let Recipient { id: recipient, client, inbox } = recipient;
     let server_id = request.id_or_null().to_owned();
-    let refuse = |code, reason| answer(connection, recipient, Message::failure(&server_id, code, reason));
+    let refuse =
+        |code, reason| answer(connection, recipient, CheckedMessage::failure(&server_id, code, reason));
     // Note whose roots the server is about to get, for `roots::refresh`.
     if request.method() == "roots/list" {
         connection.roots.send_modify(|state| {
@@ -97,7 +107,7 @@ fn ask(
             reply = timeout(INPUT_TIMEOUT, waiter.reply()) => reply.ok().flatten(),
             _ = connection.closed() => return,
         };
-        let expired = || Message::failure(&server_id, REFUSED, "the client did not respond");
+        let expired = || CheckedMessage::failure(&server_id, REFUSED, "the client did not respond");
         let mut response = reply.map_or_else(expired, |reply| reply.message);
         response.set_id(&server_id);
         answer(&connection, recipient, response);
@@ -110,7 +120,7 @@ pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
     // If `ask` has given the request a gateway ID, its task sends the failure once the wait is withdrawn.
     match QuestionId::of_message(request) {
         Some(id) => connection.broker.state.waiters.withdraw(id),
-        None => connection.write_later(Message::failure(
+        None => connection.write_later(CheckedMessage::failure(
             request.id_or_null(),
             REFUSED,
             "the client has disconnected",
@@ -119,7 +129,7 @@ pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
 }
 
 /// Sends the response of `recipient` to the server.
-pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response: Message) {
+pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response: CheckedMessage) {
     lock(&connection.mux).end_question(response.id_or_null(), recipient);
     let id = response.id_or_null().get();
     // If this answers `roots/list`, wake the call that waits for the server to have the roots.

@@ -11,8 +11,9 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
-use tollgate_api::mcp::{Fields, Message};
+use tollgate_api::mcp::Fields;
 use tollgate_config::mcp_servers::Program;
+use tollgate_pipeline::CheckedMessage;
 
 use super::{Client, Connection};
 use crate::transport::SHORT_TIMEOUT;
@@ -40,7 +41,7 @@ pub(super) async fn refresh(connection: &Arc<Connection>, client: &Client) {
     if state.borrow_and_update().client.as_ref().is_none_or(|other| *other == client.id) {
         return;
     }
-    let changed = Message::notification("notifications/roots/list_changed", &json!({}));
+    let changed = CheckedMessage::notification("notifications/roots/list_changed", &json!({}));
     if connection.write(&changed, None).await.is_err() || state.borrow().ignores_changes {
         return;
     } else if timeout(REQUEST_WAIT, state.changed()).await.is_err() {

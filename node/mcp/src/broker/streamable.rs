@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tollgate_api::mcp::{Kind, Message, ParamHeaders};
+use tollgate_pipeline::CheckedMessage;
 
 use super::{Closed, Connection, Transport};
 use crate::session::BackendSession;
@@ -51,7 +52,7 @@ struct Position {
 pub(super) async fn post(
     connection: &Arc<Connection>,
     session: &BackendSession,
-    message: &Message,
+    message: &CheckedMessage,
     call: Option<u64>,
 ) -> Result<(), Failure> {
     let mut outgoing = Outgoing::post(message, session);
@@ -230,7 +231,8 @@ pub(super) async fn fetch_param_headers(connection: &Arc<Connection>) {
     let mut params = json!({});
     for _ in 0..MAX_TOOL_PAGES {
         // The connection replaces the request ID 0 with its own.
-        let Ok(page) = connection.request(Message::request(&0, "tools/list", &params), SHORT_TIMEOUT).await
+        let Ok(page) =
+            connection.request(CheckedMessage::request(&0, "tools/list", &params), SHORT_TIMEOUT).await
         else {
             return;
         };

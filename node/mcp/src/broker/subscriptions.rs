@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use serde_json::json;
 use tokio::sync::watch;
-use tollgate_api::mcp::{Fields, LISTEN, Message};
+use tollgate_api::mcp::{Fields, LISTEN};
+use tollgate_pipeline::CheckedMessage;
 
 use super::Connection;
 use crate::transport::{Backoff, CALL_TIMEOUT, SHORT_TIMEOUT};
@@ -86,7 +87,7 @@ pub(crate) fn selects_list_change(filter: &Fields, method: &str) -> bool {
 pub(super) async fn subscribe(connection: &Arc<Connection>, uris: Vec<String>) {
     for uri in uris {
         // The connection replaces the ID 0 with one of its own.
-        let request = Message::request(&0, "resources/subscribe", &json!({"uri": uri}));
+        let request = CheckedMessage::request(&0, "resources/subscribe", &json!({"uri": uri}));
         if let Err(failure) = connection.request(request, SHORT_TIMEOUT).await {
             return tracing::debug!(?failure, "cannot subscribe to an MCP resource");
         }
@@ -106,7 +107,7 @@ pub(super) async fn listen(connection: &Arc<Connection>) {
             "resourcesListChanged": true,
             "resourceSubscriptions": connection.subscriptions.uris(),
         });
-        let request = Message::request(&0, LISTEN, &json!({"notifications": filter}));
+        let request = CheckedMessage::request(&0, LISTEN, &json!({"notifications": filter}));
         let started = Instant::now();
         tokio::select! {
             response = connection.request(request, CALL_TIMEOUT) => {

@@ -11,6 +11,7 @@ use hashbrown::HashMap;
 use serde_json::value::RawValue;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tollgate_api::mcp::Message;
+use tollgate_pipeline::CheckedMessage;
 
 use super::{Broker, Event};
 use crate::session::StateCipher;
@@ -55,7 +56,7 @@ pub(crate) struct QuestionId {
 
 /// A client's response, or the request that continues a suspended call and the channel for its events.
 pub(super) struct Reply {
-    pub(super) message: Message,
+    pub(super) message: CheckedMessage,
     pub(super) events: Option<mpsc::Sender<Event>>,
 }
 

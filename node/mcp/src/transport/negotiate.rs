@@ -4,6 +4,7 @@
 use http::StatusCode;
 use serde_json::json;
 use tollgate_api::mcp::{Fields, Message, SESSION_VERSIONS, STATELESS, add_stateless_meta};
+use tollgate_pipeline::CheckedMessage;
 
 use super::{
     Failure, HttpClient, Outgoing, SESSION_HEADER, SHORT_TIMEOUT, Target, header_str, read_response, within,
@@ -20,7 +21,7 @@ pub(crate) struct Negotiated {
 pub(crate) async fn initialize(
     client: HttpClient<'_>,
     target: &Target,
-    request: &Message,
+    request: &CheckedMessage,
 ) -> Result<Negotiated, Failure> {
     // There is no session yet. The empty address below lets any replica of the server respond.
     let mut session = BackendSession::default();
@@ -92,28 +93,28 @@ pub(super) async fn is_lost(
         return false;
     }
     // A ping is always valid, so if it fails in the same way, the session is the cause.
-    let ping = Outgoing::post(&Message::request(&request_id(), "ping", &json!({})), session);
+    let ping = Outgoing::post(&CheckedMessage::request(&request_id(), "ping", &json!({})), session);
     let response = target.send(client, &session.address, &ping, SHORT_TIMEOUT).await;
     response.is_ok_and(|(response, _)| is_suspect(response.status()))
 }
 
 /// The `initialize` request of a session that the gateway owns. `capabilities` is JSON, or empty.
-pub(crate) fn initialize_request(capabilities: &str) -> Message {
+pub(crate) fn initialize_request(capabilities: &str) -> CheckedMessage {
     let params = json!({
         "protocolVersion": SESSION_VERSIONS[0],
         "capabilities": serde_json::from_str::<Fields>(capabilities).unwrap_or_default(),
         "clientInfo": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")},
     });
-    Message::request(&0, "initialize", &params)
+    CheckedMessage::request(&0, "initialize", &params)
 }
 
 /// The notification that completes `initialize`.
-pub(crate) fn initialized() -> Message {
-    Message::notification("notifications/initialized", &json!({}))
+pub(crate) fn initialized() -> CheckedMessage {
+    CheckedMessage::notification("notifications/initialized", &json!({}))
 }
 
-pub(crate) fn discover_request() -> Message {
-    let mut request = Message::request(&1, "server/discover", &json!({}));
+pub(crate) fn discover_request() -> CheckedMessage {
+    let mut request = CheckedMessage::request(&1, "server/discover", &json!({}));
     // The empty string declares no client capabilities.
     add_stateless_meta(&mut request, "");
     request

@@ -4,7 +4,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use tollgate_api::mcp::{Message, Subject};
+use tollgate_api::mcp::Subject;
+use tollgate_pipeline::{Checked, CheckedMessage};
 
 use crate::session::BackendSession;
 
@@ -22,13 +23,13 @@ pub(crate) struct Outgoing {
     /// Replaces the server's path.
     pub path: Option<String>,
     pub headers: HeaderMap,
-    pub body: Bytes,
+    pub body: Checked<Bytes>,
 }
 
 impl Outgoing {
     /// Sends a message.
-    pub(crate) fn post(message: &Message, session: &BackendSession) -> Self {
-        let mut outgoing = Self { body: message.to_json().into(), ..Self::new(Method::POST, session) };
+    pub(crate) fn post(message: &CheckedMessage, session: &BackendSession) -> Self {
+        let mut outgoing = Self { body: message.to_body(), ..Self::new(Method::POST, session) };
         outgoing.set(header::ACCEPT, Some(JSON_OR_SSE));
         outgoing.set(header::CONTENT_TYPE, Some("application/json"));
         if session.is_stateless() {
@@ -55,7 +56,7 @@ impl Outgoing {
     }
 
     fn new(method: Method, session: &BackendSession) -> Self {
-        let mut outgoing = Self { method, path: None, headers: HeaderMap::new(), body: Bytes::new() };
+        let mut outgoing = Self { method, path: None, headers: HeaderMap::new(), body: Checked::empty() };
         outgoing.set(SESSION_HEADER, session.id.as_deref());
         outgoing.set(VERSION_HEADER, session.version.as_deref());
         outgoing

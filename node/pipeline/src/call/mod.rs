@@ -2,6 +2,7 @@
 //! admission, and the *driver* runs the steps in order. Steps import these types instead of each other.
 
 pub mod caller;
+pub mod checked;
 pub(crate) mod choice;
 pub mod client;
 pub mod connection;
@@ -26,6 +27,7 @@ use tollgate_api::error::Malformed;
 use tollgate_api::peek::Peek;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{InboundPort, ListenerId};
+use tollgate_runtime::compute::Effort;
 
 use crate::pools::Permit;
 use crate::refusal::Refusal;
@@ -40,8 +42,8 @@ pub const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
 /// Model names are stored in logs, metric labels and the ledger, so their length is limited.
 pub const MAX_MODEL_BYTES: usize = 256;
 
-/// The socket buffers and queued chunks of a body that is forwarded as it arrives.
-const STREAM_BUFFER_BYTES: usize = 256 * 1024;
+/// The socket buffers and queued chunks of a body that is forwarded as it arrives, and the start that the sender keeps.
+const STREAM_BUFFER_BYTES: usize = 256 * 1024 + tollgate_upstream::body::MAX_KEPT_BYTES;
 /// Parsing a body up to this size is assumed to need only as much memory as the body itself, which saves a scan. The
 /// error is small, because a worker parses only one body at a time.
 const MAX_UNCOUNTED_PARSE_BYTES: usize = 16 * 1024;
@@ -239,14 +241,18 @@ impl Call {
 
     /// Returns a permit that counts the memory for parsing or translating `body` toward the node's limit. That may be
     /// far more than its size.
-    pub fn memory_to_parse(&self, body: &[u8]) -> Result<Permit, Refusal> {
-        self.memory_for(body, tollgate_api::json::parsed_bytes)
+    pub async fn memory_to_parse(&self, body: &[u8]) -> Result<Permit, Refusal> {
+        self.memory_for(body, tollgate_api::json::parsed_bytes).await
     }
 
     /// Returns a permit for the bytes that `estimate` computes for `body`. For a small body, its length is used
     /// instead.
-    pub fn memory_for(&self, body: &[u8], estimate: fn(&[u8]) -> usize) -> Result<Permit, Refusal> {
-        let bytes = if body.len() > MAX_UNCOUNTED_PARSE_BYTES { estimate(body) } else { body.len() };
+    pub async fn memory_for(&self, body: &[u8], estimate: fn(&[u8]) -> usize) -> Result<Permit, Refusal> {
+        let bytes = if body.len() > MAX_UNCOUNTED_PARSE_BYTES {
+            self.memory.owner().run_sized(Effort::Skim, body.len(), || estimate(body)).await
+        } else {
+            body.len()
+        };
         Ok(self.memory.more(bytes)?)
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct PreparedRequest {
     pub(crate) output_cap: Option<u64>,
     pub(crate) is_translated: bool,
     /// Counts a translated `body` toward the node's memory limit until it is dropped.
-    pub(crate) _memory: Option<Permit>,
+    pub(crate) memory: Option<Permit>,
 }
 
 /// The request for one endpoint of a backend.

@@ -1,11 +1,15 @@
 //! Admits a batch: the cost of its lines is reserved together, as a job.
 
 use bytes::Bytes;
+use http::HeaderValue;
+use tokio::sync::mpsc;
 use tollgate_api::error::Malformed;
+use tollgate_api::objects::upload::FILE_TYPE_HEADER;
 use tollgate_telemetry::context::RequestContext;
 
 use super::{Admitted, Authorized};
 use crate::billing::job::JobCost;
+use crate::call::checked::Checked;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::RequestOptions;
@@ -14,29 +18,82 @@ use crate::jobs::submission::Submission;
 use crate::jobs::{self, Job, JobKind};
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
-use crate::steps::send::account::AccountClient;
+use crate::steps::send::account::{AccountClient, Form, Payload};
 use crate::steps::translate::{self, ClientRequest};
 use crate::steps::{admit, route};
+
+/// The max number of lines between the download of a file and the upload of its copy.
+const QUEUED_LINES: usize = 2;
 
 /// The max cost of the lines that have passed the driver.
 #[derive(Default)]
 pub struct BatchCost(JobCost);
 
+/// Writes checked lines into the upload of a batch's input file.
+pub struct BatchFile {
+    sender: mpsc::Sender<Option<Bytes>>,
+    /// The end of the multipart form.
+    tail: Bytes,
+}
+
+impl BatchFile {
+    /// Starts the form for a file of `length` bytes, with these further `fields`. Also returns the body to send.
+    pub fn start(name_prefix: &str, fields: &[(&'static str, &'static str)], length: u64) -> (Self, Payload) {
+        let boundary = format!("{:032x}", rand::random::<u128>());
+        let part = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
+        let fields = [("purpose", "batch")].iter().chain(fields);
+        let mut head: Vec<_> =
+            fields.map(|(name, value)| format!("{part}\"{name}\"\r\n\r\n{value}\r\n")).collect();
+        let name = format!("{name_prefix}batch_input.jsonl");
+        head.push(format!("{part}\"file\"; filename=\"{name}\"\r\n{FILE_TYPE_HEADER}\r\n\r\n"));
+        let head = head.concat();
+        let tail = format!("\r\n--{boundary}--\r\n");
+        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"));
+
+        let (sender, chunks) = mpsc::channel(QUEUED_LINES);
+        let form = Form {
+            chunks: Checked::new(chunks),
+            length: Some(length + (head.len() + tail.len()) as u64),
+            content_type: Some(content_type.expect("the boundary is hexadecimal")),
+        };
+        sender.try_send(Some(head.into())).expect("a new channel has room");
+        (Self { sender, tail: tail.into() }, Payload::Form(form))
+    }
+
+    /// Appends a line. Returns `false` if the provider has stopped reading.
+    pub async fn push(&self, line: Checked<Bytes>) -> bool {
+        self.sender.send(Some(line.into_inner())).await.is_ok()
+    }
+
+    /// Ends the form. Returns `false` if the provider has stopped reading.
+    pub async fn finish(self) -> bool {
+        let is_complete = self.sender.send(Some(self.tail)).await.is_ok();
+        // `None` marks the end of the form.
+        let _stopped_reading = self.sender.send(None).await;
+        is_complete
+    }
+}
+
 impl Authorized {
     /// Adds a line to `cost`, and returns it as the candidate must get it.
-    pub async fn add_to_batch(&self, candidate: usize, cost: &mut BatchCost) -> Result<Bytes, Refusal> {
+    pub async fn add_to_batch(
+        &self,
+        candidate: usize,
+        cost: &mut BatchCost,
+    ) -> Result<Checked<Bytes>, Refusal> {
         let routed @ Routed { plan, call, .. } = self.0.routed();
         let Kind::BatchLine(endpoint) = call.kind else { return Err(route::not_found(call)) };
         // The line gets the output cap that its cost was computed with, if it needs one.
         let output_cap = admit::add_to_job(&mut cost.0, routed, candidate).await?;
         let options = RequestOptions { output_cap, ..RequestOptions::default() };
         let source = ClientRequest { call, endpoint, body: &call.body };
-        let prepared = translate::prepare(source, &plan.rule, &plan.rule.candidates[candidate], options)?;
+        let prepared =
+            translate::prepare(source, &plan.rule, &plan.rule.candidates[candidate], options).await?;
         if prepared.is_translated {
             let message = "the backend needs this request translated, and batches are not translated";
             return Err(Refusal::Malformed(Malformed::new(message)));
         }
-        Ok(prepared.body.concat())
+        Ok(Checked::new(prepared.body.concat()))
     }
 }
 

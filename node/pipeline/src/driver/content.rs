@@ -8,9 +8,10 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::ContentLog;
 use tollgate_identity::consumer::key_name;
 use tollgate_logs::content::Header;
+use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
 
-use super::{Authorized, State};
+use super::State;
 use crate::call::kind::{Kind, Step};
 use crate::refusal::Refusal;
 use crate::steps::content::Recorder;
@@ -54,7 +55,7 @@ impl State {
     }
 
     /// Records a prompt, and keeps the recorder for the response.
-    pub(super) fn record_request(
+    pub(super) async fn record_request(
         &mut self,
         body: &[u8],
         context: &mut RequestContext,
@@ -67,7 +68,8 @@ impl State {
             recorder.span = Some((check, self.gateway.span_memory.clone()));
         }
         // `request` stores the prompt, and returns whether any ContentLog took it.
-        context.has_content |= recorder.request(body)?;
+        let record = || recorder.request(body);
+        context.has_content |= self.call.memory.owner().run_sized(Effort::Skim, body.len(), record).await?;
         self.recorder = Some(Arc::new(recorder));
         Ok(())
     }
@@ -88,16 +90,4 @@ impl State {
 fn sample_percentile(request_id: &str) -> u32 {
     let last_digits = request_id.get(request_id.len().saturating_sub(8)..).unwrap_or_default();
     u32::from_str_radix(last_digits, 16).unwrap_or(0) % 100
-}
-
-impl Authorized {
-    /// Records a prompt that is not in the call's body, such as an MCP message that the caller has parsed. It must have
-    /// passed [`Authorized::guard`]. `body` is called only if ContentLogs may apply.
-    pub fn record<B: AsRef<[u8]>>(
-        &mut self,
-        body: impl FnOnce() -> B,
-        context: &mut RequestContext,
-    ) -> Result<(), Refusal> {
-        if self.0.has_content_logs() { self.0.record_request(body().as_ref(), context) } else { Ok(()) }
-    }
 }

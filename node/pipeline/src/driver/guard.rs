@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::{HeaderValue, Response, header};
 use hyper::body::Body as _;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::ClientStream;
@@ -17,9 +17,11 @@ use tollgate_guardrails::{Masks, Phase};
 use tollgate_telemetry::context::RequestContext;
 
 use super::{Admitted, Authorized, State};
+use crate::call::checked::Checked;
 use crate::call::kind::{Kind, Step};
 use crate::refusal::Refusal;
 use crate::steps::guardrails::{self, Guard, Services};
+use crate::steps::relay::ResponseBody;
 use crate::steps::relay::guarded::{Protocol, ResponseGuard};
 use crate::steps::relay::steps::ResponseSteps;
 
@@ -93,13 +95,14 @@ impl State {
             .then(|| Services::new(gateway, &plan.config, consumer, &call.peek.model, context.request_id()));
         let masks = Masks::new(&gateway.cipher().mask_secret(), &consumer.owner());
         let mut guard = Guard::new(covering, masks, services)?;
+        guard.owner = call.memory.owner();
         // Masking would change the size of an upload's part, so the guard blocks instead.
         guard.has_fixed_size = call.kind == Kind::UploadPart;
         Ok(Some(guard))
     }
 
     /// Looks up the call's Guardrails on first use. Returns them if any of their rules applies to requests.
-    fn request_guard(&mut self, context: &RequestContext) -> Result<Option<Arc<Guard>>, Refusal> {
+    pub(super) fn request_guard(&mut self, context: &RequestContext) -> Result<Option<Arc<Guard>>, Refusal> {
         if self.needs_guard() {
             self.guarding = Guarding::Selected(self.select_guard(&[], context)?.map(Arc::new));
         }
@@ -170,7 +173,7 @@ impl State {
     }
 
     /// Passes `body` through the call's Guardrails. Returns the new body if they have masked anything.
-    async fn inspect(
+    pub(super) async fn inspect(
         &mut self,
         body: &[u8],
         format: Format<'_>,
@@ -180,7 +183,7 @@ impl State {
         if body.is_empty() {
             return Ok(None);
         }
-        let _memory = self.call.memory_to_parse(body)?;
+        let _memory = self.call.memory_to_parse(body).await?;
         let result = guard.inspect(Phase::Request, body, format).await;
         context.guardrails.extend(&guard.take_results());
         result
@@ -194,30 +197,6 @@ impl State {
 }
 
 impl Authorized {
-    /// Checks content that is not in the call's body, but that the protocol has read itself. Returns the new content if
-    /// anything was masked.
-    pub async fn guard(
-        &mut self,
-        body: &[u8],
-        format: Format<'_>,
-        context: &mut RequestContext,
-    ) -> Result<Option<Bytes>, Refusal> {
-        self.0.inspect(body, format, context).await
-    }
-
-    /// Whether [`Authorized::guard`] would read anything.
-    pub fn is_guarded(&mut self, context: &RequestContext) -> Result<bool, Refusal> {
-        Ok(self.0.request_guard(context)?.is_some())
-    }
-
-    /// Like [`Authorized::guard`], for a binary file that is too large to be held.
-    pub fn guard_unreadable(&mut self, context: &mut RequestContext) -> Result<(), Refusal> {
-        let Some(guard) = self.0.request_guard(context)? else { return Ok(()) };
-        let result = guard.unreadable(Phase::Request);
-        context.guardrails.extend(&guard.take_results());
-        result
-    }
-
     /// A copy that skips the Guardrails. It is for a request that only transports messages, each of which is checked as
     /// a call of its own.
     #[must_use]
@@ -229,6 +208,18 @@ impl Authorized {
 }
 
 impl Admitted {
+    /// Passes a response that several calls have contributed to through the Guardrails and ContentLogs of each.
+    pub async fn check_joint_response(
+        calls: &[Self],
+        mut response: Response<ResponseBody>,
+        context: &mut RequestContext,
+    ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
+        for call in calls {
+            response = call.response_steps(context).apply(Ok(response)).await?.into_inner();
+        }
+        Ok(Checked::new(response))
+    }
+
     /// The Guardrails that the call's response has to pass, and the recorder that writes it to a ContentLog.
     pub fn response_steps(&self, context: &mut RequestContext) -> ResponseSteps {
         let state = &self.state;

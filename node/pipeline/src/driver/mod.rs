@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Each value can only be made from the one before it, so a protocol that skips a step does not compile. [`Kind`] has
-//! the table of the steps that do not apply to a kind of call.
+//! the table of the steps that do not apply to a kind of call. Content that a protocol reads itself, such as an upload,
+//! can be sent only as a [`Checked`] value.
 //!
 //! A *candidate* is one of the backends of a route rule. A *slot* is a permit under the node's limit on concurrent
 //! requests.
@@ -17,6 +18,7 @@
 
 mod attempts;
 mod batch;
+mod check;
 mod content;
 mod dry_run;
 mod grants;
@@ -32,6 +34,7 @@ mod sample;
 mod session_guard;
 mod token_count;
 mod tools;
+mod upload;
 mod watch;
 
 use std::sync::Arc;
@@ -43,6 +46,7 @@ use tollgate_telemetry::context::RequestContext;
 
 use crate::billing::{Admission, AttemptState};
 use crate::call::caller::Caller;
+use crate::call::checked::Checked;
 use crate::call::kind::Kind;
 use crate::call::plan::{Matched, Plan, Routed};
 use crate::call::{Call, CallContent, Ingress, choice};
@@ -56,13 +60,18 @@ use crate::steps::{accept, admit, authorize, ext_auth, queue, route};
 use guard::Guarding;
 use identify::Identified;
 
-pub use batch::BatchCost;
+pub use batch::{BatchCost, BatchFile};
+pub use check::MessageCheck;
 pub use dry_run::DryRun;
 pub use grants::{Wanted, named_model};
 pub use identify::ExternalCheck;
 pub use named::Named;
-pub use realtime::{EventPass, LinkLost, RealtimeLink, RealtimeTurn, TurnSize, session_content};
+pub use realtime::{
+    EventPass, LinkLost, ProviderMessage, RealtimeLink, RealtimeTurn, TurnSize, session_content,
+};
 pub use sample::Sample;
+pub use session_guard::ProviderEvent;
+pub use upload::Upload;
 pub use watch::{Verdict, Watch, Watched};
 
 /// A call that has passed every check, but has reserved nothing.
@@ -227,7 +236,7 @@ impl Admitted {
         self,
         response: Result<Response<Unmetered>, Refusal>,
         context: &mut RequestContext,
-    ) -> Result<Response<ResponseBody>, Refusal> {
+    ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
         self.response_steps(context).apply(respond::unmetered(response, self.admission, context)).await
     }
 
@@ -305,7 +314,7 @@ impl State {
     /// Passes the call's body through its Guardrails, and then writes the masked body to its ContentLogs.
     async fn pass_prompt(&mut self, context: &mut RequestContext) -> Result<(), Refusal> {
         self.guard_body(context).await?;
-        self.record_request(&self.call.body.clone(), context)
+        self.record_request(&self.call.body.clone(), context).await
     }
 
     async fn read_body(&mut self) -> Result<(), Refusal> {

@@ -13,6 +13,7 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{self, ClientStream, Mode};
 use tollgate_ratelimit::Certainty;
 use tollgate_ratelimit::price::ExtraUsage;
+use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::{RequestContext, upstream_request_id};
 use tollgate_telemetry::dropped_fields;
 
@@ -21,6 +22,7 @@ use super::model_request::ModelRequest;
 use super::{Admitted, State, take_turn, token_count};
 use crate::billing::Admission;
 use crate::billing::meter::MeteredUsage;
+use crate::call::checked::Checked;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::response::{ClientLink, ModelResponse};
@@ -67,7 +69,7 @@ impl Admitted {
             // Guardrails read events. If the client wants a JSON list instead, they build it afterwards.
             self.state.call.peek.as_list = false;
         }
-        steps.apply(self.forward(context).await).await
+        steps.apply(self.forward(context).await).await.map(Checked::into_inner)
     }
 
     /// Runs the attempts and builds the client's response. They run in a future that owns the call, so that they can
@@ -226,12 +228,16 @@ impl<'a> ModelCall<'a> {
         };
         // A request that only counts tokens has its own path. A request with too many inputs for the backend is sent in
         // parts.
-        let mut response = match exchange::parts(self.endpoint, &attempt.call.body, &target) {
-            _ if self.endpoint.only_counts() => Box::pin(attempt.count_tokens()).await?,
-            Ok(None) => request.send(&attempt).await?,
-            Ok(Some(parts)) => Box::pin(attempt.call_in_parts(&parts)).await?,
-            Err(error) => return Err(AttemptError::permanent(Refusal::Untranslatable(error))),
-        };
+        let body = &attempt.call.body;
+        let split = || exchange::parts(self.endpoint, body, &target);
+        let parsed_bytes = if self.endpoint == Endpoint::Embeddings { body.len() } else { 0 };
+        let mut response =
+            match attempt.call.memory.owner().run_sized(Effort::Parse, parsed_bytes, split).await {
+                _ if self.endpoint.only_counts() => Box::pin(attempt.count_tokens()).await?,
+                Ok(None) => request.send(&attempt).await?,
+                Ok(Some(parts)) => Box::pin(attempt.call_in_parts(&parts)).await?,
+                Err(error) => return Err(AttemptError::permanent(Refusal::Untranslatable(error))),
+            };
 
         // `Gather` builds a complete response from a stream. `Stream` waits for the first output, while failover is
         // still possible. In the other modes, the relay step reads the body.

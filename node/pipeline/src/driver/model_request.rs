@@ -58,7 +58,7 @@ impl<'a> ModelRequest<'a> {
         let upstream = self.upstream().ok_or_else(|| attempt.unreachable("its configuration is invalid"))?;
         let addressed = match self.unsent.take() {
             Some(unsent) => *unsent,
-            None => attempt.address(upstream, self.translate(attempt, upstream)?).await?,
+            None => attempt.address(upstream, self.translate(attempt, upstream).await?).await?,
         };
         // If the address fails and the backend has another, this leaves the request in `self.unsent`.
         match attempt.request(addressed, &mut self.unsent).await {
@@ -95,7 +95,7 @@ impl<'a> ModelRequest<'a> {
         }
     }
 
-    fn translate(
+    async fn translate(
         &mut self,
         attempt: &Attempt<'_>,
         upstream: &Upstream,
@@ -107,12 +107,17 @@ impl<'a> ModelRequest<'a> {
         let rejected_fields = self.options.rejected_fields.union(upstream.capabilities.rejected_additions());
         let options = RequestOptions { api_support, rejected_fields, ..self.options };
         let source = ClientRequest { call: attempt.call, endpoint: attempt.endpoint, body: self.body };
-        translate::prepare(source, &attempt.plan.rule, attempt.candidate(), options).map_err(|refusal| {
-            // Another backend may support the feature that this one lacks.
-            let cause =
-                if matches!(refusal, Refusal::Untranslatable(_)) { Cause::Backend } else { Cause::Request };
-            self.first_error_or(AttemptError::new(refusal, cause))
-        })
+        translate::prepare(source, &attempt.plan.rule, attempt.candidate(), options).await.map_err(
+            |refusal| {
+                // Another backend may support the feature that this one lacks.
+                let cause = if matches!(refusal, Refusal::Untranslatable(_)) {
+                    Cause::Backend
+                } else {
+                    Cause::Request
+                };
+                self.first_error_or(AttemptError::new(refusal, cause))
+            },
+        )
     }
 
     /// The error for the requested API if Chat Completions was tried in its place, and otherwise `error`.

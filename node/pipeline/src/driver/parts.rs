@@ -10,6 +10,7 @@ use http_body_util::{BodyExt, Limited};
 use tollgate_api::bound::Bound;
 use tollgate_api::exchange;
 use tollgate_ratelimit::Usage;
+use tollgate_runtime::compute::Effort;
 
 use crate::billing::meter;
 use crate::call::response::{Content, ModelResponse};
@@ -69,8 +70,9 @@ impl Attempt<'_> {
 
         let responses: Vec<(exchange::ResponseProcessor, Bytes)> =
             responses.into_iter().map(|(_, result)| result).collect();
-        let (processor, body) =
-            exchange::join(&responses).map_err(|error| self.join_error(&error.message))?;
+        let join = move || exchange::join(&responses);
+        let joined = self.call.memory.owner().run_sized(Effort::Parse, length, join).await;
+        let (processor, body) = joined.map_err(|error| self.join_error(&error.message))?;
         let (status, mut headers, deadline, idle_timeout) =
             first.ok_or_else(|| self.join_error("the batch is empty"))?;
         headers.insert(header::CONTENT_TYPE, JSON);

@@ -1,4 +1,4 @@
-//! Sends the call of an HTTPRoute. There is no retry, because a streamed body cannot be sent twice.
+//! Sends the call of an HTTPRoute. There is no failover, because a streamed body is not kept.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,11 +9,12 @@ use hyper::body::Body as _;
 use tollgate_api::edit::Segments;
 use tollgate_crds::{Candidate, LoadBalancing, MatchedHttpRule, is_pool};
 use tollgate_telemetry::context::RequestContext;
-use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::body::{Stream, UpstreamBody};
 use tollgate_upstream::selection::{EndpointSelection, InFlightGuard, SelectionError, UpstreamRequest};
 
 use super::watch::{Watch, Watched};
 use super::{Admitted, Authorized, State, take_turn};
+use crate::call::checked::Checked;
 use crate::call::headers::hop;
 use crate::call::response::{ClientLink, PermitBody};
 use crate::call::timeouts::Timeouts;
@@ -140,7 +141,10 @@ impl Admitted {
         // A client can make a request fail by stalling its body, and that must not count against the endpoint.
         let is_arriving = unread.as_ref().is_some_and(|unread| !unread.is_end_stream());
         let blame = if is_arriving { Blame::ConnectFailure } else { Blame::AnyFailure };
-        let mut request = Request::new(unread.map_or_else(|| buffered.into(), UpstreamBody::Streaming));
+        // `admit` has checked the body. It leaves one unread only if no rule reads it.
+        let body: UpstreamBody =
+            unread.map_or_else(|| buffered.into(), |unread| Stream::Client(unread).into());
+        let mut request = Request::new(Checked::new(body));
         *request.method_mut() = method.clone();
         *request.uri_mut() = endpoint.uri(path).map_err(|_| unreachable("its URI is invalid"))?;
         *request.headers_mut() = headers;
@@ -148,9 +152,8 @@ impl Admitted {
         let timeouts = [rule.attempt_timeout, rule.request_timeout];
         let timeout = timeouts.into_iter().flatten().min().unwrap_or(IDLE_TIMEOUT);
         self.admission.start_attempt();
-        let response =
-            transport::send(gateway, &endpoint, request, Sending { timeout: Some(timeout), blame }).await;
-        let response = response.map_err(|error| error.into_refusal(backend.name.to_string()))?;
+        let response = transport::send(gateway, &endpoint, request, Sending::new(Some(timeout), blame)).await;
+        let response = response.map_err(|cause| transport::refusal(cause, backend.name.to_string()))?;
         endpoint.breaker.record_success(); // Any status shows that the endpoint is up.
         let in_flight = selection.record_response(&endpoint, &response);
         Ok((response, in_flight))

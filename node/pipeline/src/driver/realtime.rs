@@ -13,6 +13,7 @@ use http::StatusCode;
 use serde_json::json;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tollgate_api::error::Untranslatable;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::objects::routes::RealtimeProtocol;
@@ -23,9 +24,10 @@ use tollgate_telemetry::timing::OutputTiming;
 use tollgate_upstream::keys::ApiKeyPool;
 
 use super::attempts::{self, Exchange};
-use super::session_guard::SessionGuard;
+use super::session_guard::{ProviderEvent, SessionGuard};
 use super::{Admitted, Authorized, State, token_count};
 use crate::billing::{Admission, AttemptState};
+use crate::call::checked::Checked;
 use crate::call::kind::{Kind, REALTIME};
 use crate::call::response::ClientLink;
 use crate::call::{Call, CallContent, Ingress};
@@ -79,6 +81,16 @@ pub struct RealtimeLink {
 
 /// Proof that a client's event has been authorized. [`RealtimeLink::send`] requires it.
 pub struct EventPass(());
+
+/// What a provider has sent.
+pub enum ProviderMessage {
+    Event(ProviderEvent),
+    /// A ping or a pong.
+    Control,
+    Close(Option<CloseFrame>),
+    /// The API has no binary messages.
+    Binary,
+}
 
 /// The connection to the provider has failed.
 pub struct LinkLost;
@@ -331,8 +343,8 @@ impl RealtimeLink {
     }
 
     /// Forwards a client's event.
-    pub async fn send(&mut self, _: EventPass, event: String) -> Result<(), LinkLost> {
-        self.write(event).await
+    pub async fn send(&mut self, _: EventPass, event: Checked<String>) -> Result<(), LinkLost> {
+        self.write(event.into_inner()).await
     }
 
     /// Stops a response, or the current one.
@@ -350,16 +362,23 @@ impl RealtimeLink {
     }
 
     /// The provider's next message. Cancel safe.
-    pub async fn next(&mut self) -> Result<Message, LinkLost> {
+    pub async fn next(&mut self) -> Result<ProviderMessage, LinkLost> {
         let message = self.socket.stream.next().await.and_then(Result::ok).ok_or(LinkLost)?;
         self.read_buffer.grow_anyway(message.len().saturating_sub(self.read_buffer.amount()));
         // The provider may quote the gateway's credential, which the client must not see.
         if let Ok(text) = message.to_text()
             && let Some(masked) = self.socket.redactor.mask_message(text.as_bytes())
         {
-            return Ok(Message::text(String::from_utf8_lossy(&masked).into_owned()));
+            return Ok(ProviderMessage::Event(ProviderEvent(
+                String::from_utf8_lossy(&masked).into_owned().into(),
+            )));
         }
-        Ok(message)
+        match message {
+            Message::Text(text) => Ok(ProviderMessage::Event(ProviderEvent(text))),
+            Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => Ok(ProviderMessage::Control),
+            Message::Close(frame) => Ok(ProviderMessage::Close(frame)),
+            Message::Binary(_) => Ok(ProviderMessage::Binary),
+        }
     }
 
     pub async fn close(&mut self) {

@@ -14,6 +14,7 @@ use tollgate_guardrails::Phase;
 use tollgate_telemetry::context::RequestContext;
 
 use super::{RealtimeLink, State};
+use crate::call::checked::Checked;
 use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
 use crate::steps::content::{Recorder, ResponseRecorder};
@@ -35,6 +36,20 @@ pub(super) struct SessionGuard {
     pub(super) recorder: Option<Arc<Recorder>>,
     /// Collects the provider's events of the current response. It writes them to the ContentLogs when it is dropped.
     response: Option<ResponseRecorder>,
+}
+
+/// A provider's event. It can be read, but only [`RealtimeLink::guard_output`] turns it into a message for the client.
+pub struct ProviderEvent(pub(super) Utf8Bytes);
+
+impl ProviderEvent {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Replaces the event with an edited one.
+    pub fn replace(&mut self, edited: String) {
+        self.0 = edited.into();
+    }
 }
 
 /// The `type` field of a client's event.
@@ -108,7 +123,7 @@ impl RealtimeLink {
         handshake: &Call,
         event: Utf8Bytes,
         context: &mut RequestContext,
-    ) -> Result<Utf8Bytes, Refusal> {
+    ) -> Result<Checked<Utf8Bytes>, Refusal> {
         let SessionGuard { guard, recorder, .. } = &self.guarding;
         let snapshot = &ingress.config.snapshot;
         let was_covered = guard.is_some() || recorder.is_some();
@@ -136,14 +151,14 @@ impl RealtimeLink {
         }
 
         self.guarding.record_input(&event)?;
-        Ok(event)
+        Ok(Checked::new(event))
     }
 
     /// Checks and records a provider's event. The filter may hold an event back, so this appends any number of events
     /// to `ready`. The client must get them even if the result is a refusal.
     pub async fn guard_output(
         &mut self,
-        event: Utf8Bytes,
+        ProviderEvent(event): ProviderEvent,
         ready: &mut Vec<Utf8Bytes>,
     ) -> Result<(), Refusal> {
         let SessionGuard { guard, output, .. } = &mut self.guarding;

@@ -7,7 +7,6 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::{bound, exchange};
-use tollgate_runtime::compute;
 
 use crate::call::CallContent;
 use crate::call::kind::Kind;
@@ -81,18 +80,10 @@ impl Attempt<'_> {
     }
 
     async fn estimate_tokens(&self) -> Result<ModelResponse, AttemptError> {
-        let endpoint = self.endpoint;
-        let body = self.call.body.clone();
-        let model = self.model.to_string();
-        // This counts toward the node's memory limit until the task has finished with the body.
-        let memory = self.call.memory_to_parse(&body).map_err(AttemptError::permanent)?;
-        // The largest bodies take about a second to tokenize, which must not block other requests.
-        let task = compute::run(self.plan.caller.consumer.name(), move || {
-            let estimate = exchange::estimate(endpoint, &body, &model);
-            drop(memory);
-            estimate
-        });
-        let result = task.await.map_err(|_| self.unreachable("local token counting failed"))?;
+        let body = &self.call.body;
+        let memory = self.call.memory_to_parse(body).await.map_err(AttemptError::permanent)?;
+        // Even a short text may have to wait for the tokenizer to be unpacked.
+        let result = memory.owner().run(|| exchange::estimate(self.endpoint, body, &self.model)).await;
         let (processor, body) =
             result.map_err(|error| AttemptError::permanent(Refusal::Untranslatable(error)))?;
         let headers = HeaderMap::from_iter([

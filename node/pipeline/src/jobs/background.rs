@@ -4,7 +4,6 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde_json::Value;
 use tollgate_api::endpoint::Endpoint;
@@ -169,7 +168,7 @@ pub(crate) async fn state(account: &AccountClient, id: &str) -> Result<State, Re
 /// Asks the provider to cancel a response. A failure is ignored, because the response may have ended already.
 pub(crate) async fn cancel(account: &AccountClient, id: &str) {
     let segments = &["responses", id, "cancel"];
-    let payload = Payload::Json(Bytes::new());
+    let payload = Payload::Empty;
     let _may_have_ended =
         account.send(AccountRequest { method: Method::POST, segments, query: &[], payload }).await;
 }

@@ -33,12 +33,7 @@ impl<'a> Lines<'a> {
         segments: &[&str],
         max_line_bytes: usize,
     ) -> Result<Self, Refusal> {
-        let request = AccountRequest {
-            method: Method::GET,
-            segments,
-            query: &[],
-            payload: Payload::Json(Bytes::new()),
-        };
+        let request = AccountRequest { method: Method::GET, segments, query: &[], payload: Payload::Empty };
         let body = Some(account.send(request).await?.into_body());
         Ok(Self {
             account,

@@ -154,7 +154,7 @@ impl Job {
             true
         };
         let path = batches::path(dialect, id);
-        let payload = Payload::Json(Bytes::new());
+        let payload = Payload::Empty;
         let request = AccountRequest { method: Method::GET, segments: &as_strs(&path), query: &[], payload };
         let batch = match account.collect_batch(account.send(request).await?.into_body()).await {
             Err(Refusal::InvalidResponse { reason, .. }) if reason == OVERSIZED_BATCH => {

@@ -9,11 +9,12 @@ use tollgate_api::objects::batches;
 
 use super::{Job, ReserveError};
 use crate::billing::job::JobCost;
+use crate::call::checked::Checked;
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
 use crate::state::objects::ids::Origin;
 use crate::steps::send::account::{AccountClient, AccountRequest, Payload};
-use crate::steps::send::transport::CLOSED;
+use crate::steps::send::transport;
 
 /// A batch whose lines have passed the driver.
 pub struct Submission {
@@ -21,7 +22,7 @@ pub struct Submission {
     /// The batch's owner and provider account, which are encrypted into the ID that the client gets.
     pub origin: Origin,
     pub path: Vec<String>,
-    pub body: Bytes,
+    pub body: Checked<Bytes>,
     /// The provider's ID of the gateway's copy of the input file. A copy is made if any line had to be rewritten.
     pub copy: Option<String>,
     /// The API that the lines call.
@@ -54,11 +55,7 @@ impl Submission {
                 Ok(batch)
             }
             // The batch may exist, so its reservation and its input file stay.
-            Err(
-                refusal @ (Refusal::UpstreamTimeout { .. }
-                | Refusal::InvalidResponse { .. }
-                | Refusal::Unreachable { reason: CLOSED, .. }),
-            ) => Err(refusal),
+            Err(refusal) if transport::may_be_processed(&refusal) => Err(refusal),
             Err(refusal) => {
                 job.release().await;
                 self.delete_copy().await;

@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tollgate_runtime::workers;
 
 /// An entry is idle once it has not been used for two whole intervals, which takes 60 to 90 s.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
@@ -53,9 +54,10 @@ pub(super) fn cutoff_when_full(stamps: impl Iterator<Item = Stamp>) -> Stamp {
 }
 
 /// Calls `sweep` periodically on this thread, also when it gets no more requests. Later calls on the same thread do
-/// nothing. The task stays on the thread, because each worker has a single-threaded runtime.
+/// nothing. The task stays on the thread, because each worker has a single-threaded runtime. The caches of a
+/// helper thread need no sweeper, because they end with the thread.
 pub(super) fn start_sweeper(sweep: fn()) {
-    if HAS_SWEEPER.get() {
+    if HAS_SWEEPER.get() || workers::is_helper() {
         return;
     }
     let Ok(runtime) = Handle::try_current() else { return };

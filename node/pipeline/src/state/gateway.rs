@@ -8,6 +8,7 @@ use tollgate_config::Config;
 use tollgate_crds::AddressDetection;
 use tollgate_identity::key_sets::KeySetCache;
 use tollgate_logs::content::Allowance;
+use tollgate_runtime::workers::Workers;
 use tollgate_telemetry::Telemetry;
 use tollgate_upstream::retry::RetryBudget;
 
@@ -54,6 +55,7 @@ pub struct GatewaySetup {
     pub history: Arc<History>,
     pub telemetry: Arc<Telemetry>,
     pub limits: Limits,
+    pub workers: Workers,
     pub reverse_proxy: ReverseProxy,
     pub started: Instant,
 }
@@ -66,6 +68,7 @@ pub struct Gateway {
     pub history: Arc<History>,
     pub telemetry: Arc<Telemetry>,
     pub limits: Limits,
+    pub workers: Workers,
     pub reverse_proxy: ReverseProxy,
     pub drain: Drain,
     /// In-flight requests.
@@ -114,7 +117,7 @@ const SLOW_LATENCY: Duration = Duration::from_millis(400);
 
 impl Gateway {
     pub fn new(
-        GatewaySetup { config, member, history, telemetry, limits, reverse_proxy, started }: GatewaySetup,
+        GatewaySetup { config, member, history, telemetry, limits, workers, reverse_proxy, started }: GatewaySetup,
     ) -> Self {
         Self {
             queues: Queues::new(Arc::clone(&member), config.clone()),
@@ -123,6 +126,7 @@ impl Gateway {
             history,
             telemetry,
             limits,
+            workers,
             reverse_proxy,
             drain: Drain::default(),
             slots: Pool::new(Resource::Requests, limits.requests),

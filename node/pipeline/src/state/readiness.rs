@@ -2,6 +2,7 @@
 
 use tollgate_cluster::run::Refusing;
 use tollgate_ratelimit::budget::Enforcement;
+use tollgate_runtime::workers::WorkerStatus;
 
 use crate::state::gateway::Gateway;
 
@@ -14,6 +15,17 @@ pub enum Readiness {
 }
 
 impl Gateway {
+    /// Why only a restart can make this node serve again, if that is so.
+    pub fn restart_reason(&self) -> Option<String> {
+        self.member.restart_reason().or_else(|| self.worker_failure(WorkerStatus::is_dead))
+    }
+
+    /// Describes the first worker for which `has_failed` is true.
+    fn worker_failure(&self, has_failed: fn(WorkerStatus) -> bool) -> Option<String> {
+        let (index, status) = self.workers.statuses().enumerate().find(|(_, status)| has_failed(*status))?;
+        Some(format!("worker {index} has been stuck for {} s", status.silent_for.as_secs()))
+    }
+
     pub fn readiness(&self) -> Readiness {
         let config = self.config.latest();
         let wallet = &self.member.wallet;
@@ -28,6 +40,9 @@ impl Gateway {
             return Readiness::NotReady(
                 "starting: the keys are not yet synchronized with Kubernetes".to_owned(),
             );
+        }
+        if let Some(failure) = self.worker_failure(WorkerStatus::is_stuck) {
+            return Readiness::NotReady(failure);
         }
         if self.slots.used() >= self.slots.limit() {
             return Readiness::NotReady("at the limit of concurrent requests".to_owned());

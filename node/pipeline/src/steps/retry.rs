@@ -33,8 +33,6 @@ pub(crate) enum Cause {
     Key,
     /// Like `Key`, but reported within a 200 response, which may have been charged.
     KeyInResponse,
-    /// The backend closed a pooled connection without reading the request.
-    StaleConnection,
     /// This backend cannot serve the request for now, for example after a rate limit or a timeout.
     Backend,
     /// The provider's rate limit is reached, and the backend has a queue in which the request can wait for it.
@@ -151,7 +149,6 @@ impl Cause {
             Self::ContextOverflow
             | Self::Key
             | Self::KeyInResponse
-            | Self::StaleConnection
             | Self::Spilled
             | Self::Unfit
             | Self::Slow => self,
@@ -264,10 +261,9 @@ impl Retries {
             return None;
         }
         let has_more = self.has_more(max_retries) || cause.is_skip();
-        // A new connection or another key will probably succeed at the same backend. A key that failed within a
+        // Another key will probably succeed at the same backend. A key that failed within a
         // response may have been charged, so that case is retried only if this was the call's first attempt.
-        let is_quick_fix =
-            cause == Cause::StaleConnection || (cause == Cause::KeyInResponse && self.attempts == 0);
+        let is_quick_fix = cause == Cause::KeyInResponse && self.attempts == 0;
         if has_more && is_quick_fix {
             return Some(Next::Again);
         }
@@ -332,8 +328,7 @@ impl Retries {
 #[cfg(test)]
 mod tests {
     use Cause::{
-        Backend, ContextOverflow, Key, KeyInResponse, Request, Slow, Spilled, StaleConnection, Throttled,
-        Transient, Unfit,
+        Backend, ContextOverflow, Key, KeyInResponse, Request, Slow, Spilled, Throttled, Transient, Unfit,
     };
 
     use super::*;
@@ -373,7 +368,6 @@ mod tests {
             (Key,             None,                      TWO,        Next::Key,              "and another key"),
             (Key,             None,                      BOUND,      Next::End,              "only this key has the objects"),
             (KeyInResponse,   None,                      TWO,        Next::Again,            "it needs a new reservation"),
-            (StaleConnection, None,                      TWO,        Next::Again,            "the backend is healthy"),
             (Backend,         None,                      TWO,        Next::Backend(1),       "failover"),
             (Backend,         None,                      ALONE,      Next::End,              "a rate limit is not retried"),
             (Throttled,       None,                      ALONE,      Next::Again,            "unless the request can wait in a queue"),
@@ -444,7 +438,6 @@ mod tests {
         let rows = [
             // cause          remedy                     alternatives sends  why
             (Backend,         None,                      TWO,        4,     "three retries"),
-            (StaleConnection, None,                      ALONE,      4,     "stale connections count as retries"),
             (Transient,       None,                      ALONE,      2,     "one retry at the same backend"),
             (Transient,       None,                      POLICY,     4,     "or as many as a policy asks for"),
             (KeyInResponse,   None,                      ALONE,      2,     "one retry with another key"),

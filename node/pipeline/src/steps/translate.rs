@@ -4,8 +4,9 @@
 use bytes::Bytes;
 use http::HeaderValue;
 use tollgate_api::endpoint::Endpoint;
-use tollgate_api::exchange;
+use tollgate_api::exchange::{self, Target};
 use tollgate_crds::{Candidate, Rule};
+use tollgate_runtime::compute::Effort;
 use tollgate_upstream::credentials;
 
 use crate::call::client::FORWARDED_FOR;
@@ -24,15 +25,35 @@ pub(crate) struct ClientRequest<'a> {
 }
 
 /// Builds the upstream request for `candidate`.
-pub(crate) fn prepare(
-    ClientRequest { call, endpoint, body }: ClientRequest<'_>,
+pub(crate) async fn prepare(
+    request @ ClientRequest { call, endpoint, body }: ClientRequest<'_>,
     rule: &Rule,
     candidate: &Candidate,
     options: RequestOptions,
 ) -> Result<PreparedRequest, Refusal> {
-    let backend = &candidate.backend;
     let model = candidate.model(&call.peek.model);
     let target = target(candidate, &model, options);
+    // A translation parses the whole body, which counts toward the node's memory limit.
+    let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
+    let memory = if is_decoded { Some(call.memory_to_parse(body).await?) } else { None };
+    let effort = if is_decoded { Effort::Parse } else { Effort::Skim };
+    let build = || build(request, rule, candidate, &target);
+    let mut prepared = call.memory.owner().run_sized(effort, body.len(), build).await?;
+    if let Some(mut memory) = memory {
+        // The parsed request is gone by now, and only the translated body remains.
+        memory.shrink_to(prepared.body.len());
+        prepared.memory = Some(memory);
+    }
+    Ok(prepared)
+}
+
+fn build(
+    ClientRequest { call, endpoint, body }: ClientRequest<'_>,
+    rule: &Rule,
+    candidate: &Candidate,
+    target: &Target<'_>,
+) -> Result<PreparedRequest, Refusal> {
+    let backend = &candidate.backend;
     // Anthropic's beta flags that the backend does not accept are removed from the headers, and the fields that depend
     // on them from the body.
     let client = filter_betas(&call.headers, &backend.beta_filters);
@@ -43,15 +64,8 @@ pub(crate) fn prepare(
         exchange::without_betas(body, beta_flags(&call.headers).filter(is_removed))
     };
 
-    // A translation parses the whole body, which counts toward the node's memory limit.
-    let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
-    let mut memory = if is_decoded { Some(call.memory_to_parse(&body)?) } else { None };
     let upstream =
-        exchange::prepare(endpoint, &client, &body, &call.peek, &target).map_err(Refusal::Untranslatable)?;
-    if let Some(memory) = &mut memory {
-        // The parsed request is gone by now, and only the translated body remains.
-        memory.shrink_to(upstream.body.len());
-    }
+        exchange::prepare(endpoint, &client, &body, &call.peek, target).map_err(Refusal::Untranslatable)?;
     if rule.refuses_unknown_fields {
         // `dropped` lists the fields that the translation has left out.
         upstream.response_context.dropped().refuse_unknown().map_err(Refusal::Untranslatable)?;
@@ -83,6 +97,6 @@ pub(crate) fn prepare(
         added_fields: upstream.added,
         output_cap: upstream.output_cap,
         is_translated: upstream.translated,
-        _memory: memory,
+        memory: None,
     })
 }

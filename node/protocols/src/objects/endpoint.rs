@@ -12,13 +12,12 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::routes::{Action, Route, Segment};
 use tollgate_api::objects::{fields, names};
-use tollgate_api::spans::Format;
 use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy};
 use tollgate_pipeline::call::headers::hop;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
-use tollgate_pipeline::driver::{Admitted, Authorized, Wanted};
+use tollgate_pipeline::driver::{Admitted, Authorized, Upload, Wanted};
 use tollgate_pipeline::jobs::deletion;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::relay::filter;
@@ -26,12 +25,12 @@ use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_pipeline::state::objects::ids::{self, Origin};
 use tollgate_pipeline::state::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::state::objects::{self, api};
-use tollgate_pipeline::{AccountClient, AccountRequest, Payload, ResponseBody, TIMEOUT, Unmetered};
+use tollgate_pipeline::{AccountClient, AccountRequest, Checked, Payload, ResponseBody, TIMEOUT, Unmetered};
+use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
 
 use super::list::{self, Listing};
 use super::placement::{self, Place};
-use super::upload::Upload;
 use super::{batch, resumable};
 use crate::json;
 use crate::objects::batch::Viewer;
@@ -64,7 +63,7 @@ pub async fn serve(
     incoming: Incoming,
     route: Route,
     context: &mut RequestContext,
-) -> Result<Response<ResponseBody>, Refusal> {
+) -> Result<Checked<Response<ResponseBody>>, Refusal> {
     context.operation = "objects";
     let kind = kind_of(&route, incoming.request.method());
     let mut call = Call::new(ingress, incoming, kind);
@@ -87,7 +86,7 @@ pub async fn serve(
         return Err(missing.unwrap_or_else(|| not_found(&route, None)));
     }
 
-    let mut input = match route.action {
+    let input = match route.action {
         Action::List(max_limit) => {
             placement::keep_rule_of_model(ingress, &call, None, &mut grants);
             return list::serve(
@@ -125,14 +124,18 @@ pub async fn serve(
     };
 
     // Choose the account, pass the body through the Guardrails, and translate the IDs.
-    let place = find_place(ingress, &route, &call, &mut grants, &input)?;
+    let owner = call.memory.owner();
+    let json_bytes = if let Input::Json(body) = &input { body.len() } else { 0 };
+    let find = || find_place(ingress, &route, &call, &mut grants, &input);
+    let place = owner.run_sized(Effort::Parse, json_bytes, find).await?;
     let mut grant = grants.swap_remove(place.grant);
     grant.select(place.rule, place.candidate);
-    input = match input {
-        Input::Json(body) => Input::Json(grant.guard(&body, Format::API, context).await?.unwrap_or(body)),
-        Input::Form(upload) => Input::Form(upload.guard(&call.headers, &mut grant, context).await?),
+    let mut input = match input {
+        Input::Json(body) => CheckedInput::Json(grant.check_json(body, context).await?),
+        Input::Form(upload) => CheckedInput::Form(upload.check(&call.headers, &mut grant, context).await?),
     };
-    let target = Resolved::new(gateway, &route, &grant, place, &mut input)?;
+    let resolve = || Resolved::new(gateway, &route, &grant, place, &mut input);
+    let target = owner.run_sized(Effort::Parse, json_bytes, resolve).await?;
 
     let admitted = grant.admit(context).await?;
     let request =
@@ -190,6 +193,12 @@ enum Input {
     Form(Upload),
 }
 
+/// The body after it has passed the Guardrails.
+enum CheckedInput {
+    Json(Checked<Bytes>),
+    Form(Checked<Upload>),
+}
+
 /// The path and the query of a request, with the provider's IDs.
 struct Resolved {
     scope: Scope,
@@ -214,7 +223,7 @@ impl Resolved {
         route: &Route,
         grant: &Authorized,
         Place { candidate, key, .. }: Place,
-        input: &mut Input,
+        input: &mut CheckedInput,
     ) -> Result<Self, Refusal> {
         let rule = grant.rule();
         let caller = grant.caller();
@@ -242,9 +251,9 @@ impl Resolved {
         }
 
         let origin = origin.unwrap_or_else(|| scope.new_origin(&rule.candidates[candidate], key));
-        if let Input::Json(body) = input {
+        if let CheckedInput::Json(body) = input {
             let normalized = normalize(route, body, &gateway.cipher().name_prefix(origin))?;
-            *body = scope.resolve(&normalized)?;
+            **body = scope.resolve(&normalized)?;
         }
         Ok(Self { scope, origin, segments, query })
     }
@@ -252,7 +261,7 @@ impl Resolved {
 
 impl ObjectRequest<'_> {
     /// Sends the request to the account.
-    async fn send(&self, input: Input) -> Result<Response<PermitBody>, Refusal> {
+    async fn send(&self, input: CheckedInput) -> Result<Response<PermitBody>, Refusal> {
         let Self {
             route,
             call: Call { method, .. },
@@ -273,8 +282,8 @@ impl ObjectRequest<'_> {
                 cancelled = Box::pin(deletion::prepare_cancellation(account, *origin, id)).await;
             }
             match input {
-                Input::Json(body) => account.send(request(Payload::Json(body))).await,
-                Input::Form(mut upload) => {
+                CheckedInput::Json(body) => account.send(request(Payload::Json(body))).await,
+                CheckedInput::Form(mut upload) => {
                     if account.is_azure() {
                         upload.add_content_type();
                     }
@@ -307,17 +316,17 @@ impl ObjectRequest<'_> {
         self,
         ingress: Ingress<'_>,
         admitted: Admitted,
-        input: Input,
+        input: CheckedInput,
         context: &mut RequestContext,
-    ) -> Result<Response<ResponseBody>, Refusal> {
+    ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = &self;
         let steps = admitted.response_steps(context);
         let batch = match input {
-            Input::Json(body) if route.action == Action::CreateBatch => {
+            CheckedInput::Json(body) if route.action == Action::CreateBatch => {
                 let new = batch::NewBatch { route, call, account, scope, origin: *origin, body };
                 new.create(ingress, admitted, context).await.map_err(|refusal| scope.explain(refusal))
             }
-            Input::Json(_) | Input::Form(_) => match self.send(input).await {
+            CheckedInput::Json(_) | CheckedInput::Form(_) => match self.send(input).await {
                 Ok(response) => account.collect_batch(response.into_body()).await,
                 Err(refusal) => Err(refusal),
             },
@@ -332,9 +341,9 @@ impl ObjectRequest<'_> {
     async fn run(
         self,
         mut admitted: Admitted,
-        input: Input,
+        input: CheckedInput,
         context: &mut RequestContext,
-    ) -> Result<Response<ResponseBody>, Refusal> {
+    ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
         admitted.start_attempt();
         let response = async { relay(self.send(input).await?, &self.account, self.route.action).await }.await;
         // These name the call's Guardrails, so that they also apply to the later parts of a resumable upload.
@@ -345,10 +354,10 @@ impl ObjectRequest<'_> {
         rewrite_file_name(response.headers_mut(), &account.gateway().cipher().name_prefix(origin));
         resumable::rewrite_url(response.headers_mut(), account.gateway(), call, origin, &upload_parameters);
 
-        Ok(match route.action {
-            Action::Download => response,
+        let own_ids = match route.action {
+            Action::Download => return Ok(response),
             // The items of a conversation or response are not stored objects, so their own IDs stay as they are.
-            Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),
+            Action::Items => OwnIds::Unchanged,
             Action::Object
             | Action::Named
             | Action::Upload
@@ -356,8 +365,9 @@ impl ObjectRequest<'_> {
             | Action::ContinueUpload
             | Action::CreateBatch
             | Action::Batch
-            | Action::List(_) => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)),
-        })
+            | Action::List(_) => OwnIds::Stored,
+        };
+        Ok(response.map(|response| filter::with_ids(response, scope.into_rewriter(origin, own_ids))))
     }
 }
 

@@ -23,8 +23,9 @@ use tollgate_telemetry::context::RequestContext;
 use super::{batch, endpoint};
 use crate::json;
 use crate::objects::batch::Viewer;
+use tollgate_pipeline::Checked;
 use tollgate_pipeline::call::Ingress;
-use tollgate_pipeline::driver::Authorized;
+use tollgate_pipeline::driver::{Admitted, Authorized};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::state::objects::ObjectCipher;
 use tollgate_pipeline::state::objects::ids::{self, BackendId, Origin};
@@ -54,7 +55,7 @@ pub(super) async fn serve(
     Listing { route, max_limit, base_url }: Listing<'_>,
     grants: Vec<Authorized>,
     context: &mut RequestContext,
-) -> Result<Response<ResponseBody>, Refusal> {
+) -> Result<Checked<Response<ResponseBody>>, Refusal> {
     let pairs = grants.first().map(endpoint::query_of).unwrap_or_default();
     let query = Query::read(pairs, max_limit).map_err(Refusal::Malformed)?;
     // These lists depend on the owners of batches, which another node may have just recorded.
@@ -82,12 +83,8 @@ pub(super) async fn serve(
     let format = Format::of(route);
     objects.retain(|object| ids.insert(object[format.id].to_string()));
 
-    let mut response = json(query.page(format, objects).to_string().into());
-    // The page passes the Guardrails and ContentLogs of every grant that has contributed to it.
-    for admitted in admissions {
-        response = admitted.response_steps(context).apply(Ok(response)).await?;
-    }
-    Ok(response)
+    let page = json(query.page(format, objects).to_string().into());
+    Admitted::check_joint_response(&admissions, page, context).await
 }
 
 /// Reads the caller's objects in one account.

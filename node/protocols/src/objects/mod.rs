@@ -5,4 +5,3 @@ pub mod endpoint;
 mod list;
 mod placement;
 mod resumable;
-mod upload;

@@ -8,15 +8,14 @@ use tollgate_crds::ObjectPolicy;
 use tollgate_identity::consumer::Consumer;
 use tollgate_pipeline::call::headers::hop;
 use tollgate_pipeline::call::{Call, Ingress};
+use tollgate_pipeline::driver::Upload;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::relay::filter;
 use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_pipeline::state::objects::ids::Origin;
 use tollgate_pipeline::state::objects::scope::{OwnIds, Scope};
-use tollgate_pipeline::{AccountRequest, ResponseBody};
+use tollgate_pipeline::{AccountRequest, Checked, ResponseBody};
 use tollgate_telemetry::context::RequestContext;
-
-use super::upload::Upload;
 
 const UPLOAD_URL: HeaderName = HeaderName::from_static("x-goog-upload-url");
 
@@ -47,11 +46,11 @@ pub(super) async fn proceed(
     id: &str,
     mut call: Call,
     context: &mut RequestContext,
-) -> Result<Response<ResponseBody>, Refusal> {
+) -> Result<Checked<Response<ResponseBody>>, Refusal> {
     "/upload/v1beta/files".clone_into(&mut context.path); // The ID is a credential, so it must not be logged.
     let (mut authorized, origin, query) = ingress.authorize_upload_part(&mut call, id, context).await?;
     let upload =
-        Upload::unchanged(gateway, call.take_body()?).guard(&call.headers, &mut authorized, context).await?;
+        Upload::unchanged(gateway, call.take_body()?).check(&call.headers, &mut authorized, context).await?;
     let admitted = authorized.admit(context).await?;
     let account = admitted.account(origin.account.key, context);
 
@@ -77,5 +76,5 @@ pub(super) async fn proceed(
     let response = admitted.response_steps(context).apply(Ok(response)).await?;
     // The request has no credentials. The IDs in the response get their owner from `origin`.
     let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
-    Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))
+    Ok(response.map(|response| filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored))))
 }

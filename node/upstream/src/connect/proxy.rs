@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tollgate_crds::{Egress, Proxy, ProxyCredentials};
 
 use super::environment::ENVIRONMENT;
-use super::race::tcp;
+use super::race;
 
 /// A CONNECT response is only a status line and a few headers.
 const MAX_RESPONSE_BYTES: usize = 8 * 1024;
@@ -38,7 +38,7 @@ pub(super) async fn open_tunnel(proxy: &Proxy, host: &str, port: u16) -> io::Res
         request.extend(format!("Proxy-Authorization: Basic {pair}\r\n").into_bytes());
     }
     request.extend(b"\r\n");
-    let mut stream = tcp(address.as_str()).await?;
+    let mut stream = race::connect(race::resolve(address.as_str()).await?).await?;
     stream.write_all(&request).await?;
     let mut response = Vec::with_capacity(256);
     while !response.ends_with(b"\r\n\r\n") {

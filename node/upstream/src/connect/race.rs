@@ -5,16 +5,35 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::task::JoinSet;
 
 /// Delay before the next address is tried in parallel (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to an IP address or host name.
-pub(super) async fn tcp(name: impl ToSocketAddrs) -> io::Result<TcpStream> {
-    let stream = race(tokio::net::lookup_host(name).await?.collect()).await?;
+/// NAT gateways forget a silent connection: Azure's after 4 minutes, and AWS's after 350 seconds. A model can reason
+/// for longer than that. With Linux's nine probes, a peer that has vanished is noticed after about three minutes.
+/// <https://learn.microsoft.com/azure/nat-gateway/nat-gateway-resource#idle-timeout-timers>
+/// <https://docs.aws.amazon.com/vpc/latest/userguide/nat-gateway-troubleshooting.html>
+const KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_mins(1)).with_interval(Duration::from_secs(15));
+
+/// Makes a silent connection send TCP keepalive probes.
+pub fn enable_keepalive(stream: &TcpStream) -> io::Result<()> {
+    SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE)
+}
+
+/// Looks up a host name. An IP address needs no lookup.
+pub(super) async fn resolve(name: impl ToSocketAddrs) -> io::Result<Vec<SocketAddr>> {
+    Ok(tokio::net::lookup_host(name).await?.collect())
+}
+
+/// Connects to one of a host's addresses.
+pub(super) async fn connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let stream = race(addresses).await?;
     stream.set_nodelay(true)?;
+    enable_keepalive(&stream)?;
     Ok(stream)
 }
 

@@ -24,7 +24,7 @@ const RESET_MARGIN: Duration = Duration::from_millis(100);
 struct StaleConnection;
 
 /// Whether a request failed because the server closed a reused connection without reading it.
-pub fn is_stale(error: &(dyn Error + 'static)) -> bool {
+pub(crate) fn is_stale(error: &(dyn Error + 'static)) -> bool {
     std::iter::successors(Some(error), |cause| (*cause).source())
         .filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref())
         .any(<dyn Error + Send + Sync>::is::<StaleConnection>)

@@ -13,6 +13,7 @@ use tollgate_crds::{ExtAuth, ExtAuthProtocol};
 
 use crate::redact::{Redactor, UrlSecrets};
 use crate::selection::{EndpointSelection, UpstreamRequest};
+use crate::send::{self, Sent};
 use crate::{Endpoint, Upstream};
 
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
@@ -137,9 +138,10 @@ async fn send(
     *request.method_mut() = method.clone();
     *request.headers_mut() = headers;
     // The permit is held until the response has been read.
-    let (client, _permit) = endpoint.client(request.headers());
-    let (head, body) =
-        client.request(request).await.map_err(|error| crate::fetch::with_cause(&error))?.into_parts();
+    let sent = send::send(endpoint, request, send::Options::default()).await;
+    let Sent { response, permit: _permit, .. } =
+        sent.map_err(|error| format!("{error}: {}", error.detail))?;
+    let (head, body) = response.into_parts();
     let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| error.to_string())?;
     Ok(Response::from_parts(head, body))
 }

@@ -14,6 +14,7 @@ use tollgate_api::exchange::{self, Target};
 use tollgate_crds::CompiledBudget;
 use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::unit::Unit;
+use tollgate_runtime::compute::Effort;
 
 use super::decision::Amounts;
 use super::prompt::Prompt;
@@ -76,9 +77,11 @@ pub(crate) struct CostEstimate<'a> {
 }
 
 impl<'a> CostEstimate<'a> {
-    pub(super) fn new(routed: Routed<'a>, candidate: usize) -> Result<Self, Refusal> {
+    pub(super) async fn new(routed: Routed<'a>, candidate: usize) -> Result<Self, Refusal> {
         let account = account(routed, candidate)?;
-        let prompt = Prompt::new(routed.call, &account);
+        let call = routed.call;
+        let measure = || Prompt::new(call, &account);
+        let prompt = call.memory.owner().run_sized(Effort::Skim, call.body.len(), measure).await;
         let account = account.with_needed_budgets(prompt.uses_other_models());
         let mut estimate = Self {
             routed,

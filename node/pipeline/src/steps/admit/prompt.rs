@@ -1,10 +1,10 @@
 //! Bounds the tokens of a request's prompt: cheaply by its bytes, then with a tokenizer, then by asking the provider.
 
-use std::sync::{Arc, LazyLock};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::LazyLock;
 
 use tollgate_api::bound::{self, AudioLength, Bound, CacheScope, CountCache};
 use tollgate_api::endpoint::Endpoint;
-use tollgate_runtime::compute;
 
 use crate::call::Call;
 use crate::call::plan::Routed;
@@ -12,7 +12,7 @@ use crate::quota::Account;
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
 
-/// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
+/// Larger bodies are tokenized on a compute thread, so that other requests are not delayed.
 const MAX_INLINE_COUNT_BYTES: usize = 16 * 1024;
 /// The token counts of texts that were seen before, per consumer.
 static COUNTS: LazyLock<CountCache> = LazyLock::new(CountCache::default);
@@ -78,23 +78,21 @@ impl Prompt {
     /// Counts the tokens of the text, which are far fewer than its bytes, and the pages of documents.
     pub(super) async fn count(
         &mut self,
-        Routed { plan, call, .. }: Routed<'_>,
+        Routed { call, .. }: Routed<'_>,
         endpoint: Endpoint,
         model: &str,
         account: &Account,
     ) -> Result<(), Refusal> {
-        let body = call.body.clone();
-        let model = model.to_owned();
-        let images = account.facts.images();
-        let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES && !self.request.attachments.has_documents;
+        let body = &call.body;
+        let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES
+            && !self.request.attachments.has_documents
+            && bound::is_tokenizer_loaded(model);
         // The account's key identifies its ledger row. Only its consumer is needed, to select the cached counts.
-        let row = Arc::clone(&account.key);
-        let count = move || {
-            let cache = CacheScope { cache: &COUNTS, owner: &row.consumer };
-            bound::count_cached((endpoint, &body), &model, images, Some(cache))
-        };
-        let counted =
-            if is_quick { Ok(count()) } else { compute::run(plan.caller.consumer.name(), count).await };
+        let cache = CacheScope { cache: &COUNTS, owner: &account.key.consumer };
+        let count = || bound::count_cached((endpoint, body), model, account.facts.images(), Some(cache));
+        // A document comes from the client, so a panic while reading it refuses only this request.
+        let count = || catch_unwind(AssertUnwindSafe(count));
+        let counted = if is_quick { count() } else { call.memory.owner().run(count).await };
 
         self.counted = Some(Box::new(counted.map_err(|_| Unavailable::TokenizerFailed)?));
         Ok(())

@@ -122,7 +122,7 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
     let gateway = routed.gateway;
     let mut wait = None;
     loop {
-        let estimate = CostEstimate::new(routed, candidate);
+        let estimate = CostEstimate::new(routed, candidate).await;
         let is_new = matches!(
             estimate,
             Err(Refusal::Budget(BudgetRefusal::Unavailable { cause: Unavailable::NotRegistered, .. }))

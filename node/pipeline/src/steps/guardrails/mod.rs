@@ -23,12 +23,24 @@ use tollgate_api::spans::{self, Format, Replacement, Span};
 use tollgate_crds::{Guardrail, GuardrailAction, GuardrailRule};
 use tollgate_guardrails::service::Text;
 use tollgate_guardrails::{Finding, Masks, Phase, Scanner, add_repeats};
+use tollgate_runtime::compute::{Effort, Owner};
 use tollgate_telemetry::guardrails::{Outcome, Results};
 
 use crate::refusal::Refusal;
 use crate::refusal::guardrail::{Cause, GuardrailRefusal};
 pub(crate) use events::EventFilter;
 pub(crate) use services::Services;
+
+/// What the scanners have found in a body.
+struct Scanned {
+    /// The texts that later steps need, one after the other.
+    joined: String,
+    /// Each text's range in `joined`, and its span without the text.
+    spans: Vec<(Range<usize>, Span<'static>)>,
+    /// The findings of each span.
+    findings: Vec<Vec<Finding>>,
+    has_unreadable: bool,
+}
 
 /// The rules for one call or session, and what they have done so far.
 pub(crate) struct Guard {
@@ -42,6 +54,8 @@ pub(crate) struct Guard {
     /// Whether the request's size must not change, as for a part of an upload. A value that would be masked is then
     /// blocked instead.
     pub(crate) has_fixed_size: bool,
+    /// Whose queue for compute threads a long scan waits in.
+    pub(crate) owner: Owner,
     results: Mutex<Results>,
 }
 
@@ -58,7 +72,15 @@ impl Guard {
         }
         let rules = guardrails.iter().flat_map(|guardrail| &guardrail.rules).cloned().collect();
         let masks = Arc::new(Mutex::new(masks));
-        Ok(Self { guardrails, rules, masks, services, has_fixed_size: false, results: Mutex::default() })
+        Ok(Self {
+            guardrails,
+            rules,
+            masks,
+            services,
+            has_fixed_size: false,
+            owner: Owner::default(),
+            results: Mutex::default(),
+        })
     }
 
     /// Whether the content of this phase must pass [`Guard::inspect`]. A response must also pass if it may have
@@ -74,6 +96,35 @@ impl Guard {
         body: &[u8],
         format: Format<'_>,
     ) -> Result<Option<Bytes>, Refusal> {
+        let scan = || self.scan_body(phase, body, format);
+        let Scanned { joined, spans, mut findings, has_unreadable } =
+            self.owner.run_sized(Effort::Scan, body.len(), scan).await;
+        if has_unreadable {
+            self.unreadable(phase)?;
+        }
+        let spans: Vec<_> =
+            spans.into_iter().map(|(range, span)| Span { text: &joined[range], ..span }).collect();
+        self.add_service_findings(phase, &spans, &mut findings).await?;
+
+        // The rest takes time only if there is something to replace.
+        let has_findings = findings.iter().any(|found| !found.is_empty());
+        let may_restore = phase == Phase::Response && !self.masks().is_empty();
+        let bytes = if has_findings || may_restore { body.len() } else { 0 };
+        let rewrite = || {
+            let replacements = self.decide_all(phase, &spans, findings)?;
+            if replacements.iter().all(Vec::is_empty) {
+                return Ok(None);
+            }
+            // The second pass visits the same texts in the same order, and replaces within them.
+            let mut replacements = replacements.into_iter();
+            let rewritten = spans::visit(body, format, &mut |_| replacements.next().unwrap_or_default());
+            Ok(rewritten.body.map(Bytes::from))
+        };
+        self.owner.run_sized(Effort::Scan, bytes, rewrite).await
+    }
+
+    /// Runs the scanners over each text in `body`.
+    fn scan_body(&self, phase: Phase, body: &[u8], format: Format<'_>) -> Scanned {
         // Normally only texts with findings are copied. All texts are needed if services check them, if a masked value
         // must be found again elsewhere in the request, or if placeholders must be restored in the response.
         let needs_all_texts = self.has_services(phase)
@@ -82,8 +133,7 @@ impl Guard {
                 Phase::Response => !self.masks().is_empty(),
             };
 
-        // The first pass scans each text. The visitor only borrows a text, so it is copied to `joined`, and its span is
-        // stored with an empty text and a range of `joined`. The spans get their texts back after the pass.
+        // The visitor only borrows a text, so it is copied to `joined`.
         let mut joined = String::new();
         let mut spans = Vec::<(Range<usize>, Span<'_>)>::new();
         let mut findings = Vec::new();
@@ -100,14 +150,17 @@ impl Guard {
             findings.push(found);
             Vec::new() // This pass replaces nothing.
         });
-        if visited.has_unreadable {
-            self.unreadable(phase)?;
-        }
+        Scanned { joined, spans, findings, has_unreadable: visited.has_unreadable }
+    }
 
-        let spans: Vec<_> =
-            spans.into_iter().map(|(range, span)| Span { text: &joined[range], ..span }).collect();
-        // Add the services' findings, and then apply each finding's action.
-        self.complete(phase, &spans, &mut findings).await?;
+    /// Applies the action of each finding, and returns the replacements for each span.
+    fn decide_all(
+        &self,
+        phase: Phase,
+        spans: &[Span<'_>],
+        mut findings: Vec<Vec<Finding>>,
+    ) -> Result<Vec<Vec<Replacement>>, Refusal> {
+        self.add_repeats(phase, spans, &mut findings);
         let replacements =
             spans.iter().zip(findings).map(|(span, findings)| self.decide(phase, *span, findings));
         let replacements = replacements.collect::<Result<Vec<_>, _>>()?;
@@ -119,14 +172,7 @@ impl Guard {
                 self.note(rule, phase, Outcome::Passed);
             }
         }
-        if replacements.iter().all(Vec::is_empty) {
-            return Ok(None);
-        }
-
-        // The second pass visits the same texts in the same order, and replaces within them.
-        let mut replacements = replacements.into_iter();
-        let rewritten = spans::visit(body, format, &mut |_| replacements.next().unwrap_or_default());
-        Ok(rewritten.body.map(Bytes::from))
+        Ok(replacements)
     }
 
     /// Handles content that cannot be read, such as audio. Fails if a rule blocks such content, and otherwise records
@@ -166,9 +212,8 @@ impl Guard {
         all
     }
 
-    /// Completes the scanners' `findings` for each span. It adds those of the services, and every repetition of a value
-    /// that will be restored. Services are not asked about content that is blocked anyway.
-    async fn complete(
+    /// Adds the services' findings for each span. Services are not asked about content that is blocked anyway.
+    async fn add_service_findings(
         &self,
         phase: Phase,
         spans: &[Span<'_>],
@@ -188,11 +233,15 @@ impl Guard {
                 findings[*index].extend(more);
             }
         }
+        Ok(())
+    }
+
+    /// Adds a finding for every repetition of a value that will be restored.
+    fn add_repeats(&self, phase: Phase, spans: &[Span<'_>], findings: &mut [Vec<Finding>]) {
         let is_restored = |finding: &Finding| self.rules[finding.rule].restores;
         if phase == Phase::Request && findings.iter().flatten().any(is_restored) {
             add_repeats(&spans.iter().map(|span| span.text).collect::<Vec<_>>(), findings, is_restored);
         }
-        Ok(())
     }
 
     /// Applies the actions of the findings' rules to a text, and restores the values in a response.

@@ -20,17 +20,18 @@ use tollgate_guardrails::service::{Check, Protocol, Text, Verdict};
 use tollgate_guardrails::{Finding, Phase};
 use tollgate_identity::consumer::Consumer;
 use tollgate_telemetry::guardrails::Outcome;
+use tollgate_upstream::Endpoint;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::keys::KeyAffinity;
-use tollgate_upstream::{Endpoint, connect};
 
 use super::Guard;
+use crate::call::checked::Checked;
 use crate::refusal::Refusal;
 use crate::refusal::guardrail::{Cause, GuardrailRefusal};
 use crate::state::gateway::Gateway;
 use crate::state::verdict_cache::Key;
 use crate::steps::send::auth::CredentialRequest;
-use crate::steps::send::transport;
+use crate::steps::send::transport::{self, Blame, Sending};
 
 /// The max number of concurrent requests to one service for one set of texts.
 const CONCURRENT_CALLS: usize = 8;
@@ -234,7 +235,7 @@ impl Services {
         texts.iter().map(key).collect()
     }
 
-    /// Sends one check. It is sent once more if a pooled connection was stale.
+    /// Sends one check.
     async fn ask(
         &self,
         service: &GuardrailService,
@@ -242,14 +243,11 @@ impl Services {
         check: &Check<'_>,
     ) -> Result<Verdict, ServiceError> {
         let body = Bytes::from(check.request(phase, &self.call).to_string());
-        let send = |(endpoint, request)| transport::start(endpoint, request);
-        let mut response = send(self.request(service, &body).await?).await;
-        if response.as_ref().is_err_and(|error| connect::is_stale(error)) {
-            response = send(self.request(service, &body).await?).await;
-        }
-        let name = service.backend.name.to_string();
-        let response =
-            response.map_err(|error| ServiceError::Unreachable(transport::describe(&name, &error)))?;
+        let (endpoint, request) = self.request(service, &body).await?;
+        // The caller has a deadline for all checks together.
+        let sending = Sending::new(None, Blame::Never);
+        let response = transport::send(&self.gateway, endpoint, request, sending).await;
+        let response = response.map_err(|cause| ServiceError::Unreachable(cause.reason()))?;
         if !response.status().is_success() {
             return Err(ServiceError::Status(response.status()));
         }
@@ -264,7 +262,7 @@ impl Services {
         &self,
         service: &GuardrailService,
         body: &Bytes,
-    ) -> Result<(&Endpoint, Request<UpstreamBody>), ServiceError> {
+    ) -> Result<(&Endpoint, Request<Checked<UpstreamBody>>), ServiceError> {
         let upstream = self.config.upstreams.get(&service.backend.name).ok_or(ServiceError::Unusable)?;
         let endpoint =
             upstream.sticky_endpoint(None, self.gateway.elapsed_ms()).ok_or(ServiceError::Unusable)?;
@@ -294,7 +292,8 @@ impl Services {
             timeout: Some(service.timeout),
         };
         unsigned.apply(&self.gateway, upstream, &mut headers).await.map_err(|_| ServiceError::Unusable)?;
-        let mut request = Request::new(body.into());
+        // This request is the check itself.
+        let mut request = Request::new(Checked::new(body.into()));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
         *request.headers_mut() = headers;

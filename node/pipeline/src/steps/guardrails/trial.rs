@@ -8,6 +8,7 @@ use tollgate_crds::{Guardrail, GuardrailRule};
 pub use tollgate_guardrails::Phase;
 use tollgate_guardrails::{Finding, Masks};
 use tollgate_identity::consumer::Consumer;
+use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::guardrails::Results;
 
 use super::{Guard, Services};
@@ -39,8 +40,10 @@ pub async fn run(
     };
     let span = Span { text, message: None, is_signed: false, is_keyword: false };
     let mut findings = Vec::new();
-    let mut found = vec![guard.scan(phase, span.text, None)];
-    let text = guard.complete(phase, &[span], &mut found).await.and_then(|()| {
+    let mut found =
+        vec![guard.owner.run_sized(Effort::Scan, text.len(), || guard.scan(phase, text, None)).await];
+    let text = guard.add_service_findings(phase, &[span], &mut found).await.and_then(|()| {
+        guard.add_repeats(phase, &[span], &mut found);
         findings = found.concat();
         Ok(splice(text, &guard.decide(phase, span, findings.clone())?))
     });

@@ -7,6 +7,7 @@ use tollgate_logs::content::Extent;
 
 use super::ResponseBody;
 use super::guarded::ResponseGuard;
+use crate::call::checked::Checked;
 use crate::refusal::Refusal;
 use crate::steps::content::ResponseRecorder;
 use crate::steps::guardrails;
@@ -23,9 +24,16 @@ impl ResponseSteps {
     pub async fn apply(
         self,
         response: Result<Response<ResponseBody>, Refusal>,
-    ) -> Result<Response<ResponseBody>, Refusal> {
+    ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
         let response = ResponseGuard::apply(self.guard, response).await;
-        let Some(mut recorder) = self.recorder else { return response };
+        Self::record(self.recorder, response).map(Checked::new)
+    }
+
+    fn record(
+        recorder: Option<Box<ResponseRecorder>>,
+        response: Result<Response<ResponseBody>, Refusal>,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let Some(mut recorder) = recorder else { return response };
         if let Err(Refusal::Upstream { body, .. }) = &response {
             recorder.extent = Extent::Whole;
             recorder.push(body);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{HttpMatchInput, HttpRule, McpEndpoint};
+use tollgate_runtime::compute::Effort;
 
 use crate::call::caller::Caller;
 use crate::call::kind::{Kind, Step};
@@ -69,10 +70,17 @@ pub(crate) async fn plan(
         if has_ids && matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::InputTokens) {
             Box::pin(items::expand(ingress, endpoint, &plan, call)).await?;
         }
-        affinity::keep_session(ingress.gateway, endpoint, &mut plan, call);
-        if has_ids {
-            affinity::resolve_objects(ingress.gateway, endpoint, &mut plan, call)?;
-        }
+        let owner = call.memory.owner();
+        let bytes = call.body.len();
+        let search_body = || {
+            affinity::keep_session(ingress.gateway, endpoint, &mut plan, call);
+            if has_ids {
+                affinity::resolve_objects(ingress.gateway, endpoint, &mut plan, call)
+            } else {
+                Ok(())
+            }
+        };
+        owner.run_sized(Effort::Skim, bytes, search_body).await?;
     }
 
     let has_backend = match matched {

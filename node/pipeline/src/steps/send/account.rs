@@ -1,8 +1,8 @@
 //! Calls one provider account about its stored objects, such as files and batches. An *account* is a backend with one
 //! of its API keys.
 //!
-//! There is no failover, because no other account has the objects. There is no retry either, because repeating a
-//! creation would leave a duplicate.
+//! There is no failover, because no other account has the objects. A request that the provider may have processed is
+//! not retried either, because repeating a creation would leave a duplicate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +16,16 @@ use tollgate_api::endpoint::Schema;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Backend, Candidate, Endpoint, Rule};
 use tollgate_upstream::Upstream;
-use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::body::{Stream, UpstreamBody};
 use tollgate_upstream::credentials;
 use tollgate_upstream::keys::KeyAffinity;
 use tollgate_upstream::redact::UrlSecrets;
 
 use super::auth::{Credential, CredentialError, CredentialRequest};
-use super::transport::{self, SendError};
+use super::transport::{self, Blame, Sending};
 use super::{MAX_COLLECTED_BYTES, with_timeout};
 use crate::call::Call;
+use crate::call::checked::Checked;
 use crate::call::headers::{self, hop, untranslated_headers};
 use crate::call::plan::Plan;
 use crate::call::response::PermitBody;
@@ -68,16 +69,19 @@ pub struct AccountRequest<'a> {
 
 /// A request body.
 pub enum Payload {
-    /// JSON, or nothing.
-    Json(Bytes),
+    Empty,
+    Json(Checked<Bytes>),
     /// A form or a file.
-    Form {
-        /// Ends with `None`. Closing the channel before that aborts the request.
-        chunks: mpsc::Receiver<Option<Bytes>>,
-        length: Option<u64>,
-        /// `None` keeps the content type of the client's request.
-        content_type: Option<HeaderValue>,
-    },
+    Form(Form),
+}
+
+/// A body that is sent as it arrives. Only the driver makes one, from chunks that it has checked.
+pub struct Form {
+    /// Ends with `None`. Closing the channel before that aborts the request.
+    pub(crate) chunks: Checked<mpsc::Receiver<Option<Bytes>>>,
+    pub(crate) length: Option<u64>,
+    /// `None` keeps the content type of the client's request.
+    pub(crate) content_type: Option<HeaderValue>,
 }
 
 impl AccountClient {
@@ -108,7 +112,7 @@ impl AccountClient {
     /// Deletes a file that the gateway has uploaded, if it can. Such a file expires anyway.
     pub async fn delete_file(&self, id: &str) {
         let segments = &["files", id];
-        let payload = Payload::Json(Bytes::new());
+        let payload = Payload::Empty;
         drop(self.send(AccountRequest { method: Method::DELETE, segments, query: &[], payload }).await);
     }
 
@@ -134,8 +138,7 @@ impl AccountClient {
 
     /// Reads a JSON document.
     pub async fn get(&self, segments: &[&str], query: &[(String, String)]) -> Result<Bytes, Refusal> {
-        let request =
-            AccountRequest { method: Method::GET, segments, query, payload: Payload::Json(Bytes::new()) };
+        let request = AccountRequest { method: Method::GET, segments, query, payload: Payload::Empty };
         self.collect(self.send(request).await?.into_body()).await
     }
 
@@ -150,9 +153,15 @@ impl AccountClient {
         let (upstream, endpoint, mut request) = self.begin(method, &path)?;
 
         // AWS signs the body. That is not possible for a form, which is still arriving.
+        let buffered = |body: Checked<Bytes>| {
+            let body = body.map(Segments::from);
+            let body_to_sign = Segments::clone(&body);
+            (body.map(UpstreamBody::from), Some(body_to_sign), TIMEOUT)
+        };
         let (body, body_to_sign, timeout) = match payload {
-            Payload::Json(body) => (Segments::from(body.clone()).into(), Some(body.into()), TIMEOUT),
-            Payload::Form { chunks, length, content_type } => {
+            Payload::Empty => buffered(Checked::empty()),
+            Payload::Json(body) => buffered(body),
+            Payload::Form(Form { chunks, length, content_type }) => {
                 let headers = request.headers_mut();
                 let content_type = content_type.or_else(|| self.headers.get(header::CONTENT_TYPE).cloned());
                 if let Some(content_type) = content_type {
@@ -161,7 +170,7 @@ impl AccountClient {
                 if let Some(length) = length {
                     headers.append(header::CONTENT_LENGTH, HeaderValue::from(length));
                 }
-                (UpstreamBody::Channel(chunks), None, UPLOAD_TIMEOUT)
+                (chunks.map(|chunks| Stream::Channel(chunks).into()), None, UPLOAD_TIMEOUT)
             }
         };
         let credential = self.authenticate(upstream, &mut request, body_to_sign.as_ref()).await?;
@@ -169,11 +178,9 @@ impl AccountClient {
 
         // The request bypasses the backend's circuit breaker, because a failure may be the client's fault, such as an
         // aborted upload.
-        let response = match with_timeout(Some(timeout), transport::start(endpoint, request)).await {
-            Some(result) => result.map_err(SendError::Connection),
-            None => Err(SendError::Timeout(timeout)),
-        };
-        let response = response.map_err(|error| error.into_refusal(backend.name.to_string()))?;
+        let sending = Sending::new(Some(timeout), Blame::Never);
+        let response = transport::send(&self.gateway, endpoint, request, sending).await;
+        let response = response.map_err(|cause| transport::refusal(cause, backend.name.to_string()))?;
         self.check_status(response, &credential).await
     }
 

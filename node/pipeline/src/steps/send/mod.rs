@@ -13,7 +13,6 @@ mod gather;
 mod health;
 mod response;
 mod stream_start;
-mod tls_error;
 pub(crate) mod tool_server;
 pub(crate) mod transport;
 pub(crate) mod websocket;
@@ -34,9 +33,11 @@ use tollgate_upstream::keys::KeyGuard;
 use tollgate_upstream::redact::UrlSecrets;
 use tollgate_upstream::response::UpstreamResponse;
 use tollgate_upstream::selection::{EndpointSelection, SelectionError, UpstreamRequest};
+use tollgate_upstream::send::Cause as SendCause;
 use tollgate_upstream::{Endpoint, Upstream};
 
 use crate::call::Call;
+use crate::call::checked::Checked;
 use crate::call::plan::{Plan, Routed};
 use crate::call::response::{ModelResponse, PermitBody, ResponseGuards};
 use crate::call::upstream_request::{OutgoingRequest, PreparedRequest};
@@ -47,7 +48,7 @@ use crate::steps::retry::{Cause, Remedy};
 use auth::{Credential, UpstreamCall};
 use error::AttemptError;
 use failover::Failover;
-use transport::{Blame, SendError, Sending};
+use transport::{Blame, Sending};
 
 /// The max size of a response that must be buffered completely for translation.
 pub(crate) const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
@@ -198,7 +199,8 @@ impl<'a> Attempt<'a> {
         let credential = self.authenticate(upstream, endpoint, &uri, &mut outgoing).await?;
         self.tracking.key.store(credential.key().map_or(0, KeyGuard::number), Ordering::Relaxed);
         let was_sent = &self.tracking.was_sent;
-        let mut request = Request::new(UpstreamBody::with_sent_flag(outgoing.body, was_sent));
+        // Only an admitted call has attempts, and its body was checked when it was authorized.
+        let mut request = Request::new(Checked::new(UpstreamBody::from(outgoing.body)));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
         *request.headers_mut() = outgoing.headers;
@@ -208,18 +210,13 @@ impl<'a> Attempt<'a> {
         // `blame` says which failures count against the address's circuit breaker. A failure to count tokens says
         // little about model calls, unless the connection failed.
         let blame = if self.endpoint.only_counts() { Blame::ConnectFailure } else { Blame::AnyFailure };
-        match transport::send(self.gateway, endpoint, request, Sending { timeout, blame }).await {
-            Ok(response) => Ok(SendOutcome { response, credential }),
-            Err(SendError::Timeout(_)) => Err(self.timeout_error(timeout).started_if_sent(was_sent)),
-            Err(error @ SendError::StaleConnection(_)) => {
-                let refusal = error.into_refusal(self.backend_name());
-                Err(AttemptError::new(refusal, Cause::StaleConnection))
-            }
-            Err(error @ SendError::Connection(_)) => {
-                let refusal = error.into_refusal(self.backend_name());
-                Err(AttemptError::new(refusal, Cause::Transient).started_if_sent(was_sent))
-            }
-        }
+        let sending = Sending { timeout, blame, was_sent: Some(was_sent) };
+        let error = match transport::send(self.gateway, endpoint, request, sending).await {
+            Ok(response) => return Ok(SendOutcome { response, credential }),
+            Err(SendCause::Timeout(_)) => self.timeout_error(timeout),
+            Err(cause) => AttemptError::new(transport::refusal(cause, self.backend_name()), Cause::Transient),
+        };
+        Err(error.started_if_sent(was_sent))
     }
 
     fn selection_error(&self, error: SelectionError, response_context: &ResponseContext) -> AttemptError {

@@ -21,6 +21,7 @@ use tollgate_api::dropped;
 use tollgate_api::error::ApiError;
 use tollgate_api::exchange::{self, Mode, ResponseContext};
 use tollgate_runtime::clock;
+use tollgate_runtime::compute::Effort;
 use tollgate_upstream::Endpoint;
 use tollgate_upstream::breaker::Breaker;
 use tollgate_upstream::response::{ResponseBodyError, UpstreamResponse};
@@ -101,8 +102,11 @@ impl Attempt<'_> {
                 let invalid = |reason: &str| self.invalid_response(&endpoint.breaker, reason).mid_response();
                 let bytes = collected.map_err(|_| invalid("incomplete or oversized body"))?.to_bytes();
                 let mut chunks = Vec::new();
-                processor.feed(bytes, &mut chunks).map_err(|error| invalid(&error.message))?;
-                processor.finish(&mut chunks).map_err(|error| invalid(&error.message))?;
+                let length = bytes.len();
+                let translate =
+                    || processor.feed(bytes, &mut chunks).and_then(|()| processor.finish(&mut chunks));
+                let translated = self.call.memory.owner().run_sized(Effort::Parse, length, translate).await;
+                translated.map_err(|error| invalid(&error.message))?;
                 Content::Complete(chunks)
             }
         };

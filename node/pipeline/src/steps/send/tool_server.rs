@@ -12,13 +12,12 @@ use tollgate_runtime::clock;
 use tollgate_upstream::aws::UnsignedRequest;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::redact::UrlSecrets;
+use tollgate_upstream::send::Cause;
 
-use super::transport::{self, Blame, SendError, Sending};
+use super::transport::{self, Blame, Sending};
+use crate::call::checked::Checked;
 use crate::call::response::PermitBody;
 use crate::state::gateway::Gateway;
-
-/// The max number of stale connections that one request tries.
-const MAX_ATTEMPTS: usize = 5;
 
 /// The servers that an authorized MCP message may reach.
 #[derive(Clone)]
@@ -37,7 +36,7 @@ pub struct ToolRequest<'a> {
     /// Includes the query.
     pub path: &'a str,
     pub headers: &'a HeaderMap,
-    pub body: &'a Bytes,
+    pub body: &'a Checked<Bytes>,
     /// For the response headers.
     pub timeout: Duration,
 }
@@ -76,45 +75,34 @@ impl ToolServer {
         let endpoint = upstream.sticky_endpoint(Some(request.address), gateway.elapsed_ms());
         let endpoint = endpoint.ok_or(ToolError::NoEndpoint)?;
         let uri = endpoint.uri(request.path).map_err(|_| ToolError::NotSent("its URI is invalid"))?;
-        for _ in 0..MAX_ATTEMPTS {
-            let mut headers = request.headers.clone();
-            let body = Segments::from(request.body.clone());
-            if let Some(signer) = &upstream.auth.signer {
-                let unsigned =
-                    UnsignedRequest { method: request.method, uri: &uri, body: &body, at: clock::now() };
-                if let Err(error) = Box::pin(signer.sign(&unsigned, None, &mut headers)).await {
-                    tracing::warn!(backend = %self.name(), %error, "cannot sign the request");
-                    return Err(ToolError::NotSent("AWS request signing failed"));
-                }
-            }
-            let mut outgoing = Request::new(UpstreamBody::from(body));
-            *outgoing.method_mut() = request.method.clone();
-            *outgoing.uri_mut() = uri.clone();
-            *outgoing.headers_mut() = headers;
-            if let Some(secrets) = UrlSecrets::find(uri.path(), uri.query().unwrap_or_default()) {
-                outgoing.extensions_mut().insert(secrets);
-            }
-
-            let sending = Sending { timeout: Some(request.timeout), blame: Blame::AnyFailure };
-            match transport::send(gateway, endpoint, outgoing, sending).await {
-                Ok(response) => {
-                    endpoint.breaker.record_success();
-                    return Ok((response, endpoint.address().to_owned()));
-                }
-                // The server closed a pooled connection without reading the request, so it is safe to send it again.
-                Err(SendError::StaleConnection(_)) => {}
-                Err(SendError::Timeout(timeout)) => return Err(ToolError::Timeout(timeout)),
-                Err(SendError::Connection(error)) => {
-                    let reason = transport::describe(&self.name().to_string(), &error);
-                    return Err(if error.is_connect() {
-                        ToolError::NotSent(reason)
-                    } else {
-                        ToolError::Interrupted(reason)
-                    });
-                }
+        let mut headers = request.headers.clone();
+        let body = request.body.clone().map(Segments::from);
+        if let Some(signer) = &upstream.auth.signer {
+            let unsigned =
+                UnsignedRequest { method: request.method, uri: &uri, body: &body, at: clock::now() };
+            if let Err(error) = Box::pin(signer.sign(&unsigned, None, &mut headers)).await {
+                tracing::warn!(backend = %self.name(), %error, "cannot sign the request");
+                return Err(ToolError::NotSent("AWS request signing failed"));
             }
         }
-        Err(ToolError::NotSent("too many closed connections"))
+        let mut outgoing = Request::new(body.map(UpstreamBody::from));
+        if let Some(secrets) = UrlSecrets::find(uri.path(), uri.query().unwrap_or_default()) {
+            outgoing.extensions_mut().insert(secrets);
+        }
+        *outgoing.method_mut() = request.method.clone();
+        *outgoing.uri_mut() = uri;
+        *outgoing.headers_mut() = headers;
+
+        let sending = Sending::new(Some(request.timeout), Blame::AnyFailure);
+        match transport::send(gateway, endpoint, outgoing, sending).await {
+            Ok(response) => {
+                endpoint.breaker.record_success();
+                Ok((response, endpoint.address().to_owned()))
+            }
+            Err(Cause::Timeout(timeout)) => Err(ToolError::Timeout(timeout)),
+            Err(cause) if cause.may_be_processed() => Err(ToolError::Interrupted(cause.reason())),
+            Err(cause) => Err(ToolError::NotSent(cause.reason())),
+        }
     }
 
     /// Whether a new session could use another replica than the one at `address`.

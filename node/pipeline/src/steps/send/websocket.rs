@@ -11,15 +11,17 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 use tollgate_api::error::ApiError;
 use tollgate_crds::Backend;
-use tollgate_upstream::connect::{Connector, Stream, TransportConfig};
+use tollgate_upstream::connect::{ConnectFailure, Connector, Stream, TransportConfig};
 use tollgate_upstream::keys::KeyGuard;
 use tollgate_upstream::redact::Redactor;
 use tollgate_upstream::retry::parse_retry_after;
+use tollgate_upstream::send::{self, Cause, SendError};
 use tower_service::Service as _;
 
 use super::account::AccountClient;
 use super::auth::{self, Credential};
 use super::health::DEFAULT_PAUSE;
+use super::transport::{self, Blame};
 use super::{milliseconds, with_timeout};
 use crate::call::headers::hop;
 use crate::call::kind::REALTIME;
@@ -48,9 +50,8 @@ impl AccountClient {
         let backend = &self.candidate().backend;
         let timeout = timeout.map_or(HANDSHAKE_TIMEOUT, |timeout| timeout.min(HANDSHAKE_TIMEOUT));
         // The handshake is built and authenticated as an HTTP request with an empty body. Its scheme then changes from
-        // `http` to `ws`, or from `https` to `wss`. The endpoint that `begin` returns is ignored, because its
-        // connection pool is not used.
-        let (upstream, _, mut head) = self.begin(Method::GET, path)?;
+        // `http` to `ws`, or from `https` to `wss`. The endpoint's connection pool is not used.
+        let (upstream, endpoint, mut head) = self.begin(Method::GET, path)?;
         head.headers_mut().remove(header::CONTENT_TYPE);
         let credential = self.authenticate(upstream, &mut head, Some(&Bytes::new().into())).await?;
 
@@ -64,22 +65,30 @@ impl AccountClient {
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
             .max_message_size(Some(MAX_MESSAGE_BYTES));
-        let handshake =
-            async { client_async_with_config(request, connect(backend, uri).await?, Some(config)).await };
+        let handshake = async {
+            let stream = match connect(backend, uri).await {
+                Ok(stream) => stream,
+                Err(error) => return Err((Cause::Connect(ConnectFailure::of(&error)), Error::Io(error))),
+            };
+            client_async_with_config(request, stream, Some(config))
+                .await
+                .map_err(|error| (Cause::Interrupted, error))
+        };
         // A backend may serve HTTP but no WebSocket, so a failure does not count against the circuit breaker.
         let refusal = match with_timeout(Some(timeout), handshake).await {
             Some(Ok((stream, _))) => {
                 return Ok(ProviderSocket { stream, redactor, _key: credential.into_key() });
             }
-            Some(Err(Error::Http(mut response))) => {
+            Some(Err((_, Error::Http(mut response)))) => {
                 redactor.begin(&mut response);
                 let response =
                     response.map(|body| body.map(|body| redactor.mask_message(&body).unwrap_or(body)));
                 self.refused_handshake(response, &credential)
             }
-            Some(Err(error)) => {
-                tracing::debug!(backend = %backend.name, %error, "WebSocket handshake failed");
-                self.unreachable("the connection failed")
+            Some(Err((cause, error))) => {
+                send::log(endpoint, &SendError { cause, detail: error.to_string() });
+                transport::record_failure(&self.gateway, endpoint, cause, Blame::Never);
+                transport::refusal(cause, backend.name.to_string())
             }
             None => Refusal::UpstreamTimeout { backend: backend.name.to_string(), timeout },
         };

@@ -7,8 +7,10 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::batches;
 use tollgate_api::peek::{self, PathParams, Peek};
+use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
 
+use tollgate_pipeline::Checked;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, CallContent, Ingress};
 use tollgate_pipeline::driver::{Authorized, BatchCost};
@@ -86,13 +88,14 @@ impl<'a> Checker<'a> {
         &mut self,
         body: Bytes,
         context: &mut RequestContext,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Checked<Bytes>, Refusal> {
         self.count += 1;
         if self.count > batches::MAX_REQUESTS {
             return Err(invalid(format!("a batch can have at most {} requests", batches::MAX_REQUESTS)));
         }
 
-        let request = CallContent { peek: self.peek(&body)?, body };
+        let peek = self.call.memory.owner().run_sized(Effort::Skim, body.len(), || self.peek(&body)).await?;
+        let request = CallContent { body, peek };
         let end_user = request.peek.end_user(&request.body).map(Cow::into_owned);
         // `written_model` is the name as the client wrote it, before aliases. A later line of a known model reuses the
         // authentication and routing of the previous one where it can.

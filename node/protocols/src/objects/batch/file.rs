@@ -4,23 +4,20 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, StatusCode};
+use http::{Method, StatusCode};
 use serde_json::Value;
-use tokio::sync::mpsc;
 use tollgate_api::objects::batches;
-use tollgate_api::objects::upload::FILE_TYPE_HEADER;
 use tollgate_telemetry::context::RequestContext;
 
 use super::check::{Checker, invalid, locate};
+use tollgate_pipeline::driver::BatchFile;
 use tollgate_pipeline::jobs::lines::Lines;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::state::objects::scope::Scope;
-use tollgate_pipeline::{AccountClient, AccountRequest, Payload, TIMEOUT};
+use tollgate_pipeline::{AccountClient, AccountRequest, Checked, TIMEOUT};
 
 /// The max size of an input file. OpenAI's limit is 200 MB.
 const MAX_BYTES: u64 = 200 * 1024 * 1024;
-/// The max number of lines between the download of a file and the upload of its copy.
-const QUEUED_LINES: usize = 2;
 /// OpenAI deletes a batch's input after 30 days. Azure keeps it, and allows only 500 files that do not expire. These
 /// are the fields from its batch guide, with the shortest time that it takes: 14 days.
 const AZURE_EXPIRY: [(&str, &str); 2] =
@@ -43,7 +40,7 @@ struct CheckedLine {
     /// The line as it is in the file, without its line break.
     original: Bytes,
     /// The line as the provider must get it, with a line break.
-    rewritten: Bytes,
+    rewritten: Checked<Bytes>,
 }
 
 impl InputFile<'_> {
@@ -143,7 +140,8 @@ impl InputFile<'_> {
             let range = batches::request_of_line(checker.endpoint, &line).map_err(Refusal::Malformed)?;
             let request = self.scope.clone().resolve(&line.slice(range.clone()))?;
             let request = checker.check(request, context).await?;
-            Ok([&line[..range.start], &request, &line[range.end..], b"\n"].concat().into())
+            Ok(request
+                .map(|request| [&line[..range.start], &request, &line[range.end..], b"\n"].concat().into()))
         };
         let new_line =
             new_line.await.map_err(|refusal| locate(refusal, &format!("line {}", lines.number)))?;
@@ -155,43 +153,23 @@ impl InputFile<'_> {
     async fn copy(
         &self,
         length: u64,
-        fields: &[(&str, &str)],
+        fields: &[(&'static str, &'static str)],
         checker: &mut Checker<'_>,
         context: &mut RequestContext,
     ) -> Result<Value, Refusal> {
         // The lines pass the checker a second time, and must not be counted twice.
         checker.restart();
 
-        let boundary = format!("{:032x}", rand::random::<u128>());
-        let part = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
-        let fields = [("purpose", "batch")].iter().chain(fields);
-        let mut head =
-            fields.map(|(name, value)| format!("{part}\"{name}\"\r\n\r\n{value}\r\n")).collect::<Vec<_>>();
-        let name = format!("{}batch_input.jsonl", self.name_prefix);
-        head.push(format!("{part}\"file\"; filename=\"{name}\"\r\n{FILE_TYPE_HEADER}\r\n\r\n"));
-        let head = head.concat();
-        let tail = format!("\r\n--{boundary}--\r\n");
         let account = self.account;
-        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"));
-        let content_type = Some(content_type.expect("the boundary is hexadecimal"));
-
-        let (sender, chunks) = mpsc::channel(QUEUED_LINES);
-        let payload =
-            Payload::Form { chunks, length: Some(length + (head.len() + tail.len()) as u64), content_type };
-
+        let (file, payload) = BatchFile::start(&self.name_prefix, fields, length);
         let feed = async {
             let mut lines = self.open().await?;
-            let mut next = Some(Bytes::from(head));
-            // If the provider stops reading, its response tells why.
-            while let Some(chunk) = next
-                && sender.send(Some(chunk)).await.is_ok()
-            {
-                next = self.next(&mut lines, checker, context).await?.map(|line| line.rewritten);
+            while let Some(line) = self.next(&mut lines, checker, context).await? {
+                if !file.push(line.rewritten).await {
+                    break; // The provider has stopped reading, and its response tells why.
+                }
             }
-            let is_complete = sender.send(Some(tail.into())).await.is_ok();
-            // `None` marks the end of the form.
-            let _stopped_reading = sender.send(None).await;
-            Ok::<_, Refusal>(is_complete)
+            Ok::<_, Refusal>(file.finish().await)
         };
 
         let upload = async {

@@ -11,11 +11,11 @@ use serde_json::Value;
 use tollgate_api::endpoint::Dialect;
 use tollgate_api::objects::batches::{self, Input};
 use tollgate_api::objects::routes::{Route, Segment};
+use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
 
 use check::{Checker, LineApi, invalid, locate};
 use file::InputFile;
-use tollgate_pipeline::AccountClient;
 use tollgate_pipeline::call::{Call, Ingress};
 use tollgate_pipeline::driver::{Admitted, BatchCost};
 use tollgate_pipeline::jobs::submission::Submission;
@@ -23,6 +23,7 @@ use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::state::objects::ObjectCipher;
 use tollgate_pipeline::state::objects::ids::Origin;
 use tollgate_pipeline::state::objects::scope::{OwnIds, Scope};
+use tollgate_pipeline::{AccountClient, Checked};
 
 /// A request to create a batch, whose IDs have been checked and replaced.
 pub(super) struct NewBatch<'a> {
@@ -32,7 +33,7 @@ pub(super) struct NewBatch<'a> {
     pub(super) scope: &'a Scope,
     /// The batch's owner and provider account.
     pub(super) origin: Origin,
-    pub(super) body: Bytes,
+    pub(super) body: Checked<Bytes>,
 }
 
 /// What turns the provider's IDs into the caller's.
@@ -85,7 +86,9 @@ impl NewBatch<'_> {
         let gateway = ingress.gateway;
         // This fails if the cluster could not settle a batch in this account later.
         account.check_batches()?;
-        let (endpoint, input) = batches::input(route.dialect, &body).map_err(Refusal::Malformed)?;
+        let parse = || batches::input(route.dialect, &body);
+        let parsed = call.memory.owner().run_sized(Effort::Parse, body.len(), parse).await;
+        let (endpoint, input) = parsed.map_err(Refusal::Malformed)?;
         let model = path_model(route);
         let mut checker =
             Checker::new(ingress, call, origin.account, LineApi { endpoint, path_model: model.as_deref() });
@@ -101,7 +104,7 @@ impl NewBatch<'_> {
                     let request = checker.check(body.slice(range.clone()), lines).await;
                     let request =
                         request.map_err(|refusal| locate(refusal, &format!("request {}", index + 1)))?;
-                    changes.push((range, request));
+                    changes.push((range, request.into_inner()));
                 }
             }
             Input::File(id, range) => {
@@ -127,7 +130,7 @@ impl NewBatch<'_> {
             account: account.clone(),
             origin,
             path: path.into_iter().map(str::to_owned).collect(),
-            body: splice(&body, &changes),
+            body: body.map(|body| splice(&body, &changes)),
             copy,
             endpoint: checker.endpoint,
         };

@@ -13,8 +13,10 @@ use super::Session;
 use super::conversation::transcription_models;
 use super::turn::Turn;
 use crate::websocket::event::{Failure, Object, invalid};
+use tollgate_pipeline::Checked;
 use tollgate_pipeline::driver::{EventPass, TurnSize};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_runtime::compute::Effort;
 
 /// The max number of requested and running responses in one session.
 const MAX_TURNS: usize = 32;
@@ -23,7 +25,7 @@ const STANDBY_TOKENS: u64 = 600;
 
 /// What to send to the provider.
 pub(super) enum Forward {
-    Event(EventPass, String),
+    Event(EventPass, Checked<String>),
     /// Cancels a response, by its ID if the client gave one. A closing session forwards nothing else.
     Cancel(Option<String>),
 }
@@ -31,12 +33,14 @@ pub(super) enum Forward {
 impl Session<'_> {
     /// Checks and admits one event. Returns what to send to the provider.
     pub(super) async fn on_client_event(&mut self, text: &Utf8Bytes) -> Result<Forward, Failure> {
-        let _memory =
-            self.client.handshake.memory_to_parse(text.as_bytes()).map_err(|refusal| self.refuse(refusal))?;
-        let text = &self.guard(text).await?;
-        let (kind, mut event) = Object::parse_event(text).map_err(|refusal| self.refuse(refusal))?;
+        let memory = self.client.handshake.memory_to_parse(text.as_bytes()).await;
+        let memory = memory.map_err(|refusal| self.refuse(refusal))?;
+        let checked = self.guard(text).await?;
+        let parsed =
+            memory.owner().run_sized(Effort::Parse, checked.len(), || Object::parse_event(&checked)).await;
+        let (kind, mut event) = parsed.map_err(|refusal| self.refuse(refusal))?;
         let event_id: Value = event.get("event_id").unwrap_or_default();
-        let text: Bytes = text.clone().into();
+        let text: Bytes = Utf8Bytes::clone(&checked).into();
 
         let pass = match &*kind {
             "response.cancel" if self.ending.is_some() => {
@@ -50,15 +54,17 @@ impl Session<'_> {
             "response.create" => self.on_create(&mut event, text, event_id.clone()).await,
             _ => self.on_other(&kind, &mut event, text).await,
         };
-        pass.map(|pass| Forward::Event(pass, event.to_json())).map_err(|mut failure| {
-            // An error names the client's event that caused it.
-            failure.event["error"]["event_id"] = event_id;
-            failure
-        })
+        pass.map(|pass| Forward::Event(pass, checked.map(|_parsed| event.to_json()))).map_err(
+            |mut failure| {
+                // An error names the client's event that caused it.
+                failure.event["error"]["event_id"] = event_id;
+                failure
+            },
+        )
     }
 
     /// Applies the input guardrails. Returns the event with any masked text replaced.
-    async fn guard(&mut self, text: &Utf8Bytes) -> Result<Utf8Bytes, Failure> {
+    async fn guard(&mut self, text: &Utf8Bytes) -> Result<Checked<Utf8Bytes>, Failure> {
         let mut context = self.context();
         let config = self.client.gateway.config.latest();
         let ingress = self.client.ingress(&config);

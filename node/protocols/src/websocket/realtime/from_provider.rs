@@ -5,7 +5,6 @@
 
 use bytes::Bytes;
 use serde_json::Value;
-use tokio_tungstenite::tungstenite::Utf8Bytes;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tollgate_api::canonical::Usage;
 use tollgate_api::usage_details::CallUsage;
@@ -14,16 +13,16 @@ use tollgate_telemetry::context::EndReason;
 use super::conversation::read_usage;
 use super::turn::{Turn, response_stats};
 use super::{End, Session};
-use tollgate_pipeline::driver::TurnSize;
+use tollgate_pipeline::driver::{ProviderEvent, TurnSize};
 
 /// Input audio that is billed by duration waits for a response up to this length.
 const MAX_UNSETTLED_AUDIO_MS: u64 = 60_000;
 
 impl Session<'_> {
     /// Updates the turns and the conversation from one event. Returns the event for the client.
-    pub(super) async fn on_provider_event(&mut self, mut text: Utf8Bytes) -> Result<Utf8Bytes, End> {
+    pub(super) async fn on_provider_event(&mut self, mut text: ProviderEvent) -> Result<ProviderEvent, End> {
         // An event that cannot be read might carry usage.
-        let mut event: Value = serde_json::from_str(&text).map_err(|_| End::ProviderFailed)?;
+        let mut event: Value = serde_json::from_str(text.as_str()).map_err(|_| End::ProviderFailed)?;
         let response_id =
             event["response"]["id"].as_str().or(event["response_id"].as_str()).unwrap_or_default();
         match event["type"].as_str().unwrap_or_default() {
@@ -69,7 +68,7 @@ impl Session<'_> {
                 if let Some(index) = self.turns.iter().position(is_cause) {
                     let mut turn = self.turns.remove(index);
                     event["error"]["event_id"] = turn.client_event_id.take();
-                    text = event.to_string().into();
+                    text.replace(event.to_string());
                     turn.reject();
                 }
             }

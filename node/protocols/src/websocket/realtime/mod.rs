@@ -23,7 +23,6 @@ use http::StatusCode;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
-use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
 use tollgate_api::usage_details::CallUsage;
 use tollgate_telemetry::context::{EndReason, RequestContext};
 
@@ -33,7 +32,9 @@ use super::socket::{Input, Socket};
 use conversation::Conversation;
 use from_client::Forward;
 pub(super) use link::open;
-use tollgate_pipeline::driver::{EventPass, LinkLost, RealtimeLink, TurnSize};
+use tollgate_pipeline::driver::{
+    EventPass, LinkLost, ProviderEvent, ProviderMessage, RealtimeLink, TurnSize,
+};
 use tollgate_pipeline::jobs::unreserved::Payer;
 use tollgate_pipeline::refusal::Refusal;
 use turn::Turn;
@@ -118,10 +119,10 @@ impl Session<'_> {
         }
         tokio::select! {
             message = self.link.next() => match message? {
-                Message::Text(text) => self.relay(text, socket).await?,
-                Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => {}
-                Message::Close(frame) => return Err(End::ProviderClosed(frame)),
-                Message::Binary(_) => return Err(End::ProviderFailed),
+                ProviderMessage::Event(event) => self.relay(event, socket).await?,
+                ProviderMessage::Control => {}
+                ProviderMessage::Close(frame) => return Err(End::ProviderClosed(frame)),
+                ProviderMessage::Binary => return Err(End::ProviderFailed),
             },
             input = socket.next() => match input {
                 Input::Text(text) => match self.on_client_event(&text).await {
@@ -147,10 +148,10 @@ impl Session<'_> {
 
     /// Passes a provider's event on to the client. If a Guardrail blocks it, the session ends, because the provider
     /// would continue the response.
-    async fn relay(&mut self, text: Utf8Bytes, socket: &mut Socket) -> Result<(), End> {
-        let text = self.on_provider_event(text).await?;
+    async fn relay(&mut self, event: ProviderEvent, socket: &mut Socket) -> Result<(), End> {
+        let event = self.on_provider_event(event).await?;
         let mut ready = Vec::new();
-        let result = self.link.guard_output(text, &mut ready).await;
+        let result = self.link.guard_output(event, &mut ready).await;
         for event in ready {
             socket.send(event).await;
         }
@@ -267,12 +268,12 @@ impl Session<'_> {
                 let id = turn.response_id.clone().unwrap_or_default();
                 self.link.cancel(Some(&id)).await?;
             }
-            if let Message::Text(text) = self.link.next().await? {
-                if text.contains("\"input_audio_buffer.cleared\"") {
+            if let ProviderMessage::Event(event) = self.link.next().await? {
+                if event.as_str().contains("\"input_audio_buffer.cleared\"") {
                     has_audio = false;
                 }
                 // A refusal does not stop the reading, because the session is already ending.
-                if matches!(self.on_provider_event(text).await, Err(End::ProviderFailed)) {
+                if matches!(self.on_provider_event(event).await, Err(End::ProviderFailed)) {
                     return Err(End::ProviderFailed);
                 }
             }

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tollgate_pipeline::pools::Permit;
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_runtime::compute::Effort;
 
 use super::client::Client;
 use super::event::{self, Failure, Object, invalid};
@@ -105,7 +106,7 @@ impl Connection<'_> {
     /// Queues the turn that a client's message requests, or reports why it cannot run.
     async fn enqueue(&mut self, text: &str) {
         let mut lane = None;
-        let memory = match self.client.handshake.memory_to_parse(text.as_bytes()) {
+        let memory = match self.client.handshake.memory_to_parse(text.as_bytes()).await {
             Ok(memory) => memory,
             // Without parsing the event, its lane is not known, so all lanes must learn of the failure.
             Err(refusal) => {
@@ -115,7 +116,8 @@ impl Connection<'_> {
             }
         };
 
-        let failure = match parse(text, &mut lane) {
+        let parsed = memory.owner().run_sized(Effort::Parse, text.len(), || parse(text, &mut lane)).await;
+        let failure = match parsed {
             Ok(request) if self.waiting.len() + self.running.len() < MAX_TURNS => {
                 return self.waiting.push_back(Create { lane, request, memory });
             }

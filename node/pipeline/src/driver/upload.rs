@@ -10,14 +10,16 @@ use tokio::sync::mpsc;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::upload::{Head, HeadReader};
 use tollgate_api::spans::{Format, files};
+use tollgate_guardrails::Phase;
 use tollgate_telemetry::context::RequestContext;
 
-use tollgate_pipeline::Payload;
-use tollgate_pipeline::call::ClientBody;
-use tollgate_pipeline::driver::Authorized;
-use tollgate_pipeline::pools::Permit;
-use tollgate_pipeline::refusal::Refusal;
-use tollgate_pipeline::state::gateway::{Gateway, Limits};
+use super::Authorized;
+use crate::call::ClientBody;
+use crate::call::checked::Checked;
+use crate::pools::Permit;
+use crate::refusal::Refusal;
+use crate::state::gateway::{Gateway, Limits};
+use crate::steps::send::account::{Form, Payload};
 
 /// The max size of an upload. OpenAI takes files of 512 MB, and Anthropic of 500 MB.
 const MAX_BYTES: usize = 513 * 1024 * 1024;
@@ -25,7 +27,7 @@ const MAX_BYTES: usize = 513 * 1024 * 1024;
 const QUEUED_CHUNKS: usize = 2;
 
 /// A file that has started to arrive.
-pub(super) struct Upload {
+pub struct Upload {
     /// The part of a multipart form that has been read: at least its headers up to the file's content, and more if
     /// Guardrails have read it. `None` if the body is not a form.
     head: Option<Head>,
@@ -47,11 +49,7 @@ struct Rest {
 
 impl Upload {
     /// Reads the form up to the file's content.
-    pub(super) async fn start(
-        gateway: &Gateway,
-        headers: &HeaderMap,
-        body: ClientBody,
-    ) -> Result<Self, Refusal> {
+    pub async fn start(gateway: &Gateway, headers: &HeaderMap, body: ClientBody) -> Result<Self, Refusal> {
         if body.size_hint().lower() > MAX_BYTES as u64 {
             return Err(Refusal::TooLarge { limit: MAX_BYTES });
         }
@@ -69,7 +67,7 @@ impl Upload {
     }
 
     /// Takes a body that is forwarded as it is.
-    pub(super) fn unchanged(gateway: &Gateway, body: ClientBody) -> Self {
+    pub fn unchanged(gateway: &Gateway, body: ClientBody) -> Self {
         let Limits { body_bytes: max_held, client_timeout: idle_timeout, .. } = gateway.limits;
         Self {
             head: None,
@@ -80,15 +78,13 @@ impl Upload {
     }
 
     /// Reads the file if Guardrails want to, so that nothing of it is sent before they have decided.
-    pub(super) async fn guard(
+    pub async fn check(
         mut self,
         headers: &HeaderMap,
         grant: &mut Authorized,
         context: &mut RequestContext,
-    ) -> Result<Self, Refusal> {
-        if !grant.is_guarded(context)? {
-            return Ok(self);
-        }
+    ) -> Result<Checked<Self>, Refusal> {
+        let Some(guard) = grant.0.request_guard(context)? else { return Ok(Checked::new(self)) };
         let content_type =
             headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let is_form = self.head.is_some();
@@ -108,47 +104,51 @@ impl Upload {
         // A file that is too large to be checked may pass only if it is binary, and the rules allow unreadable content.
         let masked = if bytes.len() <= limit {
             let format = if is_form { Format::Form(content_type) } else { Format::File };
-            grant.guard(&bytes, format, context).await?
+            grant.0.inspect(&bytes, format, context).await?
         } else {
             let is_binary = if is_form { files::has_binary_file(&bytes) } else { files::is_binary(&bytes) };
             if !is_binary {
                 return Err(Refusal::TooLarge { limit });
             }
-            grant.guard_unreadable(context)?;
+            let result = guard.unreadable(Phase::Request);
+            context.guardrails.extend(&guard.take_results());
+            result?;
             None
         };
 
         let bytes = masked.unwrap_or_else(|| bytes.into());
         if !is_form {
-            return Ok(Self { start: bytes, _memory: Some(memory), ..self });
+            return Ok(Checked::new(Self { start: bytes, _memory: Some(memory), ..self }));
         }
         // The form may have been masked, so it is parsed again.
         let head = HeadReader::new(content_type)
             .and_then(|mut reader| reader.push(&bytes))
             .map_err(Refusal::Malformed)?;
         let head = head.ok_or_else(|| Refusal::Malformed(Malformed::at("file", "the form has no file")))?;
-        Ok(Self { head: Some(head), _memory: Some(memory), ..self })
+        Ok(Checked::new(Self { head: Some(head), _memory: Some(memory), ..self }))
     }
 
     /// The form's `model` field.
-    pub(super) fn model(&self) -> Option<&str> {
+    pub fn model(&self) -> Option<&str> {
         self.head.as_ref()?.model.as_deref()
     }
 
     /// Gives the form's file a content type if it has none.
-    pub(super) fn add_content_type(&mut self) {
+    pub fn add_content_type(&mut self) {
         if let Some(head) = &mut self.head {
             head.add_content_type();
         }
     }
+}
 
+impl Checked<Upload> {
     /// Streams the body through the request that `send` makes, and returns its result. In a form, `prefix` is put
     /// before the file's name.
-    pub(super) async fn send<T, F>(self, prefix: &str, send: impl FnOnce(Payload) -> F) -> Result<T, Refusal>
+    pub async fn send<T, F>(self, prefix: &str, send: impl FnOnce(Payload) -> F) -> Result<T, Refusal>
     where
         F: Future<Output = Result<T, Refusal>>,
     {
-        let Self { head, start, _memory, mut rest } = self;
+        let Upload { head, start, _memory, mut rest } = self.into_inner();
         let head = head.map_or(start, |head| head.with_name_prefix(prefix).into());
         let length = rest.body.size_hint().exact().map(|unread| unread + head.len() as u64);
 
@@ -165,9 +165,10 @@ impl Upload {
             let _stopped_reading = sender.send(None).await;
             Ok(())
         };
+        let form = Form { chunks: Checked::new(chunks), length, content_type: None };
         // A successful copy does not end the wait, because the provider's response is still to come.
         tokio::select! {
-            response = send(Payload::Form { chunks, length, content_type: None }) => response,
+            response = send(Payload::Form(form)) => response,
             Err(refusal) = copy => Err(refusal),
         }
     }

@@ -1,0 +1,199 @@
+//! The one function that sends a request over a backend's pooled connections. Their clients are private to this crate,
+//! and the protocols do not depend on it.
+//!
+//! A request that the server has not processed is sent again here, so callers see only failures that last.
+
+mod failure;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::time::Duration;
+
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, Request, Response, Version, header};
+use hyper::body::Incoming;
+use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
+use tollgate_runtime::throttle::Throttle;
+use tower_service::Service as _;
+
+use crate::body::{BodyReader, UpstreamBody};
+use crate::connect::ConnectFailure;
+use crate::{Endpoint, StreamPermit};
+pub use failure::{Cause, SendError};
+
+/// The pause before each further sending. The first ones have none, because a new connection is all that they need.
+const RESEND_DELAYS_MS: [u64; 7] = [0, 0, 5, 10, 20, 40, 80];
+const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+
+/// The values of `Learned::protocol`.
+const UNKNOWN: u8 = 0;
+const HTTP_1: u8 = 1;
+const HTTP_2: u8 = 2;
+
+/// How a request is sent.
+#[derive(Clone, Copy, Default)]
+pub struct Options<'a> {
+    /// For the response headers, over all sendings.
+    pub timeout: Option<Duration>,
+    /// Is set while the server may be processing the request.
+    pub was_sent: Option<&'a Arc<AtomicBool>>,
+}
+
+/// The response headers, and the body that is still arriving.
+pub struct Sent {
+    /// The response.
+    pub response: Response<Incoming>,
+    /// Hold this until the response body ends.
+    pub permit: StreamPermit,
+    /// How often the request was sent again.
+    pub resends: u64,
+}
+
+/// What earlier requests have shown about an endpoint.
+#[derive(Default)]
+pub(crate) struct Learned {
+    /// Whether the server keeps its connections open after a stream. llama.cpp does not.
+    keeps_connections: AtomicBool,
+    /// The HTTP version of the last response.
+    protocol: AtomicU8,
+    warnings: Throttle,
+}
+
+/// Sends a request and waits for the response headers. A failure is logged.
+pub async fn send(
+    endpoint: &Endpoint,
+    request: Request<UpstreamBody>,
+    Options { timeout, was_sent }: Options<'_>,
+) -> Result<Sent, SendError> {
+    let timeout = timeout.unwrap_or(Duration::MAX);
+    let timed_out = |elapsed| Err(SendError::new(Cause::Timeout(timeout), &elapsed));
+    let sent = tokio::time::timeout(timeout, send_until_processed(endpoint, request, was_sent)).await;
+    sent.unwrap_or_else(timed_out).inspect_err(|error| log(endpoint, error))
+}
+
+/// Logs a failure at `endpoint`: as a warning, unless there has just been one.
+pub fn log(endpoint: &Endpoint, SendError { cause, detail }: &SendError) {
+    let backend = &*endpoint.backend;
+    let address = endpoint.address();
+    let reason = cause.reason();
+    let cause = cause.name();
+    if endpoint.learned.warnings.is_due() {
+        tracing::warn!(%backend, %address, %cause, error = %detail, "upstream request failed: {reason}");
+    } else {
+        tracing::debug!(%backend, %address, %cause, error = %detail, "upstream request failed: {reason}");
+    }
+}
+
+async fn send_until_processed(
+    endpoint: &Endpoint,
+    request: Request<UpstreamBody>,
+    was_sent: Option<&Arc<AtomicBool>>,
+) -> Result<Sent, SendError> {
+    let (mut head, body) = request.into_parts();
+    if head.headers.contains_key(header::HOST) && Box::pin(uses_http_2(endpoint, &head)).await? {
+        remove_host(&mut head.headers);
+    }
+    let was_sent_before = was_sent.is_some_and(|flag| flag.load(Ordering::Relaxed));
+    if let Some(was_sent) = was_sent {
+        body.report_to(was_sent);
+    }
+
+    let mut reader = body.reader().expect("a new body can be read");
+    let mut schedule = RESEND_DELAYS_MS.into_iter();
+    let mut resends = 0;
+    loop {
+        let error = match send_once(endpoint, Request::from_parts(head.clone(), reader)).await {
+            Ok((response, permit)) => return Ok(Sent { response, permit, resends }),
+            Err(error) if error.cause.may_be_processed() => return Err(error),
+            Err(error) => error,
+        };
+        // This ends the previous reader, which could otherwise set the flag again.
+        let next_reader = body.reader();
+        if let Some(was_sent) = was_sent {
+            was_sent.store(was_sent_before, Ordering::Relaxed);
+        }
+        let (Some(next_reader), Some(delay_ms)) = (next_reader, schedule.next()) else { return Err(error) };
+        if !error.cause.is_resent() {
+            return Err(error);
+        }
+        reader = next_reader;
+        resends += 1;
+        if delay_ms > 0 {
+            Box::pin(tokio::time::sleep(Duration::from_millis(delay_ms))).await;
+        }
+    }
+}
+
+fn send_once(
+    endpoint: &Endpoint,
+    mut request: Request<BodyReader>,
+) -> impl Future<Output = Result<(Response<Incoming>, StreamPermit), SendError>> {
+    let learned = &endpoint.learned;
+    let (client, permit) = endpoint.client(request.headers()).acquire();
+    // Capturing gives a handle with which the connection can be taken out of the pool. It allocates, so it is skipped
+    // for servers that are known to keep their connections open.
+    let keeps_connections = learned.keeps_connections.load(Ordering::Relaxed);
+    let connection = (!keeps_connections).then(|| capture_connection(&mut request));
+    let response = client.request(request);
+    async move {
+        let response = response.await?;
+        learned.record(&response, connection.as_ref());
+        Ok((response, permit))
+    }
+}
+
+/// Whether the request will go over HTTP/2. If the server decides that and has not responded yet, a connection is
+/// opened to find out.
+async fn uses_http_2(endpoint: &Endpoint, head: &Parts) -> Result<bool, SendError> {
+    let client = endpoint.client(&head.headers);
+    if let Some(is_http_2) = client.is_http_2 {
+        return Ok(is_http_2);
+    }
+    // The other requests of an endpoint with separate gRPC clients use HTTP/1.1, so they teach nothing.
+    if endpoint.grpc_clients.is_some() {
+        return Ok(true);
+    }
+    match endpoint.learned.protocol.load(Ordering::Relaxed) {
+        UNKNOWN => {
+            let failed = |error| SendError::new(Cause::Connect(ConnectFailure::of(&error)), &error);
+            let connection = client.connector.clone().call(head.uri.clone()).await.map_err(failed)?;
+            let is_http_2 = connection.inner().is_h2();
+            endpoint.learned.protocol.store(if is_http_2 { HTTP_2 } else { HTTP_1 }, Ordering::Relaxed);
+            Ok(is_http_2)
+        }
+        protocol => Ok(protocol == HTTP_2),
+    }
+}
+
+/// Over HTTP/2, `Host` must not differ from `:authority` (RFC 9113, section 8.3.1), which is the endpoint's address.
+fn remove_host(headers: &mut HeaderMap) {
+    if let Some(host) = headers.remove(header::HOST) {
+        headers.entry(FORWARDED_HOST).or_insert(host);
+    }
+}
+
+impl Learned {
+    /// Learns from a response. Workers share the values, so they are written only when they change.
+    fn record(&self, response: &Response<Incoming>, connection: Option<&CaptureConnection>) {
+        let protocol = if response.version() == Version::HTTP_2 { HTTP_2 } else { HTTP_1 };
+        if self.protocol.load(Ordering::Relaxed) != protocol {
+            self.protocol.store(protocol, Ordering::Relaxed);
+        }
+
+        // llama.cpp closes the connection after every stream, without saying so. It discards a request that arrives
+        // meanwhile without a reset, so the failure would be charged.
+        let is_llama_cpp = response.headers().get(header::SERVER).is_some_and(|server| server == "llama.cpp");
+        let keeps_connections = !is_llama_cpp;
+        if self.keeps_connections.load(Ordering::Relaxed) != keeps_connections {
+            self.keeps_connections.store(keeps_connections, Ordering::Relaxed);
+        }
+        if is_llama_cpp
+            && response.headers().contains_key(header::TRANSFER_ENCODING)
+            && let Some(connection) = connection
+            && let Some(connection) = &*connection.connection_metadata()
+        {
+            // The response is a stream, so the pool must not reuse this connection.
+            connection.poison();
+        }
+    }
+}
