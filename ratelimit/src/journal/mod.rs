@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Replay is only correct if the writer follows these rules:
-//! 1. Write `Reserved` and `Extended` before bytes go upstream, and append `Settled` before
+//! 1. Write `Reserved` and `Extended` before bytes go upstream, and give `Settled` its position before
 //!    `PendingSettlement::record`. Records may be buffered, in order. A write survives a killed process; a flush
 //!    survives a power loss. Resolve a record's sources when writing it: the first lease may arrive between
 //!    `WalletReservation::spend` and `Settled`, and an amount recorded under the bucket's name after `Leased` is

@@ -31,7 +31,7 @@ use tollgate_ratelimit::quota_state::outcome::{
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
 use super::handles::ClusterHandles;
-use super::journal::{Flush, Journal, JournalFailed, PendingWrite, PreviousJournals};
+use super::journal::{Flush, Journal, JournalFailed, PreviousJournals};
 use super::link::Link;
 use super::maintenance::maintain;
 use super::metric_names;
@@ -205,6 +205,7 @@ impl Driver {
         if shared.wallet.session_is_lost() {
             self.reopen();
         }
+        shared.journal.check_for_stall();
         if shared.journal.may_have_lost_records.swap(false, Ordering::Relaxed) {
             self.forfeit();
         }
@@ -246,10 +247,7 @@ impl Driver {
         let sequence = batch.sequence;
         let journal = Arc::clone(&self.shared.journal);
         if sequence > self.journaled_sequence {
-            let record = Record::Sent { sequence, rows: Cow::Borrowed(batch.rows.as_slice()) };
-            if journal.append(&mut journal.lock(), record).is_err() {
-                return; // The wallet retries the batch.
-            }
+            drop(journal.append(|| Record::Sent { sequence, rows: Cow::Owned(batch.rows.clone()) }));
             self.journaled_sequence = sequence;
             self.send_count = 0;
             self.shared.counters.batches.fetch_add(1, Ordering::Relaxed);
@@ -313,49 +311,29 @@ impl Driver {
     /// the in-flight batch, first appends the result to the journal, so that no request can spend a lease that the
     /// journal lacks. That also ends the batch and updates the latency metrics.
     fn handle_response(&mut self, response: &BatchResponse) {
-        let woken = {
-            let mut log = self.shared.journal.lock();
-            let is_ours = self.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
-            if is_ours && response.verdict == BatchVerdict::Applied {
-                let Some(batch) = &self.in_flight else { return };
-                // Record the leases that the response has granted or closed.
-                for (item, item_response) in batch.items.iter().zip(&response.items) {
-                    let record = match (&item.target, item_response) {
-                        (BatchTarget::Current(bucket), ItemResponse::Lease(state)) => {
-                            Record::Leased { bucket: Cow::Borrowed(bucket), lease: state.lease }
-                        }
-                        (
-                            BatchTarget::Lease(lease) | BatchTarget::Share { lease, .. },
-                            ItemResponse::Closed,
-                        ) => Record::Ended { lease: *lease },
-                        _ => continue,
-                    };
-                    if self.shared.journal.append(&mut log, record).is_err() {
-                        return; // The batch is resent and gets the same response.
-                    }
-                }
-                let reported = Record::Reported { sequence: response.sequence };
-                if self.shared.journal.append(&mut log, reported).is_err() {
-                    return;
-                }
-                self.in_flight = None;
-
-                let counters = &self.shared.counters;
-                // A `pending_since` of 0 means that no batch is waiting.
-                let pending_since = counters.pending_since.swap(0, Ordering::Relaxed);
-                let latency_ms = clock::now().0.saturating_sub(pending_since);
-                // Report the shorter of the last two latencies, so that one election does not count.
-                counters.latency_ms.store(latency_ms.min(self.last_latency_ms), Ordering::Relaxed);
-                self.last_latency_ms = latency_ms;
-                histogram!(metric_names::ROUND_TRIP).record(self.sent_at.elapsed());
-                record_verdicts(&response.items);
-            }
-            let woken = self.shared.wallet.handle(response, clock::now());
-            // Dropping a pending write unlocks the log and writes the new records.
-            drop(PendingWrite::new(&self.shared.journal, log));
-            woken
-        };
+        let is_applied = response.verdict == BatchVerdict::Applied;
+        let ended = self.in_flight.take_if(|batch| is_applied && batch.sequence == response.sequence);
+        let records = ended.map_or_else(Vec::new, |batch| {
+            self.record_latency();
+            record_verdicts(&response.items);
+            records_of_response(batch, response)
+        });
+        // No request may append in between, because it would not yet name a lease that the journal already has.
+        let Shared { journal, wallet, .. } = &*self.shared;
+        let woken = journal.append_alone(records, || wallet.handle(response, clock::now()));
         self.shared.dispatch(woken);
+    }
+
+    /// Updates the latency metrics when a batch has ended.
+    fn record_latency(&mut self) {
+        let counters = &self.shared.counters;
+        // A `pending_since` of 0 means that no batch is waiting.
+        let pending_since = counters.pending_since.swap(0, Ordering::Relaxed);
+        let latency_ms = clock::now().0.saturating_sub(pending_since);
+        // Report the shorter of the last two latencies, so that one election does not count.
+        counters.latency_ms.store(latency_ms.min(self.last_latency_ms), Ordering::Relaxed);
+        self.last_latency_ms = latency_ms;
+        histogram!(metric_names::ROUND_TRIP).record(self.sent_at.elapsed());
     }
 
     /// Starts opening a new session, under a new incarnation, after the quota state has dropped the current one.
@@ -416,9 +394,10 @@ impl Driver {
     /// the next run.
     async fn finish(&mut self) {
         let journal = Arc::clone(&self.shared.journal);
-        let is_clean = self.shared.wallet.drained()
-            && self.in_flight.is_none()
-            && journal.append(&mut journal.lock(), Record::Clean).is_ok();
+        let is_clean = self.shared.wallet.drained() && self.in_flight.is_none();
+        if is_clean {
+            drop(journal.append(|| Record::Clean));
+        }
         let flushed = spawn_blocking(move || journal.flush(Flush::BeforeBatch)).await;
         if is_clean && matches!(flushed, Ok(Ok(()))) {
             if self.session != SessionId::PENDING {
@@ -436,6 +415,24 @@ async fn joined<T>(task: &mut Option<JoinHandle<T>>) -> io::Result<T> {
     let output = running.await;
     *task = None;
     output.map_err(io::Error::other)
+}
+
+/// The journal records for the leases that a response has granted or closed, and for the end of its batch.
+fn records_of_response(batch: Batch, response: &BatchResponse) -> Vec<Record<'static>> {
+    let mut records = Vec::new();
+    for (item, item_response) in batch.items.into_iter().zip(&response.items) {
+        match (item.target, item_response) {
+            (BatchTarget::Current(bucket), ItemResponse::Lease(state)) => {
+                records.push(Record::Leased { bucket: Cow::Owned(bucket), lease: state.lease });
+            }
+            (BatchTarget::Lease(lease) | BatchTarget::Share { lease, .. }, ItemResponse::Closed) => {
+                records.push(Record::Ended { lease });
+            }
+            _ => {}
+        }
+    }
+    records.push(Record::Reported { sequence: response.sequence });
+    records
 }
 
 /// Updates the metrics for granted and denied leases.

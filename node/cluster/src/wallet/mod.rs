@@ -63,6 +63,8 @@ const INLINE_BUDGETS: usize = 8;
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The highest batch latency that timeouts adapt to. A node that is slower is reported as not ready.
 const MAX_LATENCY: Duration = Duration::from_secs(2);
+/// If the disk has taken no write for this long, new requests are refused, so that clients can try another node.
+const MAX_STALL: Duration = Duration::from_secs(10);
 /// The refusal while the journal cannot be written. A refusal must name the part that caused it. This one concerns no
 /// particular part, so it names part 0.
 const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
@@ -178,7 +180,7 @@ impl NodeWallet {
         max_wait: Duration,
     ) -> Result<Reservation, Refused> {
         let shared = &self.shared;
-        if shared.journal.is_broken() {
+        if shared.journal.is_broken() || shared.journal.stalled_for() >= MAX_STALL {
             return Err(JOURNAL_FAILED);
         }
         let parts = local_buckets
@@ -190,11 +192,8 @@ impl NodeWallet {
 
         match shared.reserve(&parts, max_wait_ms).await {
             Ok(granted) => {
-                let failed = |JournalFailed| JOURNAL_FAILED;
-                let (reservation, write) =
-                    Reservation::new(shared, local_buckets, granted, intent).map_err(failed)?;
-                // Wait until the record is written. Other requests of this thread may share the write.
-                write.grouped().await.map_err(failed)?;
+                let (reservation, write) = Reservation::new(shared, local_buckets, granted, intent);
+                write.with_max_stall(MAX_STALL).await.map_err(|JournalFailed| JOURNAL_FAILED)?;
                 Ok(reservation)
             }
             Err(refused) => {
@@ -241,13 +240,17 @@ impl NodeWallet {
         Duration::from_millis(self.shared.counters.latency_ms.load(Ordering::Relaxed)).min(MAX_LATENCY)
     }
 
-    /// Returns how long the journal has been waiting for a flush, or zero if it is not.
+    /// Returns how long the journal has been waiting for the disk, or zero if it is not.
     pub fn flushing_for(&self) -> Duration {
         self.shared.journal.flushing_for()
     }
 
     /// Returns the error that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
+        let stall = self.shared.journal.stalled_for();
+        if stall >= MAX_STALL {
+            return Some(format!("the disk is too slow: it has taken no write for {} s", stall.as_secs()));
+        }
         self.shared.journal.failure().map(|error| format!("the journal failed: {error}"))
     }
 

@@ -13,7 +13,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use smallvec::SmallVec;
 use tokio::sync::oneshot;
 use tollgate_ratelimit::journal::{
     FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
@@ -25,7 +24,7 @@ use tollgate_ratelimit::wallet::{LocalBucket, Part, Refused, ReservedPart, Ticke
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::journal::{JournalFailed, PendingWrite};
-use super::{DRAINING, INLINE_BUDGETS, JOURNAL_FAILED, ReserveResult, Shared, clock};
+use super::{DRAINING, JOURNAL_FAILED, ReserveResult, Shared, clock};
 
 /// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
 const EXTEND_TIMEOUT_MS: u64 = 250;
@@ -60,12 +59,11 @@ impl Reservation {
         local_buckets: &Arc<[Arc<LocalBucket>]>,
         hold: WalletReservation,
         intent: &Intent,
-    ) -> Result<(Self, PendingWrite), JournalFailed> {
-        let log = shared.journal.lock();
-        let parts = hold.reserved_parts().map(|part| to_journal_part(&part, local_buckets)).collect();
-        let record =
-            Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Borrowed(intent) };
-        let write = shared.journal.append_and_write(log, record)?;
+    ) -> (Self, PendingWrite) {
+        let write = shared.journal.append(|| {
+            let parts = hold.reserved_parts().map(|part| to_journal_part(&part, local_buckets)).collect();
+            Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Owned(intent.clone()) }
+        });
 
         let reservation = Self {
             shared: Arc::clone(shared),
@@ -75,7 +73,7 @@ impl Reservation {
             pending: None,
             unwritten_extension: None,
         };
-        Ok((reservation, write))
+        (reservation, write)
     }
 
     /// Returns the current time on the monotonic clock that reservations use.
@@ -94,7 +92,8 @@ impl Reservation {
         let before: Vec<ReservedPart> = hold.reserved_parts().collect();
         hold.extend(more, clock::now())?;
         self.shared.wake_if_urgent();
-        self.journal_extension(&before, usage, cost_nano_usd)
+        self.journal_extension(&before, usage, cost_nano_usd);
+        Ok(())
     }
 
     /// Increases each part by the amount in `more`, all or nothing. Waits for a lease if necessary, and then until the
@@ -110,7 +109,7 @@ impl Reservation {
             ready!(self.poll_quota(context, more, intent))?;
         }
         let written = match &self.unwritten_extension {
-            Some(write) => ready!(write.poll(context)),
+            Some(write) => ready!(write.poll_written(context)),
             None => Ok(()),
         };
         self.unwritten_extension = None;
@@ -161,73 +160,57 @@ impl Reservation {
         let Some(hold) = &mut self.hold else { return Ok(()) };
         let before: Vec<ReservedPart> = hold.reserved_parts().collect();
         hold.merge(more);
-        self.journal_extension(&before, usage, cost_nano_usd)
-    }
-
-    /// Appends a journal record with the difference between the parts `before` and the current ones.
-    fn journal_extension(
-        &mut self,
-        before: &[ReservedPart],
-        usage: Usage,
-        cost_nano_usd: Amount,
-    ) -> Result<(), Refused> {
-        let Some(hold) = &self.hold else { return Ok(()) };
-        let journal = &self.shared.journal;
-        let log = journal.lock();
-        let parts: Vec<JournalPart> = difference(before, hold.reserved_parts())
-            .map(|part| to_journal_part(&part, &self.local_buckets))
-            .collect();
-        let record = Record::Extended { hold: hold.id(), parts: Cow::Owned(parts), usage, cost_nano_usd };
-        let write = journal.append_and_write(log, record).map_err(|JournalFailed| JOURNAL_FAILED)?;
-        self.unwritten_extension = Some(write);
+        self.journal_extension(&before, usage, cost_nano_usd);
         Ok(())
     }
 
+    /// Appends a journal record with the difference between the parts `before` and the current ones.
+    fn journal_extension(&mut self, before: &[ReservedPart], usage: Usage, cost_nano_usd: Amount) {
+        let Some(hold) = &self.hold else { return };
+        let write = self.shared.journal.append(|| {
+            let added = difference(before, hold.reserved_parts());
+            let parts = added.map(|part| to_journal_part(&part, &self.local_buckets)).collect();
+            Record::Extended { hold: hold.id(), parts: Cow::Owned(parts), usage, cost_nano_usd }
+        });
+        self.unwritten_extension = Some(write);
+    }
+
     /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`. Returns the write
-    /// of the settlement's record, or `None` if the journal did not take the record. Until it is written, a restart
-    /// would count the whole reservation as spent.
+    /// of the settlement's record. Until it is written, a restart would count the whole reservation as spent.
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) -> Option<PendingWrite> {
         self.cancel_extension();
         // Taking the hold keeps `Drop` from releasing it.
         let hold = self.hold.take()?;
-        let journal = &self.shared.journal;
-        // `spend` frees the unused part of the reservation, which another request or a batch may take at once. Holding
-        // the journal's lock ensures that the settlement is recorded before that. Otherwise a restart could count the
-        // amount twice.
-        let log = journal.lock();
-        let spending = hold.spend(actual);
-        let parts = spending.parts().map(|part| JournalPart {
-            source: funding_source(part.lease, part.part, &self.local_buckets),
-            spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
-        });
-        let parts: SmallVec<[JournalPart; INLINE_BUDGETS]> = parts.collect();
         // The journal already has the reservation's key, so the record needs one only if it differs.
         let other_key = (!Arc::ptr_eq(&key, &self.key)).then(|| Arc::clone(&key));
-        let record =
-            Record::Settled { hold: spending.id(), parts: Cow::Borrowed(&parts), key: other_key, row };
-        let write = journal.append_and_write(log, record);
-        // Give the row to the wallet, which reports it to the leader.
-        spending.record((key, row));
+        let write = self.shared.journal.append(|| {
+            // `spend` frees the unused part of the reservation, which another request or a batch may take at once. It
+            // runs within `append`, so that the settlement is recorded before that. Otherwise a restart could count the
+            // amount twice.
+            let spending = hold.spend(actual);
+            let parts = spending.parts().map(|part| JournalPart {
+                source: funding_source(part.lease, part.part, &self.local_buckets),
+                spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
+            });
+            let record = Record::Settled { hold: spending.id(), parts: parts.collect(), key: other_key, row };
+            // Give the row to the wallet, which reports it to the leader.
+            spending.record((key, row));
+            record
+        });
         self.shared.wake_if_urgent();
-        write.ok()
+        Some(write)
     }
 
     /// Records a further row of the same request, which takes nothing from any budget. Call it before `settle`: records
-    /// are written in order, so the settlement's write then includes this one. Returns `false` if the wallet or the
-    /// journal takes no more requests.
+    /// are written in order, so the settlement's write then includes this one. Returns `false` if the wallet takes
+    /// no more requests.
     pub fn record(&self, key: Arc<RowKey>, row: Row) -> bool {
         let intent = Intent { key, usage: row.usage, cost_nano_usd: row.cost_nano_usd, prices: row.prices };
 
         // The row is recorded as an empty reservation that is settled at once.
         let Ok(hold) = self.shared.wallet.reserve(&[], self.now()) else { return false };
-        let Ok((reservation, reserved_write)) = Self::new(&self.shared, &Arc::default(), hold, &intent)
-        else {
-            return false;
-        };
+        let (reservation, _reserved_write) = Self::new(&self.shared, &Arc::default(), hold, &intent);
         let _settled_write = reservation.settle(&[], intent.key, row);
-        // Dropping a pending write writes all records appended so far. This one is dropped after `settle`, so that one
-        // write covers both records.
-        drop(reserved_write);
         true
     }
 
@@ -256,10 +239,8 @@ impl Drop for Reservation {
     fn drop(&mut self) {
         self.cancel_extension();
         if let Some(hold) = self.hold.take() {
-            let journal = &self.shared.journal;
-            let released = Record::Released { hold: hold.id() };
-            // Dropping the pending write performs it. The record must precede any other use of the amount.
-            drop(journal.append_and_write(journal.lock(), released));
+            // The record must precede any other use of the amount.
+            drop(self.shared.journal.append(|| Record::Released { hold: hold.id() }));
             hold.release();
             self.shared.wake_if_urgent();
         }
@@ -339,14 +320,14 @@ mod tests {
             |amount| shared.wallet.reserve(&[Part { local_bucket: &local_buckets[0], amount }], clock::now());
         let key = Arc::new(RowKey { consumer: "c".into(), model: "m".into(), backend: "b".into(), hour: 0 });
         let intent = Intent { key: Arc::clone(&key), usage: Usage::default(), cost_nano_usd: 0, prices: 0 };
-        let (reservation, _) =
-            Reservation::new(&shared, &local_buckets, reserve(100).unwrap(), &intent).unwrap();
+        let (reservation, _) = Reservation::new(&shared, &local_buckets, reserve(100).unwrap(), &intent);
 
-        let file = shared.journal.lock();
-        let settling = thread::spawn(move || reservation.settle(&[40], key, Row::default()));
-        thread::sleep(Duration::from_millis(200));
-        assert!(reserve(60).is_err(), "a restart would still charge the whole reservation");
-        drop(file);
+        let settling = shared.journal.append_alone(Vec::new(), || {
+            let settling = thread::spawn(move || reservation.settle(&[40], key, Row::default()));
+            thread::sleep(Duration::from_millis(200));
+            assert!(reserve(60).is_err(), "a restart would still charge the whole reservation");
+            settling
+        });
         settling.join().unwrap();
         assert!(reserve(60).is_ok());
     }

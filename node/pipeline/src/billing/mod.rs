@@ -324,7 +324,7 @@ impl Admission {
     /// Settles the request, and updates `counted` to what was charged. Returns `None` if there is no reservation.
     ///
     /// The result has the cost of all attempts in nano-dollars, if a price is known, and the pending journal write. The
-    /// end of a response awaits that write. Dropping it writes the record too.
+    /// end of a response awaits that write. The record is also written if it is dropped.
     pub(crate) fn settle(
         &mut self,
         counted: &mut MeteredUsage,
@@ -356,9 +356,8 @@ impl Admission {
 
     /// Settles a request whose usage does not come from a response.
     pub(crate) fn settle_with(&mut self, mut counted: MeteredUsage) -> Option<Amount> {
-        // No response waits for the journal record, so it is written by dropping its handle.
-        let (cost, _written_on_drop) =
-            self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())?;
+        // No response waits for the journal record.
+        let (cost, _write) = self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())?;
         cost
     }
 

@@ -5,12 +5,14 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::time::Duration;
 
 use smallvec::SmallVec;
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::{PendingWrite, Reservation};
 use tollgate_crds::ReservationMode;
 use tollgate_ratelimit::Usage;
+use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::unit::Amount;
 
 use super::bill::Charge;
@@ -22,6 +24,9 @@ pub(crate) type Charges = SmallVec<[Amount; 8]>;
 
 /// The max attempts to extend a reservation. The balance can change concurrently, so each attempt reads it again.
 const MAX_ATTEMPTS: u32 = 8;
+/// A response without a strict budget ends without its settlement's record once the disk has stalled for this long. If
+/// the node then crashes, the request is charged its reservation.
+const MAX_STALL: Duration = Duration::from_secs(1);
 
 /// The node that pays, and the request's slot among the node's in-flight requests. A background settlement keeps the
 /// slot.
@@ -64,7 +69,10 @@ pub(crate) fn settle(
         }
     }
     if shortfall.is_empty() {
-        return reservation.settle(&actual, key, row);
+        let write = reservation.settle(&actual, key, row)?;
+        let mut budgets = account.buckets.iter().map(|bucket| &bucket.budget.budget);
+        let is_strict = budgets.any(|budget| budget.enforcement == Enforcement::Strict);
+        return Some(if is_strict { write } else { write.with_max_stall(MAX_STALL) });
     }
 
     let member = Arc::clone(member);

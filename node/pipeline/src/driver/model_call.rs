@@ -117,7 +117,7 @@ impl Admitted {
                 if let Ok(relayed) = &mut relayed
                     && let Some(write) = relayed.unwritten.take()
                 {
-                    let _stored_by_the_next_checkpoint = write.grouped().await;
+                    let _stored_by_the_next_checkpoint = write.await;
                 }
                 (relayed.map(|relayed| relayed.response), context)
             }

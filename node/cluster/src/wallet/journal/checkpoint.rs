@@ -1,7 +1,7 @@
 //! Replaces the journal's file with one that starts from a copy of the state. Requests continue meanwhile: their
 //! records go to the old file, and are copied to the new one just before it takes over.
 //!
-//! The `Log` is the journal's in-memory part, which `self.lock()` locks. A *frame* is one encoded record. While a
+//! The `Log` is the journal's in-memory part. A *frame* is one encoded record. While a
 //! checkpoint runs, `Log::since_checkpoint` collects the new frames. An invalid record resets it to `None`, which
 //! invalidates the checkpoint. A *broken* journal has had an error, and writes nothing until a checkpoint succeeds.
 
@@ -25,7 +25,7 @@ impl Journal {
             .as_ref()
             .is_some_and(|file| file.bytes > THRESHOLD_BYTES.max(2 * file.initial_bytes));
         if is_long || self.is_broken() {
-            self.checkpoint(|| self.lock().start_checkpoint());
+            self.checkpoint(|| self.current_log().start_checkpoint());
         }
     }
 
@@ -35,7 +35,7 @@ impl Journal {
     pub(in crate::wallet) fn resume(&self, opened: Opened, last: LastBatch) {
         self.checkpoint(|| {
             let mut file = lock(&self.file);
-            let mut log = self.lock();
+            let mut log = self.current_log();
             // The old session's file is never replayed for settlement, so no further record may go there. The binding
             // delays closing the file until the log is unlocked.
             let _closed_without_the_log = file.take();
@@ -49,11 +49,11 @@ impl Journal {
     /// Writes a new file from the state that `start` returns. No flush runs meanwhile.
     pub(super) fn checkpoint(&self, start: impl FnOnce() -> JournalState) {
         let _alone = self.flushing.write().unwrap_or_else(PoisonError::into_inner);
-        // A checkpoint counts as a running flush, so that request threads leave their writes to a background thread.
+        // A checkpoint counts as a running flush, so that the readiness probe sees it stall.
         let replaced = self.while_flushing(Flush::Periodic, || self.replace_file(&start()));
         if let Err(error) = replaced {
             self.set_failure(&error);
-            let mut log = self.lock();
+            let mut log = lock(&self.log);
             // Drop the pending frames. Their records are in the log's state, which the next checkpoint stores.
             log.since_checkpoint = None;
             log.unwritten.clear();
@@ -73,14 +73,14 @@ impl Journal {
 
         // Add the records that arrived meanwhile, and switch to the new file.
         let mut file = lock(&self.file);
-        let appended = self.lock().switch_writer(writer, &mut frames)?;
+        let appended = lock(&self.log).switch_writer(writer, &mut frames)?;
         // The log's checksums now continue those of the new file, so the old one is unusable even if publishing fails.
         let _old_file = file.take();
         let new_file = file.insert(draft.publish(&frames)?);
         self.number.store(new_number, Ordering::Relaxed);
         self.record_written(appended, new_file);
 
-        let log = self.lock();
+        let log = lock(&self.log);
         // An invalid record since the switch must leave the journal broken.
         if log.since_checkpoint.is_some() {
             self.clear_failure();
@@ -88,7 +88,7 @@ impl Journal {
         drop(log);
         drop(file);
 
-        self.lock().since_checkpoint = None;
+        lock(&self.log).since_checkpoint = None;
         // Write the records that were appended since the switch.
         self.write();
 

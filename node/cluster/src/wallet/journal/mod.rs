@@ -1,16 +1,17 @@
 //! Stores the records of `tollgate_ratelimit::journal` in files in this node's data directory.
 //!
 //! ```text
-//!  append ─▶ Log (memory) ── write ──▶ <data>/journal/<number> ── flush ──▶ disk
-//!               └─────── checkpoint ─▶ <data>/journal/<number + 1>.new, then renamed
+//!  append ─▶ Queues ─▶ Log (memory) ── write ──▶ <data>/journal/<number> ── flush ──▶ disk
+//!                       └─────── checkpoint ─▶ <data>/journal/<number + 1>.new, then renamed
 //! ```
 //!
 //! A record is *appended* once it is in memory, *written* once it is in the file, and *flushed* once it is on the disk.
 //! A written record survives a process crash, and a flushed record survives a power loss. Records are written in the
 //! order of their appends, so a crash loses only the newest, and nothing that depends on them has happened.
 //!
-//! Workers share the lock of the [`Log`], which is never held during a system call. While the disk fails, the node
-//! admits no requests. The log still takes the records of running requests, and the next checkpoint stores them.
+//! A request locks only its own worker's queue. Whoever writes moves the records from there to the [`Log`]. While the
+//! disk fails, the node admits no requests. The log still takes the records of running requests, and the next checkpoint
+//! stores them.
 //!
 //! A *checkpoint* replaces the file with a new one that starts from a copy of the current state. This keeps the file
 //! small, and repairs a *broken* journal, which is one that has had an error. *Workers* are the threads that serve
@@ -20,13 +21,14 @@ mod checkpoint;
 mod file;
 mod pending_write;
 mod previous;
+mod queues;
+mod write;
 
 use std::io;
 use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::task::Waker;
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use metrics::histogram;
@@ -36,6 +38,8 @@ use tollgate_ratelimit::journal::{JournalState, Opened, Record, Writer};
 use self::file::{Draft, JournalFile};
 pub use self::pending_write::{JournalFailed, PendingWrite};
 pub(super) use self::previous::PreviousJournals;
+use self::queues::{Numbered, Queues};
+use self::write::Backlog;
 use super::metric_names;
 use crate::sync::lock;
 
@@ -46,7 +50,7 @@ const SLOW_FLUSH: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Journal {
     directory: PathBuf,
-    /// The runtime on whose blocking threads `PendingWrite` writes if the disk might block a worker.
+    /// The runtime on whose blocking threads the records are written that no worker writes.
     runtime: Handle,
     /// Flushes take this lock for reading, and a checkpoint for writing. Otherwise a flush could make records durable
     /// in the old file just as a checkpoint replaces it with a file in which they are not durable yet.
@@ -54,6 +58,16 @@ pub(super) struct Journal {
     /// `None` from the end of one session until the file of the next is complete.
     file: Mutex<Option<JournalFile>>,
     log: Mutex<Log>,
+    queues: Queues,
+    /// Whether a background write is waiting to start.
+    is_background_write_scheduled: AtomicBool,
+    /// When each kind of flush started, if it is running. The index is `Flush as usize`.
+    flush_started: Mutex<[Option<Instant>; 2]>,
+    /// Whether the last flush took longer than [`SLOW_FLUSH`].
+    was_slow: AtomicBool,
+    /// What `check_for_stall` has seen, and its result.
+    backlog: Mutex<Option<Backlog>>,
+    stalled_ms: AtomicU64,
     /// The number of the newest file.
     number: AtomicU64,
     /// How many of the appended records are written.
@@ -75,25 +89,19 @@ pub(super) struct Journal {
 
 /// The part of the journal that is in memory.
 #[derive(Debug)]
-pub(super) struct Log {
+struct Log {
     /// Encodes records into frames.
     writer: Writer,
     /// The result of applying all appended records. A checkpoint starts from a copy of it.
     state: JournalState,
-    /// The number of records since the journal was created.
+    /// The number of records that were taken from the queues.
     appended: u64,
+    /// An empty buffer for the records that are taken next.
+    taken: Vec<Numbered>,
     /// The frames that are not written yet. A frame is one encoded record.
     unwritten: Vec<u8>,
     /// While a checkpoint is being written, the frames since its state was copied.
     since_checkpoint: Option<Vec<u8>>,
-    /// When each kind of flush started, if it is running. The index is `Flush as usize`.
-    flush_started: [Option<Instant>; 2],
-    /// Whether the last flush took longer than [`SLOW_FLUSH`].
-    was_slow: bool,
-    /// The tasks that wait for a background write. `PendingWrite` adds them and schedules that write.
-    waiters: Vec<Waker>,
-    /// Whether a background write is waiting to start.
-    is_write_scheduled: bool,
 }
 
 /// Why the file is flushed. One flush of each kind may run at the same time, so that a batch waits only for its own.
@@ -124,10 +132,7 @@ impl Journal {
             appended: 0,
             unwritten: Vec::new(),
             since_checkpoint: None,
-            flush_started: [None; 2],
-            was_slow: false,
-            waiters: Vec::new(),
-            is_write_scheduled: false,
+            taken: Vec::new(),
         };
         Ok(Self {
             directory: directory.to_owned(),
@@ -136,6 +141,12 @@ impl Journal {
             bytes: AtomicU64::new(file.bytes),
             file: Mutex::new(Some(file)),
             log: Mutex::new(log),
+            queues: Queues::default(),
+            is_background_write_scheduled: AtomicBool::new(false),
+            flush_started: Mutex::default(),
+            was_slow: AtomicBool::new(false),
+            backlog: Mutex::default(),
+            stalled_ms: AtomicU64::new(0),
             number: AtomicU64::new(number),
             written: AtomicU64::new(0),
             flushed: AtomicU64::new(0),
@@ -146,62 +157,21 @@ impl Journal {
         })
     }
 
-    /// Locks the log, to append records.
-    pub(super) fn lock(&self) -> MutexGuard<'_, Log> {
-        lock(&self.log)
-    }
-
-    /// Appends a record in memory. Fails only if the record is invalid, which breaks the journal.
-    pub(super) fn append(&self, log: &mut Log, record: Record<'_>) -> Result<(), JournalFailed> {
-        log.append(record).map_err(|error| {
-            // The frames no longer match the state, so only a checkpoint that starts later can repair the journal.
-            // Dropping the collected frames invalidates a checkpoint that is already running.
-            log.since_checkpoint = None;
-            self.set_failure(&error);
-            JournalFailed
-        })
-    }
-
-    /// Appends a record, which is written by the time that the result is awaited or dropped.
-    pub(super) fn append_and_write(
-        self: &Arc<Self>,
-        mut log: MutexGuard<'_, Log>,
-        record: Record<'_>,
-    ) -> Result<PendingWrite, JournalFailed> {
-        self.append(&mut log, record)?;
-        Ok(PendingWrite::new(self, log))
-    }
-
-    /// Writes all appended records, and wakes the tasks that wait for them. Blocks.
-    fn write(&self) {
-        let mut file = lock(&self.file);
-        let Some(file) = file.as_mut() else { return };
-        let appended = {
-            let mut log = self.lock();
-            // Take the frames in exchange for the file's empty buffer, so that the log is unlocked during the write.
-            mem::swap(&mut log.unwritten, &mut file.buffer);
-            log.appended
-        };
-        if self.is_broken() {
-            // The state has these records, so the next checkpoint stores them.
-            file.buffer.clear();
-        } else if let Err(error) = file.write_buffer() {
-            self.set_failure(&error);
-        } else {
-            self.record_written(appended, file);
+    /// Locks the log, and moves the queued records into it.
+    fn current_log(&self) -> MutexGuard<'_, Log> {
+        let mut log = lock(&self.log);
+        let mut taken = mem::take(&mut log.taken);
+        log.appended = self.queues.take_records(&mut taken);
+        for Numbered { record, .. } in taken.drain(..) {
+            if let Err(error) = log.append(record) {
+                // The frames no longer match the state, so only a checkpoint that starts later can repair the journal.
+                // Dropping the collected frames invalidates a checkpoint that is already running.
+                log.since_checkpoint = None;
+                self.set_failure(&error);
+            }
         }
-        self.wake_waiters();
-    }
-
-    /// Records that the first `records` records are in `file`.
-    fn record_written(&self, records: u64, file: &JournalFile) {
-        self.written.store(records, Ordering::Release);
-        self.bytes.store(file.bytes, Ordering::Relaxed);
-    }
-
-    fn wake_waiters(&self) {
-        let waiters = mem::take(&mut self.lock().waiters);
-        waiters.into_iter().for_each(Waker::wake);
+        log.taken = taken;
+        log
     }
 
     /// Whether all appended records are durable.
@@ -242,21 +212,20 @@ impl Journal {
         Ok(())
     }
 
-    /// Runs `work`, which flushes, and records when it started and whether it was slow. `PendingWrite` uses this to
-    /// leave writes to a background thread when they might block a worker.
+    /// Runs `work`, which flushes, and records when it started and whether it was slow.
     fn while_flushing<T>(&self, kind: Flush, work: impl FnOnce() -> T) -> T {
         let started = Instant::now();
-        self.lock().flush_started[kind as usize] = Some(started);
+        lock(&self.flush_started)[kind as usize] = Some(started);
         let result = work();
-        let mut log = self.lock();
-        log.flush_started[kind as usize] = None;
-        log.was_slow = started.elapsed() > SLOW_FLUSH;
+        lock(&self.flush_started)[kind as usize] = None;
+        self.was_slow.store(started.elapsed() > SLOW_FLUSH, Ordering::Relaxed);
         result
     }
 
-    /// How long the oldest running flush has taken so far.
+    /// How long the oldest running flush or a stalled write has taken so far.
     pub(super) fn flushing_for(&self) -> Duration {
-        self.lock().flushing_for().unwrap_or_default()
+        let oldest = lock(&self.flush_started).iter().flatten().min().map(Instant::elapsed);
+        oldest.unwrap_or_default().max(self.stalled_for())
     }
 
     /// Removes the file after the session was closed.
@@ -271,7 +240,7 @@ impl Journal {
 
     /// Returns the number of appended records.
     pub(super) fn records(&self) -> u64 {
-        self.lock().appended
+        self.queues.appended()
     }
 
     /// Whether an error has stopped all writes until the next checkpoint. Costs one atomic load.
@@ -307,16 +276,11 @@ impl Log {
     fn append(&mut self, record: Record<'_>) -> io::Result<()> {
         let start = self.unwritten.len();
         let encoded = self.writer.append(&record, &mut self.unwritten);
-        self.appended += 1;
         if let Some(frames) = &mut self.since_checkpoint {
             frames.extend_from_slice(&self.unwritten[start..]);
         }
         self.state.apply(record).map_err(order_error)?;
         encoded.map_err(io::Error::other)
-    }
-
-    fn flushing_for(&self) -> Option<Duration> {
-        self.flush_started.iter().flatten().min().map(Instant::elapsed)
     }
 }
 

@@ -156,7 +156,7 @@ impl ModelStream {
         loop {
             if let Some(write) = &self.unwritten {
                 // A failed write is ignored, because the journal's next checkpoint stores the settlement.
-                let _stored_by_the_next_checkpoint = ready!(write.poll(cx));
+                let _stored_by_the_next_checkpoint = ready!(write.poll_written(cx));
                 self.unwritten = None;
             }
             if let Some(chunk) = self.buffer.pop() {

@@ -1,0 +1,159 @@
+//! Gets each appended record into the file, without making a worker wait for the disk.
+//!
+//! A worker writes between its tasks, so all requests that were ready together share one write. See
+//! `tollgate_runtime::workers::run_between_tasks` for why that cannot block them. If another thread is writing or the
+//! disk is slow, a background thread writes instead.
+
+use std::mem;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard};
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use tollgate_ratelimit::journal::Record;
+use tollgate_runtime::workers;
+
+use super::file::JournalFile;
+use super::{Journal, PendingWrite};
+use crate::sync::lock;
+
+/// A write that takes less than this is no stall.
+const MIN_STALL: Duration = Duration::from_millis(500);
+
+/// A count of written records that was short of the appended ones, and when it was first seen.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backlog {
+    written: u64,
+    since: Instant,
+}
+
+impl Journal {
+    /// Appends the record that `make` returns. It precedes every record that depends on what `make` has done. An
+    /// invalid record breaks the journal when it is written.
+    pub(in crate::wallet) fn append(
+        self: &Arc<Self>,
+        make: impl FnOnce() -> Record<'static>,
+    ) -> PendingWrite {
+        let mut queue = self.queues.local();
+        let number = self.queues.push(&mut queue, make);
+        queue.is_write_scheduled = queue.is_write_scheduled || self.schedule_on_worker();
+        let is_scheduled = queue.is_write_scheduled;
+        drop(queue);
+        if !is_scheduled {
+            self.write_in_background();
+        }
+        PendingWrite::new(self, number)
+    }
+
+    /// Appends `records` and runs `work`, while nobody else can append.
+    pub(in crate::wallet) fn append_alone<T>(
+        self: &Arc<Self>,
+        records: Vec<Record<'static>>,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        let mut queues = self.queues.all();
+        for record in records {
+            self.queues.push(&mut queues[0], || record);
+        }
+        let output = work();
+        drop(queues);
+        if self.written.load(Ordering::Acquire) < self.records() {
+            self.write_in_background();
+        }
+        output
+    }
+
+    /// Returns whether the current thread is a worker, and will write after its ready tasks.
+    fn schedule_on_worker(self: &Arc<Self>) -> bool {
+        if self.was_slow.load(Ordering::Relaxed) {
+            return false;
+        }
+        let journal = Arc::clone(self);
+        let job = move |woken: &mut Vec<Waker>| {
+            journal.queues.local().is_write_scheduled = false;
+            match journal.file.try_lock() {
+                Ok(file) => journal.write_to(file, woken),
+                Err(_in_use) => journal.write_in_background(),
+            }
+        };
+        workers::run_between_tasks(job).is_ok()
+    }
+
+    /// Schedules a write on a blocking thread, unless one is already scheduled.
+    fn write_in_background(self: &Arc<Self>) {
+        if self.is_background_write_scheduled.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        let journal = Arc::clone(self);
+        self.runtime.spawn_blocking(move || {
+            // The flag stays set while another write blocks, so that no further threads queue behind that.
+            let file = lock(&journal.file);
+            journal.is_background_write_scheduled.store(false, Ordering::SeqCst);
+            let mut woken = Vec::new();
+            journal.write_to(file, &mut woken);
+            woken.into_iter().for_each(Waker::wake);
+        });
+    }
+
+    /// Writes all appended records, and wakes the tasks that wait for them. Blocks.
+    pub(super) fn write(&self) {
+        let mut woken = Vec::new();
+        self.write_to(lock(&self.file), &mut woken);
+        woken.into_iter().for_each(Waker::wake);
+    }
+
+    /// Writes all appended records, and adds the tasks that wait for them to `woken`. Blocks.
+    fn write_to(&self, mut locked: MutexGuard<'_, Option<JournalFile>>, woken: &mut Vec<Waker>) {
+        let Some(file) = locked.as_mut() else { return };
+        let mut log = self.current_log();
+        // Take the frames in exchange for the file's empty buffer.
+        mem::swap(&mut log.unwritten, &mut file.buffer);
+        let appended = log.appended;
+        drop(log);
+
+        if self.is_broken() {
+            // The state has these records, so the next checkpoint stores them.
+            file.buffer.clear();
+        } else if let Err(error) = file.write_buffer() {
+            self.set_failure(&error);
+        } else {
+            self.record_written(appended, file);
+        }
+        drop(locked);
+        self.queues.take_waiters(woken);
+    }
+
+    /// Records that the first `records` records are in `file`.
+    pub(super) fn record_written(&self, records: u64, file: &JournalFile) {
+        self.written.store(records, Ordering::Release);
+        self.bytes.store(file.bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn wake_waiters(&self) {
+        let mut woken = Vec::new();
+        self.queues.take_waiters(&mut woken);
+        woken.into_iter().for_each(Waker::wake);
+    }
+
+    /// Finds out whether the disk takes writes. Call it regularly, so that waits with a max stall can end.
+    pub(in crate::wallet) fn check_for_stall(&self) {
+        let written = self.written.load(Ordering::Acquire);
+        let mut backlog = lock(&self.backlog);
+        if written >= self.records() || self.is_broken() {
+            *backlog = None;
+        } else if backlog.is_none_or(|backlog| backlog.written != written) {
+            *backlog = Some(Backlog { written, since: Instant::now() });
+        }
+        let waited = backlog.map(|backlog| backlog.since.elapsed()).unwrap_or_default();
+        let stall = if waited < MIN_STALL { Duration::ZERO } else { waited };
+        self.stalled_ms.store(u64::try_from(stall.as_millis()).unwrap_or(u64::MAX), Ordering::SeqCst);
+        if !stall.is_zero() {
+            self.wake_waiters();
+        }
+    }
+
+    /// How long the disk has taken no write although one is waiting, as of the last check.
+    pub(in crate::wallet) fn stalled_for(&self) -> Duration {
+        Duration::from_millis(self.stalled_ms.load(Ordering::SeqCst))
+    }
+}
