@@ -1,9 +1,11 @@
 //! `tollgate run`: runs a node.
 
-use std::io::IsTerminal;
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::{IsTerminal, Write as _};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
+use tollgate_telemetry::node_log::NodeLog;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::Layer;
@@ -20,16 +22,44 @@ pub(crate) fn run(mut settings: Box<Run>) -> ExitCode {
         Ok(filter) => filter,
         Err(reason) => return fail(&reason),
     };
+    let log = match NodeLog::start() {
+        Ok(log) => log,
+        Err(error) => return fail(&format!("cannot start the log's thread: {error}")),
+    };
+    log_panics(log.clone());
+    let writer = log.clone();
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
+        .with_writer(move || writer.clone())
         .with_ansi(std::io::stderr().is_terminal())
         .with_target(false);
     tracing_subscriber::registry().with(lines.with_filter(filter)).init();
-    match load_admin_token(&mut settings).and_then(|()| wiring::run(&settings)) {
+    let outcome = load_admin_token(&mut settings).and_then(|()| wiring::run(&settings));
+    log.finish();
+    match outcome {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
         Ok(ExitReason::Restart) => restart(),
         Err(reason) => fail(&reason),
     }
+}
+
+/// Sends the panics of other threads through the log, because the default hook would wait for its reader. A panic of
+/// the main thread ends the process, so it is printed after the buffered lines.
+fn log_panics(log: NodeLog) {
+    let main_thread = std::thread::current().id();
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let thread = std::thread::current();
+        if thread.id() == main_thread {
+            log.finish();
+            return print(panic);
+        }
+        let mut text = format!("thread '{}' {panic}\n", thread.name().unwrap_or_default());
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            text += &backtrace.to_string();
+        }
+        let _never_fails = log.clone().write_all(text.as_bytes());
+    }));
 }
 
 fn load_admin_token(settings: &mut Run) -> Result<(), String> {

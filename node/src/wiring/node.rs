@@ -27,7 +27,7 @@ use super::drain::end_requests;
 use super::peer_queries::peer_handler;
 use super::ports::{BoundListeners, client_port, exposure, serve_admin, serve_clients};
 use super::sources::{require_usable_config, start_sources};
-use super::telemetry::{metrics, telemetry};
+use super::telemetry::{metrics, reopen_on_hangup, telemetry};
 use crate::listen::{self, ListenerContext};
 use crate::settings::Run;
 
@@ -96,6 +96,7 @@ impl Node {
         let history = Arc::new(history.map_err(|error| error.to_string())?);
         let backups = start_backups(settings, &history)?;
         let telemetry = telemetry(settings, metrics, attributes, &history)?;
+        background.spawner().spawn("SIGHUP", reopen_on_hangup(Arc::clone(&telemetry))?);
         let limits = limits(settings)?;
         let mcp = McpState::new(&member, settings.files());
         let parts = GatewaySetup {

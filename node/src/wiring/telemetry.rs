@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tollgate_cluster::cluster_metrics;
 use tollgate_pipeline::state::history::History;
+use tollgate_runtime::stop;
 use tollgate_telemetry::attributes::HeaderAttributes;
 use tollgate_telemetry::extra_labels::ExtraLabels;
 use tollgate_telemetry::metrics::{Gauges, Metrics};
@@ -42,4 +43,14 @@ fn access_log(settings: &Run, gauges: &Gauges) -> Result<AccessLog, String> {
     };
     AccessLog::open(&sink, gauges.log_lines_dropped.clone())
         .map_err(|error| format!("--access-log {}: {error}", settings.access_log))
+}
+
+/// Returns the task that opens the access log again at each SIGHUP.
+pub(super) fn reopen_on_hangup(telemetry: Arc<Telemetry>) -> Result<impl Future<Output = ()>, String> {
+    let mut hangups = stop::hangups()?;
+    Ok(async move {
+        while hangups.recv().await.is_some() {
+            telemetry.reopen_access_log();
+        }
+    })
 }

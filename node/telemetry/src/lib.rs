@@ -11,10 +11,12 @@ pub mod context;
 pub mod dropped_fields;
 pub mod extra_labels;
 pub mod kubernetes;
+mod line_log;
 mod log_line;
 pub mod mcp;
 pub mod metric_names;
 pub mod metrics;
+pub mod node_log;
 mod requests;
 mod seen_names;
 mod text;
@@ -100,6 +102,11 @@ impl Telemetry {
         let user = known.and_then(|known| known.user.as_deref()).unwrap_or_default();
         let consumer = consumer.map_or("", Consumer::name);
         table.record(Spender { session, names: [team, user, consumer] }, cost);
+    }
+
+    /// Opens the access log's file again.
+    pub fn reopen_access_log(&self) {
+        self.access_log.reopen();
     }
 
     /// Flushes all buffered records.

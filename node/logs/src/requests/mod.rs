@@ -23,7 +23,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tollgate_runtime::{clock, threads, workers};
+use tollgate_runtime::workers::PerWorker;
+use tollgate_runtime::{clock, threads};
 
 use self::files::Files;
 pub use self::record::{COLUMNS, FailedAttempt, GuardrailResult, Request, Tokens};
@@ -34,7 +35,6 @@ use crate::clock::LogClock;
 use crate::disk;
 use crate::pseudonym::Pseudonymizer;
 
-const SHARDS: usize = 8;
 /// The limit of one buffer, about 20,000 records.
 const MAX_SHARD_BYTES: usize = 4 << 20;
 /// The capacity that a buffer keeps after it was written.
@@ -60,8 +60,8 @@ pub struct RequestLog {
     pub clock: LogClock,
     directory: PathBuf,
     limits: Limits,
-    /// The buffered rows. Workers use different shards, so that they rarely wait for each other.
-    shards: [Mutex<Vec<u8>>; SHARDS],
+    /// The buffered rows. Each worker has its own shard.
+    shards: PerWorker<Mutex<Vec<u8>>>,
     writer: Mutex<Writer>,
     dropped: AtomicU64,
 }
@@ -83,7 +83,7 @@ impl RequestLog {
             clock: LogClock::default(),
             directory,
             limits,
-            shards: Default::default(),
+            shards: PerWorker::default(),
             writer,
             dropped: AtomicU64::new(0),
         }
@@ -100,7 +100,7 @@ impl RequestLog {
 
     /// Buffers a record.
     pub fn record(&self, request: &Request<'_>) {
-        let mut shard = lock(&self.shards[workers::index() % SHARDS]);
+        let mut shard = lock(self.shards.local());
         if shard.len() < MAX_SHARD_BYTES {
             request.write(&mut shard);
         } else {
@@ -117,7 +117,7 @@ impl RequestLog {
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
         let Writer { files, spare } = &mut *lock(&self.writer);
         let mut result = Ok(());
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             std::mem::swap(&mut *lock(shard), spare);
             if !spare.is_empty()
                 && let Err(error) = files.append(spare, now_ms)
