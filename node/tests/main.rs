@@ -105,6 +105,7 @@ mod tools;
 mod tools_clients;
 mod traffic;
 mod traffic_table;
+mod transport;
 mod upgrade;
 mod upstreams;
 mod variable_names;

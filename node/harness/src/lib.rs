@@ -34,6 +34,7 @@ pub mod mock;
 pub mod mock_provider;
 pub mod npm;
 pub mod ports;
+mod preload;
 pub mod process;
 pub mod programs;
 pub mod prometheus;
@@ -47,6 +48,7 @@ pub mod slow_link;
 pub mod small_disk;
 pub mod strict_upstream;
 pub mod stub;
+pub mod system_faults;
 pub mod tls;
 pub mod tokens;
 

@@ -68,6 +68,11 @@ impl Venv {
         Ok(Self { python: python(&venv), bytecode: venv.with_file_name("bytecode") })
     }
 
+    /// The path of a program that one of the packages has installed.
+    pub fn program(&self, name: &str) -> PathBuf {
+        self.python.with_file_name(name)
+    }
+
     /// Returns the command that runs a script in `tests/python`.
     pub fn command(&self, script: &str) -> Command {
         let mut command = Command::new(&self.python);

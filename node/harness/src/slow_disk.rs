@@ -1,12 +1,11 @@
-//! Makes the flushes of running nodes slow, with a preloaded library. Needs the C compiler that Rust links with.
+//! Makes the flushes of running nodes slow, with a preloaded library.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::Gateway;
+use super::{Gateway, preload};
 
 /// The disks of the nodes that are started with [`SlowDisks::variables`].
 #[derive(Debug)]
@@ -19,11 +18,7 @@ impl SlowDisks {
     /// Compiles the library.
     pub fn build() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let [source, library] = ["slow_disk.c", "slow_disk.so"].map(|name| directory.path().join(name));
-        fs::write(&source, include_str!("slow_disk.c")).unwrap();
-        let flags = ["-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o"];
-        assert!(Command::new("cc").args(flags).args([&library, &source]).status().unwrap().success());
-        Self { library: library.to_str().unwrap().to_owned(), directory }
+        Self { library: preload::compile(directory.path(), include_str!("slow_disk.c")), directory }
     }
 
     /// The environment of a node whose disk can be slowed.

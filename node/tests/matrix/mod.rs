@@ -1,14 +1,17 @@
 //! Runs every entry point against every policy.
 //!
 //! `entry` has the rows, `policy` the columns, and `table` what each cell must do. A column has a gateway of its own:
-//! its callers create what they need, the policy is turned on, and they make their calls.
+//! its callers create what they need, the policy is turned on, and they make their calls. `transport` has further
+//! columns, for the faults of the connections to the upstream.
 
 mod caller;
 mod check;
 mod entry;
+mod front;
 mod policy;
 mod requests;
 mod table;
+mod transport;
 
 use std::panic::AssertUnwindSafe;
 use std::time::Instant;

@@ -143,9 +143,10 @@ pub struct Endpoint {
     scheme: Scheme,
     authority: Authority,
     clients: PerWorker,
-    /// HTTP/2 clients for gRPC calls. They are set only if `clients` were restricted to HTTP/1.1 because the backend
-    /// must see the client's `Host` header.
-    grpc_clients: Option<PerWorker>,
+    /// Clients that use only HTTP/1.1. They are set if the server may choose HTTP/2 for `clients`.
+    http1_clients: Option<PerWorker>,
+    /// Whether the backend must see the client's `Host` header.
+    needs_client_host: bool,
     /// Whether the endpoint is in this node's zone, in its region, or elsewhere.
     distance: Distance,
     /// The endpoint's circuit breaker.
@@ -266,12 +267,9 @@ fn build_upstream(
     let omits_default_port = backend.load_balancing == LoadBalancing::RoundRobin && backend.tls.is_some();
     for endpoint in &backend.endpoints {
         let config = TransportConfig::for_endpoint(backend, endpoint);
-        // A backend that must see the client's host is reached over HTTP/1.1. gRPC still needs HTTP/2.
-        let (clients, grpc_clients) = if backend.needs_client_host && !config.h2 && config.may_h2() {
-            (clients_for(config.clone().http1_only())?, Some(clients_for(config)?))
-        } else {
-            (clients_for(config)?, None)
-        };
+        let server_chooses = !config.h2 && config.may_h2();
+        let http1_clients = server_chooses.then(|| clients_for(config.clone().http1_only())).transpose()?;
+        let clients = clients_for(config)?;
         // The breaker's key always includes the port.
         let name = format!("{} {}", backend.name, authority(endpoint, None)?);
         let authority = authority(endpoint, omits_default_port.then_some(443))?;
@@ -279,7 +277,8 @@ fn build_upstream(
             retained.breakers.get(&name).or_else(|| breakers.get(&name)).cloned().unwrap_or_default();
         retained.breakers.insert(name, Arc::clone(&breaker));
         let endpoint = Endpoint::new(&backend_name, scheme.clone(), authority, clients);
-        endpoints.push(Endpoint { grpc_clients, breaker, ..endpoint });
+        let needs_client_host = backend.needs_client_host;
+        endpoints.push(Endpoint { http1_clients, needs_client_host, breaker, ..endpoint });
     }
     Ok(Upstream {
         name: backend_name,
@@ -428,7 +427,8 @@ impl Endpoint {
             scheme,
             authority,
             clients,
-            grpc_clients: None,
+            http1_clients: None,
+            needs_client_host: false,
             distance: Distance::Far,
             breaker: Arc::default(),
             learned: Arc::default(),
@@ -451,8 +451,11 @@ impl Endpoint {
             let content_type = headers.get(http::header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
             content_type.and_then(|text| text.split(['+', ';']).next()) == Some("application/grpc")
         };
-        let clients = match &self.grpc_clients {
-            Some(clients) if is_grpc() => clients,
+        // Only HTTP/1.1 can switch protocols, or carry a host that is not the endpoint's. gRPC needs HTTP/2.
+        let needs_http1 =
+            || headers.contains_key(http::header::UPGRADE) || (self.needs_client_host && !is_grpc());
+        let clients = match &self.http1_clients {
+            Some(clients) if needs_http1() => clients,
             Some(_) | None => &self.clients,
         };
         &clients[workers::index().min(clients.len() - 1)]

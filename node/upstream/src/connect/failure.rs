@@ -22,6 +22,8 @@ pub enum ConnectFailure {
     Proxy,
     /// The TLS handshake failed for this reason.
     Tls(&'static str),
+    /// The server accepted the connection, but closed it during the TLS handshake.
+    Dropped,
     /// Any other error, such as a missing route.
     Other,
 }
@@ -69,6 +71,7 @@ impl ConnectFailure {
         match stage {
             Stage::Dns => Self::Dns,
             Stage::Proxy => Self::Proxy,
+            Stage::Tls if is_closed(error) => Self::Dropped,
             Stage::Tls => Self::Tls(describe_tls(error)),
             Stage::Socket if error.kind() == ErrorKind::ConnectionRefused => Self::Refused,
             Stage::Socket if error.kind() == ErrorKind::TimedOut => Self::Timeout,
@@ -83,7 +86,7 @@ impl ConnectFailure {
             Self::Refused => "refused",
             Self::Timeout => "connect_timeout",
             Self::Proxy => "proxy",
-            Self::Tls(_) => "tls",
+            Self::Tls(_) | Self::Dropped => "tls",
             Self::Other => "connect",
         }
     }
@@ -96,9 +99,14 @@ impl ConnectFailure {
             Self::Timeout => "the connection timed out",
             Self::Proxy => "the connection through the proxy failed",
             Self::Tls(reason) => reason,
+            Self::Dropped => "the TLS handshake failed, because the server closed the connection",
             Self::Other => "the connection failed",
         }
     }
+}
+
+fn is_closed(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)
 }
 
 fn describe_tls(error: &io::Error) -> &'static str {

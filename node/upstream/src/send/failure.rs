@@ -44,7 +44,7 @@ impl Cause {
 
     /// Whether the same address will probably take the request on another connection.
     pub(super) const fn is_resent(self) -> bool {
-        matches!(self, Self::Declined | Self::ClosedEarly)
+        matches!(self, Self::Declined | Self::ClosedEarly | Self::Connect(ConnectFailure::Dropped))
     }
 
     /// The label in metrics and logs.

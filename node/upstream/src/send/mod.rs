@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
-use http::request::Parts;
-use http::{HeaderMap, HeaderName, Request, Response, Version, header};
+use http::{HeaderMap, HeaderName, Request, Response, Uri, Version, header};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use tollgate_runtime::throttle::Throttle;
@@ -54,7 +53,7 @@ pub struct Sent {
 pub(crate) struct Learned {
     /// Whether the server keeps its connections open after a stream. llama.cpp does not.
     keeps_connections: AtomicBool,
-    /// The HTTP version of the last response.
+    /// The HTTP version that the server chose last, if it may choose.
     protocol: AtomicU8,
     warnings: Throttle,
 }
@@ -89,10 +88,7 @@ async fn send_until_processed(
     request: Request<UpstreamBody>,
     was_sent: Option<&Arc<AtomicBool>>,
 ) -> Result<Sent, SendError> {
-    let (mut head, body) = request.into_parts();
-    if head.headers.contains_key(header::HOST) && Box::pin(uses_http_2(endpoint, &head)).await? {
-        remove_host(&mut head.headers);
-    }
+    let (head, body) = request.into_parts();
     let was_sent_before = was_sent.is_some_and(|flag| flag.load(Ordering::Relaxed));
     if let Some(was_sent) = was_sent {
         body.report_to(was_sent);
@@ -124,41 +120,43 @@ async fn send_until_processed(
     }
 }
 
-fn send_once(
+async fn send_once(
     endpoint: &Endpoint,
     mut request: Request<BodyReader>,
-) -> impl Future<Output = Result<(Response<Incoming>, StreamPermit), SendError>> {
+) -> Result<(Response<Incoming>, StreamPermit), SendError> {
+    let headers = request.headers();
+    if headers.contains_key(header::HOST) && Box::pin(uses_http_2(endpoint, request.uri(), headers)).await? {
+        remove_host(request.headers_mut());
+    }
     let learned = &endpoint.learned;
-    let (client, permit) = endpoint.client(request.headers()).acquire();
+    let client_set = endpoint.client(request.headers());
+    let (client, permit) = client_set.acquire();
     // Capturing gives a handle with which the connection can be taken out of the pool. It allocates, so it is skipped
     // for servers that are known to keep their connections open.
     let keeps_connections = learned.keeps_connections.load(Ordering::Relaxed);
     let connection = (!keeps_connections).then(|| capture_connection(&mut request));
-    let response = client.request(request);
-    async move {
-        let response = response.await?;
-        learned.record(&response, connection.as_ref());
-        Ok((response, permit))
+    let is_negotiated = client_set.is_http_2.is_none();
+    let response = client.request(request).await?;
+    if is_negotiated {
+        learned.record_protocol(response.version() == Version::HTTP_2);
     }
+    learned.record_server(&response, connection.as_ref());
+    Ok((response, permit))
 }
 
 /// Whether the request will go over HTTP/2. If the server decides that and has not responded yet, a connection is
 /// opened to find out.
-async fn uses_http_2(endpoint: &Endpoint, head: &Parts) -> Result<bool, SendError> {
-    let client = endpoint.client(&head.headers);
+async fn uses_http_2(endpoint: &Endpoint, uri: &Uri, headers: &HeaderMap) -> Result<bool, SendError> {
+    let client = endpoint.client(headers);
     if let Some(is_http_2) = client.is_http_2 {
         return Ok(is_http_2);
-    }
-    // The other requests of an endpoint with separate gRPC clients use HTTP/1.1, so they teach nothing.
-    if endpoint.grpc_clients.is_some() {
-        return Ok(true);
     }
     match endpoint.learned.protocol.load(Ordering::Relaxed) {
         UNKNOWN => {
             let failed = |error| SendError::new(Cause::Connect(ConnectFailure::of(&error)), &error);
-            let connection = client.connector.clone().call(head.uri.clone()).await.map_err(failed)?;
+            let connection = client.connector.clone().call(uri.clone()).await.map_err(failed)?;
             let is_http_2 = connection.inner().is_h2();
-            endpoint.learned.protocol.store(if is_http_2 { HTTP_2 } else { HTTP_1 }, Ordering::Relaxed);
+            endpoint.learned.record_protocol(is_http_2);
             Ok(is_http_2)
         }
         protocol => Ok(protocol == HTTP_2),
@@ -172,14 +170,16 @@ fn remove_host(headers: &mut HeaderMap) {
     }
 }
 
+/// Workers share these values, so they are written only when they change.
 impl Learned {
-    /// Learns from a response. Workers share the values, so they are written only when they change.
-    fn record(&self, response: &Response<Incoming>, connection: Option<&CaptureConnection>) {
-        let protocol = if response.version() == Version::HTTP_2 { HTTP_2 } else { HTTP_1 };
+    fn record_protocol(&self, is_http_2: bool) {
+        let protocol = if is_http_2 { HTTP_2 } else { HTTP_1 };
         if self.protocol.load(Ordering::Relaxed) != protocol {
             self.protocol.store(protocol, Ordering::Relaxed);
         }
+    }
 
+    fn record_server(&self, response: &Response<Incoming>, connection: Option<&CaptureConnection>) {
         // llama.cpp closes the connection after every stream, without saying so. It discards a request that arrives
         // meanwhile without a reset, so the failure would be charged.
         let is_llama_cpp = response.headers().get(header::SERVER).is_some_and(|server| server == "llama.cpp");

@@ -1,0 +1,89 @@
+//! Listeners that cannot open or accept, and the connections that they keep.
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use http_body_util::Empty;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tollgate_harness::client::open_over;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::{Gateway, MockProvider, TestRequest, WAIT_TIMEOUT, ports, until};
+
+use super::routes;
+use crate::every_route::resource;
+
+async fn start(provider: &MockProvider, arguments: &[&str]) -> Gateway {
+    Gateway::with(Settings { manifest: &routes(provider), arguments, ..Settings::default() }).await
+}
+
+async fn logged(gateway: &Gateway, words: &str) {
+    until(words, async || gateway.process.output().contains(words).then_some(())).await;
+}
+
+#[tokio::test]
+async fn an_idle_http_2_client_that_answers_pings_is_disconnected() {
+    let provider = MockProvider::start(&[]).await;
+    let gateway = start(&provider, &["--client-timeout", "2"]).await;
+    let socket = TokioIo::new(TcpStream::connect(gateway.client.address).await.unwrap());
+    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), socket).await.unwrap();
+    let connection = tokio::spawn(connection);
+    // Together, these take longer than the timeout.
+    for _ in 0..6 {
+        let request = Request::get("http://gateway.test/v1/models").body(Empty::<Bytes>::new()).unwrap();
+        assert_eq!(sender.send_request(request).await.unwrap().status(), 200);
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    let _closed = timeout(WAIT_TIMEOUT, connection).await.expect("the gateway closes the connection");
+}
+
+#[tokio::test]
+async fn a_busy_gateway_port_is_opened_once_it_is_free() {
+    let provider = MockProvider::start(&[]).await;
+    let port = ports::reserve();
+    let occupant = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let listeners =
+        format!("gatewayClassName: tollgate, listeners: [{{name: http, protocol: HTTP, port: {port}}}]");
+    let manifest = routes(&provider) + &resource("Gateway", "second", &listeners);
+    let gateway = Gateway::start(&manifest).await;
+    logged(&gateway, "cannot open a Gateway port").await;
+    drop(occupant);
+    until("the port to open", async || TcpStream::connect(("127.0.0.1", port)).await.ok()).await;
+    let output = gateway.process.output();
+    let is_warning =
+        |line: &&str| line.contains("cannot open a Gateway port") && line.contains(&format!("={port}"));
+    assert_eq!(output.lines().filter(is_warning).count(), 1, "{output}");
+}
+
+#[tokio::test]
+async fn connections_beyond_the_limit_wait_and_are_reported() {
+    let provider = MockProvider::start(&[]).await;
+    let gateway = start(&provider, &["--max-connections", "2"]).await;
+    let connect = async || TcpStream::connect(gateway.client.address).await.unwrap();
+    let idle = [connect().await, connect().await];
+    let request = TestRequest::chat("gpt");
+    let mut waiting = Box::pin(open_over(connect().await, &request));
+    assert!(timeout(Duration::from_secs(1), &mut waiting).await.is_err(), "the third connection waits");
+    logged(&gateway, "this node has reached its connection limit").await;
+    drop(idle);
+    waiting.await.rest().await.expect(200);
+}
+
+#[tokio::test]
+async fn a_failed_accept_is_reported_and_tried_again() {
+    let provider = MockProvider::start(&[]).await;
+    let gateway = start(&provider, &[]).await;
+    let open_files = std::fs::read_dir(format!("/proc/{}/fd", gateway.process.id())).unwrap().count();
+    gateway.process.limit_files(u32::try_from(open_files).unwrap() + 20);
+    let mut idle = Vec::new();
+    for _ in 0..60 {
+        idle.push(TcpStream::connect(gateway.client.address).await.unwrap());
+    }
+    logged(&gateway, "cannot accept a client connection").await;
+    drop(idle);
+    gateway.send(&TestRequest::get("/v1/models")).await.expect(200);
+}
