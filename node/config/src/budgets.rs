@@ -23,6 +23,7 @@ use tollgate_ratelimit::quota_state::regions::RegionCommand;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{self, Fixed, Period, Window};
 use tollgate_ratelimit::{Command, QuotaState};
+use tollgate_runtime::ticks::next_tick;
 
 use super::{ActiveConfig, Config};
 
@@ -102,7 +103,10 @@ struct Pass {
 pub async fn reconcile(config: Config, member: Arc<Member>) {
     let mut reconciler: Option<Reconciler> = None;
     loop {
-        let _polls_on_timeout = tokio::time::timeout(POLL_INTERVAL, config.published.notified()).await;
+        tokio::select! {
+            () = config.published.notified() => {}
+            () = next_tick(POLL_INTERVAL) => {}
+        }
         // Revision 0 is the empty configuration before the first load.
         if config.latest().revision == 0 || !member.node.is_leader() {
             continue;

@@ -10,4 +10,5 @@ pub mod stop;
 pub mod tasks;
 pub mod threads;
 pub mod throttle;
+pub mod ticks;
 pub mod workers;

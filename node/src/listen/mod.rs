@@ -25,6 +25,7 @@ use tollgate_pipeline::pools::{Pool, Resource};
 use tollgate_runtime::compute;
 use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::throttle::Throttle;
+use tollgate_runtime::ticks::next_tick;
 use tollgate_upstream::connect::enable_keepalive;
 
 use connection::Client;
@@ -40,7 +41,7 @@ const MAX_UNSENT_BYTES: u32 = 128 * 1024;
 /// Delay after a failed `accept`, for example when file descriptors run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// How often the open ports are reconciled with the configuration.
-const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The local address that a client connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,7 +193,7 @@ pub(crate) async fn reconcile_gateways(own: SocketAddr, ports: PortPolicy, conte
         drop(config);
         open.reconcile(&wanted, &context);
         tokio::select! {
-            () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
+            () = next_tick(RECONCILE_INTERVAL) => {}
             Ok(_) = draining.wait_for(|draining| *draining) => return,
         }
     }

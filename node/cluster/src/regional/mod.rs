@@ -33,6 +33,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 use tollgate_ratelimit::quota_state::regions::{Group, GroupState, Phase, RegionCommand, VOTERS};
+use tollgate_runtime::ticks::next_tick;
 
 use crate::claim::Claim;
 use crate::clock::stamp;
@@ -144,7 +145,7 @@ impl Groups {
             this.sync_gossip();
             // Do not keep the groups alive during the sleep.
             drop(this);
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
         }
     }
 

@@ -15,9 +15,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::Heartbeats;
+use tollgate_runtime::ticks::next_tick;
 
 use super::Node;
 use super::fail_open::FailOpen;
@@ -353,7 +354,7 @@ async fn run(wallets: Weak<Wallets>) {
             used_at = Instant::now();
         }
         drop(wallets);
-        sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
     }
 }
 

@@ -21,7 +21,7 @@ use metrics::{counter, histogram};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::journal::{LastBatch, Opened, Record};
 use tollgate_ratelimit::quota_state::command::{Batch, SessionId, Target as BatchTarget};
@@ -29,6 +29,7 @@ use tollgate_ratelimit::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, NotificationReason, UnfinishedSession, Verdict,
 };
 use tollgate_ratelimit::wallet::{Settings, Wallet};
+use tollgate_runtime::ticks::next_tick;
 
 use super::handles::ClusterHandles;
 use super::journal::{Flush, Journal, JournalFailed, PreviousJournals};
@@ -42,6 +43,8 @@ use crate::transport::wallet::{ADDRESSED_GROUP, LeaderMessage, WalletMessage};
 
 /// The poll interval, which bounds how late a deadline is noticed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The poll interval while the wallet is idle. A request that needs the driver wakes it.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum time between two attempts to open a new session.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between two attempts to connect to the leader.
@@ -174,13 +177,12 @@ impl Driver {
 
     /// Runs until `stopped` completes.
     pub(super) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
-        let mut ticker = interval(POLL_INTERVAL);
-        ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut maintenance = pin!(maintain(Arc::clone(&self.shared.journal)));
         loop {
             let shared = Arc::clone(&self.shared);
+            let interval = if self.is_idle() { IDLE_POLL_INTERVAL } else { POLL_INTERVAL };
             tokio::select! {
-                _ = ticker.tick() => {}
+                () = next_tick(interval) => {}
                 () = shared.wake.notified() => {}
                 reply = self.link.next() => self.handle_message(reply),
                 flushed = joined(&mut self.flush) => self.handle_flush(flushed.ok().and_then(Result::ok)),
@@ -193,6 +195,14 @@ impl Driver {
             self.tick();
         }
         self.finish().await;
+    }
+
+    /// Whether no request runs or waits, and nothing is on its way to the leader.
+    fn is_idle(&self) -> bool {
+        self.in_flight.is_none()
+            && matches!(self.link, Link::Open(_))
+            && !self.shared.wallet.is_in_use()
+            && lock(&self.shared.waiting).is_empty()
     }
 
     /// Advances the wallet's time, reacts to a lost session or lost journal records, and sends a batch if one is due.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
+use tollgate_runtime::ticks::next_tick;
 
 use super::journal::{Flush, Journal};
 
@@ -18,7 +19,7 @@ const CHECKPOINT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn maintain(journal: Arc<Journal>) -> Infallible {
     let mut checked_at = Instant::now();
     loop {
-        sleep(FLUSH_INTERVAL).await;
+        next_tick(FLUSH_INTERVAL).await;
         let is_check_due = checked_at.elapsed() >= CHECKPOINT_CHECK_INTERVAL;
         if is_check_due {
             checked_at = Instant::now();

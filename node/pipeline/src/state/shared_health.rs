@@ -6,9 +6,9 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
 use tollgate_cluster::gossip::health::HealthReports;
 use tollgate_runtime::clock;
+use tollgate_runtime::ticks::next_tick;
 use tollgate_upstream::Breakers;
 
 use crate::state::gateway::Gateway;
@@ -24,10 +24,8 @@ pub async fn run(gateway: Arc<Gateway>, breakers: Breakers) {
     let gossip = gateway.member.node.gossip();
     let mut reports = gossip.unhealthy();
     let mut reported = ReportedHealth::default();
-    let mut ticker = interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticker.tick().await;
+        next_tick(POLL_INTERVAL).await;
         let now_ms = gateway.elapsed_ms();
         for update in reported.updates(&breakers, now_ms) {
             match update {

@@ -9,9 +9,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
+
+use crate::ticks::next_tick;
 
 const PING_INTERVAL: Duration = Duration::from_millis(250);
+/// An idle worker has no lag, so it is woken only after this many intervals.
+const MAX_IDLE_INTERVALS: u32 = 8;
 /// After this time without a response, a worker gets no new connections.
 const SKIPPED_AFTER: Duration = Duration::from_secs(1);
 /// After this time without a response, the node is not ready.
@@ -80,7 +84,13 @@ impl Monitor {
                 let mut lags = self.lags();
                 lags.last_period = std::mem::take(&mut lags.this_period);
             }
-            sleep(PING_INTERVAL).await;
+            for _ in 0..MAX_IDLE_INTERVALS {
+                next_tick(PING_INTERVAL).await;
+                // The count is odd while the worker has nothing to do.
+                if worker.metrics().worker_park_unpark_count(0).is_multiple_of(2) {
+                    break;
+                }
+            }
         }
     }
 
@@ -141,7 +151,7 @@ mod tests {
                 if is_reached(status) {
                     return status;
                 }
-                sleep(Duration::from_millis(20)).await;
+                tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
         timeout(Duration::from_mins(1), reached).await.expect("the status is reached")

@@ -21,6 +21,8 @@ use tollgate_runtime::clock::unix_ms;
 
 /// How often a node looks for new erasures.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often this node looks for erasures that it has not applied.
+pub(super) const APPLY_INTERVAL: Duration = Duration::from_millis(250);
 /// The file in the data directory that has the number of applied erasures.
 const FILE: &str = "erasures-applied";
 /// How long a read waits for the node to become current.

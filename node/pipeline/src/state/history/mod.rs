@@ -310,7 +310,7 @@ fn confirmed_time_ms() -> Option<u64> {
 fn start_log_tasks(logs: &Arc<Logs>, eraser: &Arc<Eraser>) -> Result<(), SpawnError> {
     let text = |error: io::Error| error.to_string();
     let erasing = Arc::clone(eraser);
-    spawn_periodic("erasures", eraser::POLL_INTERVAL, move || erasing.apply_missed().map_err(text))?;
+    spawn_periodic("erasures", eraser::APPLY_INTERVAL, move || erasing.apply_missed().map_err(text))?;
 
     let eraser = Arc::clone(eraser);
     let content = Arc::clone(&logs.content);
