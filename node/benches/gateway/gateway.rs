@@ -39,6 +39,7 @@ pub(crate) fn command(
     let mut command = Command::new(binary);
     command.arg("run").arg("-f").arg(&manifests);
     command.args(["--listen", &address.to_string(), "--admin", &free_address()?.to_string()]);
+    command.args(["--workers", &launcher.workers.to_string()]);
     command.arg("--access-log").arg(launcher.directory.join(ACCESS_LOG));
     command.args(["--cluster", &free_address()?.to_string()]);
     command.env("TOLLGATE_DATA", launcher.directory.join(format!("data-{}", address.port())));

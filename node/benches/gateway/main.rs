@@ -24,6 +24,7 @@
 //! - idle: the memory of 1,000 streams that stall after one chunk.
 //! - agents: 2,000 concurrent streams with 400 KB prompts under budgets, passed through and translated; then a tenth
 //!   of the streams, and a tenth of the prompt. Reports added time to first token, CPU per request and peak memory.
+//! - neighbours: the latency of small requests beside 3 MB prompts under a masking Guardrail.
 //! - cluster: three local nodes with the ledger, without and with API keys and four budgets that match every request
 //!   (organization, team, user, model; 10,000 users). Reports requests per second, CPU and Raft log entries per
 //!   request, and admission latency, also at a third of the load.
@@ -47,6 +48,7 @@ mod litellm;
 mod load;
 mod measure;
 mod messages;
+mod neighbours;
 mod options;
 mod process;
 mod pypi;
@@ -165,6 +167,11 @@ async fn measure(options: &Options) -> Result<(), String> {
     }
     if options.parts.contains(&Part::Agents) {
         agents::compare(options, &launcher).await;
+    }
+    if options.parts.contains(&Part::Neighbours) {
+        neighbours::compare(&launcher)
+            .await
+            .unwrap_or_else(|reason| targets::warn_skipped("neighbours", &reason));
     }
     if options.parts.contains(&Part::Cluster) {
         cluster::compare(options, &launcher)

@@ -67,6 +67,8 @@ pub(crate) enum Part {
     Idle,
     /// 2,000 concurrent streams with 400 KB prompts, under budgets
     Agents,
+    /// Small requests beside 3 MB prompts under a Guardrail
+    Neighbours,
     /// A three-node cluster, with and without API keys and budgets
     Cluster,
     /// Changes of keys on three nodes with 10, 10,000 and 100,000 keys
