@@ -182,6 +182,15 @@ fn ratelimit_and_api_know_nothing_of_each_other() {
     }
 }
 
+/// With that dependency, a protocol could send content that the driver has not checked.
+#[test]
+fn protocols_cannot_reach_the_sender() {
+    for protocol in ["node/protocols", "node/mcp"] {
+        let manifest = fs::read_to_string(root().join(protocol).join("Cargo.toml")).expect("a manifest");
+        assert!(!manifest.contains("tollgate-upstream"), "{protocol} must not depend on tollgate-upstream");
+    }
+}
+
 /// An edit in a dialect or in the ledger should rebuild only the crates that use it.
 #[test]
 fn crates_do_not_depend_on_what_they_do_not_need() {
