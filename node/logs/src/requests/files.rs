@@ -14,8 +14,8 @@ use crate::clock::Expiry;
 use crate::disk;
 
 const OPEN_EXTENSION: &str = ".open";
-/// A search reads the whole open file, so it is sealed at this size.
-const MAX_OPEN_BYTES: u64 = 8 << 20;
+/// The open file is sealed at this size. Sealing holds all of it in memory, and so does a search.
+const MAX_OPEN_BYTES: u64 = 4 << 20;
 /// The oldest rows are deleted in steps of at most this fraction of a limit.
 const STEPS: u64 = 8;
 const PRUNE_INTERVAL_MS: u64 = 10_000;

@@ -76,12 +76,22 @@ struct Column<'a> {
     /// The distinct values.
     values: Vec<&'a str>,
     /// For each row, the index of its value.
-    indexes: Vec<usize>,
+    indexes: Vec<u32>,
 }
 
-/// An encoded row, and the keys that were read from it.
+/// The columns of a file that is being written.
+#[derive(Default)]
+struct Columns<'a> {
+    columns: [Column<'a>; COLUMNS.len()],
+    /// For each column, the index of each of its values.
+    dictionaries: [HashMap<&'a str, usize>; COLUMNS.len()],
+}
+
+/// An encoded row, and its position in the order of a file. Its other keys are read when they are needed, because they
+/// are larger than the row itself.
 struct Row<'a> {
-    keys: Keys<'a>,
+    time_ms: u64,
+    request_id: &'a str,
     bytes: &'a [u8],
 }
 
@@ -133,11 +143,14 @@ pub(super) fn write<'r>(
     inherited: Option<Inherited>,
     rows: impl Iterator<Item = &'r [u8]>,
 ) -> io::Result<()> {
-    let rows = rows.map(|bytes| Ok(Row { keys: Keys::read(bytes)?, bytes }));
+    let rows = rows.map(|bytes| {
+        let Keys { time_ms, request_id, .. } = Keys::read(bytes)?;
+        Ok(Row { time_ms, request_id, bytes })
+    });
     let mut rows = rows.collect::<io::Result<Vec<_>>>()?;
-    rows.sort_by(|one, other| one.keys.position().cmp(&other.keys.position()));
+    rows.sort_by_key(|row| (row.time_ms, row.request_id));
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return Ok(()) };
-    let name = Name { first_ms: first.keys.time_ms, last_ms: last.keys.time_ms, number, inherited };
+    let name = Name { first_ms: first.time_ms, last_ms: last.time_ms, number, inherited };
     let bytes = encode_file(&rows)?;
 
     let partial = directory.join("partial");
@@ -151,8 +164,13 @@ pub(super) fn write<'r>(
 }
 
 fn encode_file(rows: &[Row<'_>]) -> io::Result<Vec<u8>> {
-    let ids = rows.iter().flat_map(|row| [row.keys.request_id, row.keys.upstream_request_id]);
-    let mut bytes: Vec<u8> = ids.flat_map(hash).collect();
+    let mut bytes = Vec::new();
+    let mut columns = Columns::default();
+    for row in rows {
+        let keys = Keys::read(row.bytes)?;
+        bytes.extend([keys.request_id, keys.upstream_request_id].into_iter().flat_map(hash));
+        columns.push(&keys);
+    }
     let ids = Section { offset: 0, length: bytes.len() };
     let mut footer = Footer { rows: rows.len(), ids, columns: Vec::new(), blocks: Vec::new() };
 
@@ -166,7 +184,7 @@ fn encode_file(rows: &[Row<'_>]) -> io::Result<Vec<u8>> {
         Ok(Section { offset, length: compressed.len() })
     };
 
-    for column in columns(rows) {
+    for column in columns.columns {
         footer.columns.push(add_section(&encode(&column))?);
     }
 
@@ -178,8 +196,8 @@ fn encode_file(rows: &[Row<'_>]) -> io::Result<Vec<u8>> {
         }
         footer.blocks.push(Block {
             section: add_section(&plain)?,
-            first_ms: block[0].keys.time_ms,
-            last_ms: block[block.len() - 1].keys.time_ms,
+            first_ms: block[0].time_ms,
+            last_ms: block[block.len() - 1].time_ms,
         });
     }
 
@@ -189,20 +207,17 @@ fn encode_file(rows: &[Row<'_>]) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn columns<'a>(rows: &[Row<'a>]) -> [Column<'a>; COLUMNS.len()] {
-    let mut columns: [Column<'a>; COLUMNS.len()] = Default::default();
-    let mut dictionaries: [HashMap<&str, usize>; COLUMNS.len()] = Default::default();
-    for row in rows {
-        for (number, value) in row.keys.columns().into_iter().enumerate() {
-            let column = &mut columns[number];
-            let index = *dictionaries[number].entry(value).or_insert(column.values.len());
+impl<'a> Columns<'a> {
+    fn push(&mut self, keys: &Keys<'a>) {
+        for (number, value) in keys.columns().into_iter().enumerate() {
+            let column = &mut self.columns[number];
+            let index = *self.dictionaries[number].entry(value).or_insert(column.values.len());
             if index == column.values.len() {
                 column.values.push(value);
             }
-            column.indexes.push(index);
+            column.indexes.push(u32::try_from(index).expect("a file has far fewer rows"));
         }
     }
-    columns
 }
 
 impl SealedFile {
