@@ -22,7 +22,7 @@ pub enum ConnectFailure {
     Proxy,
     /// The TLS handshake failed for this reason.
     Tls(&'static str),
-    /// The server accepted the connection, but closed it during the TLS handshake.
+    /// The server accepted the connection, but closed it before it was ready for a request.
     Dropped,
     /// Any other error, such as a missing route.
     Other,
@@ -71,7 +71,7 @@ impl ConnectFailure {
         match stage {
             Stage::Dns => Self::Dns,
             Stage::Proxy => Self::Proxy,
-            Stage::Tls if is_closed(error) => Self::Dropped,
+            Stage::Socket | Stage::Tls if is_closed(error) => Self::Dropped,
             Stage::Tls => Self::Tls(describe_tls(error)),
             Stage::Socket if error.kind() == ErrorKind::ConnectionRefused => Self::Refused,
             Stage::Socket if error.kind() == ErrorKind::TimedOut => Self::Timeout,
@@ -86,7 +86,8 @@ impl ConnectFailure {
             Self::Refused => "refused",
             Self::Timeout => "connect_timeout",
             Self::Proxy => "proxy",
-            Self::Tls(_) | Self::Dropped => "tls",
+            Self::Tls(_) => "tls",
+            Self::Dropped => "closed",
             Self::Other => "connect",
         }
     }
@@ -99,7 +100,7 @@ impl ConnectFailure {
             Self::Timeout => "the connection timed out",
             Self::Proxy => "the connection through the proxy failed",
             Self::Tls(reason) => reason,
-            Self::Dropped => "the TLS handshake failed, because the server closed the connection",
+            Self::Dropped => "the server closed the connection during the handshake",
             Self::Other => "the connection failed",
         }
     }

@@ -16,7 +16,7 @@ use tollgate_runtime::throttle::Throttle;
 use tower_service::Service as _;
 
 use crate::body::{BodyReader, UpstreamBody};
-use crate::connect::ConnectFailure;
+use crate::connect::{ConnectFailure, Connector, Stream};
 use crate::{Endpoint, StreamPermit};
 pub use failure::{Cause, SendError};
 
@@ -68,6 +68,19 @@ pub async fn send(
     let timed_out = |elapsed| Err(SendError::new(Cause::Timeout(timeout), &elapsed));
     let sent = tokio::time::timeout(timeout, send_until_processed(endpoint, request, was_sent)).await;
     sent.unwrap_or_else(timed_out).inspect_err(|error| log(endpoint, error))
+}
+
+/// Opens a connection that is not pooled, such as for a WebSocket.
+pub async fn connect(connector: &Connector, uri: &Uri) -> Result<Box<dyn Stream>, SendError> {
+    for delay_ms in RESEND_DELAYS_MS {
+        match connect_once(connector, uri).await {
+            Err(error) if error.cause.is_resent() => {
+                tokio::time::sleep(Duration::from_millis(delay_ms)).await
+            }
+            result => return result,
+        }
+    }
+    connect_once(connector, uri).await
 }
 
 /// Logs a failure at `endpoint`: as a warning, unless there has just been one.
@@ -144,6 +157,13 @@ async fn send_once(
     Ok((response, permit))
 }
 
+async fn connect_once(connector: &Connector, uri: &Uri) -> Result<Box<dyn Stream>, SendError> {
+    match connector.clone().call(uri.clone()).await {
+        Ok(connection) => Ok(connection.into_inner()),
+        Err(error) => Err(SendError::new(Cause::Connect(ConnectFailure::of(&error)), &error)),
+    }
+}
+
 /// Whether the request will go over HTTP/2. If the server decides that and has not responded yet, a connection is
 /// opened to find out.
 async fn uses_http_2(endpoint: &Endpoint, uri: &Uri, headers: &HeaderMap) -> Result<bool, SendError> {
@@ -153,9 +173,7 @@ async fn uses_http_2(endpoint: &Endpoint, uri: &Uri, headers: &HeaderMap) -> Res
     }
     match endpoint.learned.protocol.load(Ordering::Relaxed) {
         UNKNOWN => {
-            let failed = |error| SendError::new(Cause::Connect(ConnectFailure::of(&error)), &error);
-            let connection = client.connector.clone().call(uri.clone()).await.map_err(failed)?;
-            let is_http_2 = connection.inner().is_h2();
+            let is_http_2 = connect_once(&client.connector, uri).await?.is_h2();
             endpoint.learned.record_protocol(is_http_2);
             Ok(is_http_2)
         }

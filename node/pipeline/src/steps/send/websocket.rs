@@ -4,19 +4,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use http::{Method, StatusCode, Uri, header};
+use http::{Method, StatusCode, header};
 use tokio_tungstenite::tungstenite::Error;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 use tollgate_api::error::ApiError;
 use tollgate_crds::Backend;
-use tollgate_upstream::connect::{ConnectFailure, Connector, Stream, TransportConfig};
+use tollgate_upstream::connect::{Connector, Stream, TransportConfig};
 use tollgate_upstream::keys::KeyGuard;
 use tollgate_upstream::redact::Redactor;
 use tollgate_upstream::retry::parse_retry_after;
 use tollgate_upstream::send::{self, Cause, SendError};
-use tower_service::Service as _;
 
 use super::account::AccountClient;
 use super::auth::{self, Credential};
@@ -65,30 +64,30 @@ impl AccountClient {
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
             .max_message_size(Some(MAX_MESSAGE_BYTES));
+        let connector = connector(backend).map_err(|_| self.unreachable("its configuration is invalid"))?;
         let handshake = async {
-            let stream = match connect(backend, uri).await {
-                Ok(stream) => stream,
-                Err(error) => return Err((Cause::Connect(ConnectFailure::of(&error)), Error::Io(error))),
-            };
-            client_async_with_config(request, stream, Some(config))
-                .await
-                .map_err(|error| (Cause::Interrupted, error))
+            let stream = send::connect(&connector, &uri).await?;
+            match client_async_with_config(request, stream, Some(config)).await {
+                Ok((stream, _)) => Ok(Ok(stream)),
+                Err(Error::Http(refusal)) => Ok(Err(refusal)),
+                Err(error) => Err(SendError { cause: Cause::Interrupted, detail: error.to_string() }),
+            }
         };
         // A backend may serve HTTP but no WebSocket, so a failure does not count against the circuit breaker.
         let refusal = match with_timeout(Some(timeout), handshake).await {
-            Some(Ok((stream, _))) => {
+            Some(Ok(Ok(stream))) => {
                 return Ok(ProviderSocket { stream, redactor, _key: credential.into_key() });
             }
-            Some(Err((_, Error::Http(mut response)))) => {
+            Some(Ok(Err(mut response))) => {
                 redactor.begin(&mut response);
                 let response =
                     response.map(|body| body.map(|body| redactor.mask_message(&body).unwrap_or(body)));
                 self.refused_handshake(response, &credential)
             }
-            Some(Err((cause, error))) => {
-                send::log(endpoint, &SendError { cause, detail: error.to_string() });
-                transport::record_failure(&self.gateway, endpoint, cause, Blame::Never);
-                transport::refusal(cause, backend.name.to_string())
+            Some(Err(error)) => {
+                send::log(endpoint, &error);
+                transport::record_failure(&self.gateway, endpoint, error.cause, Blame::Never);
+                transport::refusal(error.cause, backend.name.to_string())
             }
             None => Refusal::UpstreamTimeout { backend: backend.name.to_string(), timeout },
         };
@@ -135,11 +134,10 @@ fn pause(key: &KeyGuard, response: &http::Response<Option<Vec<u8>>>, now_ms: u64
     }
 }
 
-async fn connect(backend: &Backend, uri: Uri) -> std::io::Result<Box<dyn Stream>> {
+fn connector(backend: &Backend) -> Result<Connector, String> {
     let transport = match &backend.endpoints[..] {
         [only] => TransportConfig::for_endpoint(backend, only),
         _ => TransportConfig::for_any_host(backend),
     };
-    let mut connector = Connector::new(&transport.http1_only()).map_err(std::io::Error::other)?;
-    Ok(connector.call(uri).await?.into_inner())
+    Connector::new(&transport.http1_only())
 }
