@@ -7,12 +7,12 @@
 //!
 //! Every request waits for these signals, so waiting allocates nothing, and a worker takes only its own lock.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use futures_util::future::{Either, select};
 use hashbrown::HashMap;
 use tollgate_runtime::workers;
 
@@ -81,15 +81,17 @@ impl Signal {
 
     /// Runs `work` until the signal is set, and then returns `None`. If it is set already, `work` is not started.
     /// The caller pins `work`, so that a large future is not copied into this one.
-    pub async fn unless_set<F: Future + Unpin>(&self, work: F) -> Option<F::Output> {
+    pub async fn unless_set<F: Future + Unpin>(&self, mut work: F) -> Option<F::Output> {
         if self.is_set() {
             return None;
         }
+        let mut waiter = self.waiter();
         // `work` is polled first, so that it can react to the signal in its own way.
-        match select(work, self.waiter()).await {
-            Either::Left((output, _)) => Some(output),
-            Either::Right(_) => None,
-        }
+        poll_fn(|cx| match Pin::new(&mut work).poll(cx) {
+            Poll::Ready(output) => Poll::Ready(Some(output)),
+            Poll::Pending => waiter.poll_set(cx).map(|()| None),
+        })
+        .await
     }
 
     fn shard(&self) -> &Arc<Shard> {
