@@ -194,6 +194,7 @@ impl Stage {
             Gateway::with(Settings { manifest: &self.manifest(), variables, ..Settings::default() }).await;
         let plain =
             TestRequest { path: "/plain/v1/chat/completions".to_owned(), ..TestRequest::chat("plain") };
+        let plain = plain.header("authorization", "Bearer k");
         let requests = [TestRequest::chat("gpt"), TestRequest::chat("gpt").streamed(), plain];
 
         let is_over = AtomicBool::new(false);
