@@ -75,7 +75,7 @@ pub async fn connect(connector: &Connector, uri: &Uri) -> Result<Box<dyn Stream>
     for delay_ms in RESEND_DELAYS_MS {
         match connect_once(connector, uri).await {
             Err(error) if error.cause.is_resent() => {
-                tokio::time::sleep(Duration::from_millis(delay_ms)).await
+                tokio::time::sleep(Duration::from_millis(delay_ms)).await;
             }
             result => return result,
         }

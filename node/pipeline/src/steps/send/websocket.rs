@@ -64,7 +64,8 @@ impl AccountClient {
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
             .max_message_size(Some(MAX_MESSAGE_BYTES));
-        let connector = connector(backend).map_err(|_| self.unreachable("its configuration is invalid"))?;
+        let connector = Connector::new(&transport_config(backend))
+            .map_err(|_| self.unreachable("its configuration is invalid"))?;
         let handshake = async {
             let stream = send::connect(&connector, &uri).await?;
             match client_async_with_config(request, stream, Some(config)).await {
@@ -134,10 +135,10 @@ fn pause(key: &KeyGuard, response: &http::Response<Option<Vec<u8>>>, now_ms: u64
     }
 }
 
-fn connector(backend: &Backend) -> Result<Connector, String> {
+fn transport_config(backend: &Backend) -> TransportConfig {
     let transport = match &backend.endpoints[..] {
         [only] => TransportConfig::for_endpoint(backend, only),
         _ => TransportConfig::for_any_host(backend),
     };
-    Connector::new(&transport.http1_only())
+    transport.http1_only()
 }
