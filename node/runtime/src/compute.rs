@@ -1,8 +1,8 @@
 //! Runs CPU-bound work away from the workers, on a bounded number of threads. A burst of requests would otherwise start
 //! hundreds of threads, each with its own memory, and leave the workers no CPU time.
 //!
-//! There are two threads per core, and one owner gets at most half of them. Its backlog waits in its own queue, so it
-//! does not delay other owners.
+//! Short and long jobs have separate lanes, so that a short one never waits for a long one. A lane has two threads per
+//! core, and one owner gets at most half of them. Its backlog waits in its own queue, so it does not delay other owners.
 //!
 //! The work may borrow from its task, because the whole task moves to the other thread and back:
 //!
@@ -18,12 +18,13 @@ use std::pin::Pin;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
 use crate::workers::cores;
 
-static THREADS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * cores()));
+/// A job is short if it takes at most this many times as long as one that may run on a worker.
+const SHORT_FACTOR: usize = 16;
 
 thread_local! {
     static PLACE: Cell<Place> = const { Cell::new(Place::Fixed) };
@@ -67,21 +68,68 @@ impl Effort {
     }
 }
 
-impl Owner {
-    /// Runs `work`, which reads `bytes`: at once if that is quick, and otherwise with [`Owner::run`].
-    pub async fn run_sized<T>(self, effort: Effort, bytes: usize, work: impl FnOnce() -> T) -> T {
-        if effort.is_quick(bytes) { work() } else { Box::pin(self.run(work)).await }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    Short,
+    Long,
+}
+
+impl Lane {
+    fn of(effort: Effort, bytes: usize) -> Self {
+        if effort.is_quick(bytes / SHORT_FACTOR) { Self::Short } else { Self::Long }
     }
 
-    /// Runs `work` on a compute thread. The current task must be [`movable`]; any other task runs the work itself.
+    fn threads(self) -> &'static Semaphore {
+        static SHORT: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * cores()));
+        static LONG: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * cores()));
+        match self {
+            Self::Short => &SHORT,
+            Self::Long => &LONG,
+        }
+    }
+}
+
+/// The use of a compute thread. The task returns to its worker when it next yields.
+pub struct Turn {
+    _thread: SemaphorePermit<'static>,
+    _share: OwnedSemaphorePermit,
+    _job: Job,
+}
+
+impl Owner {
+    /// Runs `work`, which reads `bytes`: at once if that is quick, and otherwise on a compute thread.
+    pub async fn run_sized<T>(self, effort: Effort, bytes: usize, work: impl FnOnce() -> T) -> T {
+        if effort.is_quick(bytes) {
+            work()
+        } else {
+            Box::pin(self.run_in(Lane::of(effort, bytes), work)).await
+        }
+    }
+
+    /// Runs long `work` on a compute thread. The current task must be [`movable`]; any other task runs the work itself.
     pub async fn run<T>(self, work: impl FnOnce() -> T) -> T {
-        let (job, queue) = Job::register(self);
-        let permits = (queue.acquire().await, THREADS.acquire().await);
-        poll_fn(leave_worker).await;
+        self.run_in(Lane::Long, work).await
+    }
+
+    /// Moves the task to a compute thread, for a `poll` function that cannot lend its state to a closure.
+    pub async fn turn(self, effort: Effort, bytes: usize) -> Turn {
+        self.turn_in(Lane::of(effort, bytes)).await
+    }
+
+    async fn run_in<T>(self, lane: Lane, work: impl FnOnce() -> T) -> T {
+        let turn = self.turn_in(lane).await;
         let output = work();
-        drop((permits, job));
+        drop(turn);
         poll_fn(return_to_worker).await;
         output
+    }
+
+    async fn turn_in(self, lane: Lane) -> Turn {
+        let (job, queue) = Job::register((self, lane));
+        let share = queue.acquire_owned().await.expect("a queue is never closed");
+        let thread = lane.threads().acquire().await.expect("a lane is never closed");
+        poll_fn(leave_worker).await;
+        Turn { _thread: thread, _share: share, _job: job }
     }
 }
 
@@ -153,6 +201,8 @@ fn return_to_worker(cx: &mut Context<'_>) -> Poll<()> {
     Poll::Pending
 }
 
+type QueueId = (Owner, Lane);
+
 /// The state of an owner that has queued or running jobs.
 struct Backlog {
     queue: Arc<Semaphore>,
@@ -161,32 +211,32 @@ struct Backlog {
 
 /// Keeps its owner registered.
 struct Job {
-    owner: Owner,
+    queue: QueueId,
 }
 
 impl Job {
-    fn register(owner: Owner) -> (Self, Arc<Semaphore>) {
+    fn register(queue: QueueId) -> (Self, Arc<Semaphore>) {
         let mut backlogs = backlogs();
         let new = || Backlog { queue: Arc::new(Semaphore::new(cores())), jobs: 0 };
-        let backlog = backlogs.entry(owner).or_insert_with(new);
+        let backlog = backlogs.entry(queue).or_insert_with(new);
         backlog.jobs += 1;
-        (Self { owner }, Arc::clone(&backlog.queue))
+        (Self { queue }, Arc::clone(&backlog.queue))
     }
 }
 
 impl Drop for Job {
     fn drop(&mut self) {
         let mut backlogs = backlogs();
-        let Some(backlog) = backlogs.get_mut(&self.owner) else { return };
+        let Some(backlog) = backlogs.get_mut(&self.queue) else { return };
         backlog.jobs -= 1;
         if backlog.jobs == 0 {
-            backlogs.remove(&self.owner);
+            backlogs.remove(&self.queue);
         }
     }
 }
 
-fn backlogs() -> MutexGuard<'static, BTreeMap<Owner, Backlog>> {
-    static BACKLOGS: Mutex<BTreeMap<Owner, Backlog>> = Mutex::new(BTreeMap::new());
+fn backlogs() -> MutexGuard<'static, BTreeMap<QueueId, Backlog>> {
+    static BACKLOGS: Mutex<BTreeMap<QueueId, Backlog>> = Mutex::new(BTreeMap::new());
     BACKLOGS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -245,12 +295,27 @@ mod tests {
         let closed = GATE.write().await;
         let backlog: JoinSet<_> =
             (0..4 * cores()).map(|_| movable(ALICE.run(|| drop(GATE.blocking_read())))).collect();
-        while backlogs().get(&ALICE).is_none_or(|alice| alice.jobs < backlog.len()) {
+        while backlogs().get(&(ALICE, Lane::Long)).is_none_or(|alice| alice.jobs < backlog.len()) {
             yield_now().await;
         }
         timeout(Duration::from_secs(30), movable(BOB.run(|| ()))).await.expect("bob gets a thread");
         drop(closed);
         backlog.join_all().await;
-        assert!(!backlogs().contains_key(&ALICE));
+        assert!(!backlogs().contains_key(&(ALICE, Lane::Long)));
+    }
+
+    #[tokio::test]
+    async fn a_short_job_does_not_wait_for_long_ones() {
+        static GATE: RwLock<()> = RwLock::const_new(());
+        let closed = GATE.write().await;
+        let long_job = |owner| movable(Owner(owner).run(|| drop(GATE.blocking_read())));
+        let long_jobs: JoinSet<_> = (0..2 * cores()).map(long_job).collect();
+        while Lane::Long.threads().available_permits() > 0 {
+            yield_now().await;
+        }
+        let short_job = movable(Owner(0).run_sized(Effort::Scan, 20_000, || ()));
+        timeout(Duration::from_secs(30), short_job).await.expect("the short job gets a thread");
+        drop(closed);
+        long_jobs.join_all().await;
     }
 }

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use tollgate_api::bound::{self, AudioLength, Bound, CacheScope, CountCache};
 use tollgate_api::endpoint::Endpoint;
+use tollgate_runtime::compute::Effort;
 
 use crate::call::Call;
 use crate::call::plan::Routed;
@@ -84,15 +85,20 @@ impl Prompt {
         account: &Account,
     ) -> Result<(), Refusal> {
         let body = &call.body;
-        let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES
-            && !self.request.attachments.has_documents
-            && bound::is_tokenizer_loaded(model);
+        let is_linear = !self.request.attachments.has_documents && bound::is_tokenizer_loaded(model);
         // The account's key identifies its ledger row. Only its consumer is needed, to select the cached counts.
         let cache = CacheScope { cache: &COUNTS, owner: &account.key.consumer };
         let count = || bound::count_cached((endpoint, body), model, account.facts.images(), Some(cache));
         // A document comes from the client, so a panic while reading it refuses only this request.
         let count = || catch_unwind(AssertUnwindSafe(count));
-        let counted = if is_quick { count() } else { call.memory.owner().run(count).await };
+        let owner = call.memory.owner();
+        let counted = if !is_linear {
+            owner.run(count).await
+        } else if body.len() <= MAX_INLINE_COUNT_BYTES {
+            count()
+        } else {
+            owner.run_sized(Effort::Scan, body.len(), count).await
+        };
 
         self.counted = Some(Box::new(counted.map_err(|_| Unavailable::TokenizerFailed)?));
         Ok(())
