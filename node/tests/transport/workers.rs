@@ -4,8 +4,11 @@ use std::fs;
 use std::time::Duration;
 
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::system_faults::{Blocked, SystemFaults};
 use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
@@ -54,6 +57,38 @@ async fn scans_and_translations_of_large_prompts_leave_the_worker() {
         let in_all = cpu_ticks(&process) - all_before;
         assert!(2 * on_worker < in_all, "{model}: {on_worker} of {in_all} ticks were on the worker");
     }
+}
+
+#[tokio::test]
+async fn a_large_response_is_parsed_away_from_the_worker() {
+    let vector = |index| json!({"object": "embedding", "index": index, "embedding": [0.1, 0.2]});
+    let vectors: Vec<_> = (0..100_000).map(vector).collect();
+    let body = json!({"object": "list", "data": vectors, "usage": {"prompt_tokens": 9, "total_tokens": 9}});
+    let body = body.to_string();
+    let length = body.len();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let backend = openai("one", &listener.local_addr().unwrap().to_string());
+    tokio::spawn(async move {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        assert!(socket.read(&mut [0; 4096]).await.unwrap() > 0);
+        let head = format!("HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {length}");
+        socket.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+        let _closed = socket.read_to_end(&mut Vec::new()).await;
+    });
+    let manifest = [GATEWAY, &backend, &route("all", "", &rule("gpt", "{name: one}", ""))].concat();
+    let arguments = &["--workers", "1"];
+    let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
+    let process = format!("/proc/{}", gateway.process.id());
+    let [worker] = &workers(&process)[..] else { panic!("there is not exactly one worker") };
+
+    let worker_before = cpu_ticks(worker);
+    let all_before = cpu_ticks(&process);
+    let request = TestRequest::post("/v1/embeddings", r#"{"model": "gpt", "input": "Hello"}"#);
+    assert_eq!(gateway.send(&request).await.expect(200).text().len(), length);
+    let on_worker = cpu_ticks(worker) - worker_before;
+    let in_all = cpu_ticks(&process) - all_before;
+    assert!(2 * on_worker < in_all, "{on_worker} of {in_all} ticks were on the worker");
+    assert_eq!(gateway.ledger_row("gpt", 1).await["usage"]["input"], 9);
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use http::{HeaderMap, StatusCode};
 use hyper::body::{Body, Frame, Incoming as IncomingBody, SizeHint};
 use tokio::sync::SetOnce;
 use tollgate_api::exchange;
+use tollgate_runtime::compute::Owner;
 use tollgate_telemetry::context::ExhaustedBudget;
 use tollgate_upstream::StreamPermit;
 use tollgate_upstream::breaker::Breaker;
@@ -33,6 +34,8 @@ pub(crate) struct ModelResponse {
     pub(crate) idle_timeout: Option<Duration>,
     /// The budget that truncated the response, if the response was assembled from a stream.
     pub(crate) truncated_by: Option<ExhaustedBudget>,
+    /// Whose share of the compute threads parses a large body.
+    pub(crate) owner: Owner,
     /// The number of the API key, or 0 without one. `None` if the response is translated.
     pub(crate) key: Option<u32>,
     pub(crate) guards: Option<ResponseGuards>,

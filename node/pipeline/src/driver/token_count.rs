@@ -97,6 +97,7 @@ impl Attempt<'_> {
             content: Content::Complete(vec![body]),
             deadline: self.tracking.deadline,
             idle_timeout: None,
+            owner: memory.owner(),
             truncated_by: None,
             key: None,
             guards: None,

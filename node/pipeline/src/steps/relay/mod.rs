@@ -25,6 +25,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
@@ -32,6 +33,7 @@ use hyper::body::{Body, Frame, SizeHint};
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange::{ClientStream, Mode};
 use tollgate_cluster::wallet::PendingWrite;
+use tollgate_runtime::compute::{Effort, Turn};
 use tollgate_telemetry::context::EndReason;
 use tollgate_upstream::response::UpstreamResponse;
 
@@ -74,6 +76,10 @@ pub struct ModelStream {
     /// The journal write of the settlement, while it is pending. The last chunks wait for it, so that a client never
     /// has a complete response that is not recorded.
     unwritten: Option<PendingWrite>,
+    /// How much of the response has been read.
+    read_bytes: usize,
+    /// The wait for a compute thread, on which a large body is parsed at its end. The last chunks wait for that too.
+    unparsed: Option<BoxFuture<'static, Turn>>,
     state: State,
     timeouts: Timeouts,
     keep_alive: Option<KeepAlive>,
@@ -128,6 +134,8 @@ impl ModelStream {
         let timeouts =
             Timeouts::new(metered.response.deadline, metered.response.idle_timeout, Instant::now());
         let mut stream = Self {
+            read_bytes: chunks.iter().map(Bytes::len).sum(),
+            unparsed: None,
             buffer: Coalescer::new(chunks),
             keep_alive: metered.response.processor.client_stream().map(KeepAlive::new),
             upstream,
@@ -154,6 +162,14 @@ impl ModelStream {
     /// allows.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         loop {
+            if let Some(wait) = &mut self.unparsed {
+                let _turn = ready!(wait.as_mut().poll(cx));
+                self.unparsed = None;
+                self.finish();
+                // Yield, so that the task returns to its worker.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
             if let Some(write) = &self.unwritten {
                 // A failed write is ignored, because the journal's next checkpoint stores the settlement.
                 let _stored_by_the_next_checkpoint = ready!(write.poll_written(cx));
@@ -219,6 +235,7 @@ impl ModelStream {
     /// Passes an upstream chunk through the processor into `buffer`, and ends the response if it is complete, late or
     /// malformed.
     fn on_chunk(&mut self, chunk: Bytes) {
+        self.read_bytes += chunk.len();
         let result = self.metered.response.processor.feed(chunk, &mut self.scratch);
         let now = Instant::now();
         if let Some(keep_alive) = &mut self.keep_alive
@@ -244,8 +261,18 @@ impl ModelStream {
         self.upstream.is_end_stream() || self.upstream.size_hint().exact() == Some(0)
     }
 
-    /// Buffers the processor's last output. The response fails if the processor finds it incomplete or malformed.
+    /// Finishes the response now, or on a compute thread if that means parsing a large body.
     fn on_upstream_end(&mut self) {
+        let response = &self.metered.response;
+        if response.processor.mode() == Mode::Stream || Effort::Parse.is_quick(self.read_bytes) {
+            self.finish();
+        } else {
+            self.unparsed = Some(Box::pin(response.owner.turn(Effort::Parse, self.read_bytes)));
+        }
+    }
+
+    /// Buffers the processor's last output. The response fails if the processor finds it incomplete or malformed.
+    fn finish(&mut self) {
         let finished = self.metered.response.processor.finish(&mut self.scratch);
         self.buffer.extend(self.scratch.drain(..));
         match finished {
@@ -313,6 +340,10 @@ impl ModelStream {
 
 impl Drop for ModelStream {
     fn drop(&mut self) {
+        if self.unparsed.take().is_some() {
+            // The provider's usage has arrived, so it is charged instead of an estimate.
+            let _nobody_reads_the_response = self.metered.response.processor.finish(&mut self.scratch);
+        }
         // Settles the request if the client disconnected. Does nothing if it is already settled.
         self.settlement.finish(&self.metered);
     }

@@ -215,6 +215,7 @@ impl Attempt<'_> {
             content,
             deadline,
             idle_timeout,
+            owner: self.call.memory.owner(),
             truncated_by: None,
             key: None,
             guards: None,
