@@ -22,6 +22,7 @@ use tollgate_config::people::Inactive;
 use tollgate_crds::{Forbidden, KeyRecord};
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
+use tollgate_upstream::send::Cause;
 
 use crate::pools::{Full, Resource, Shortage};
 use budget::{BudgetRefusal, Unavailable};
@@ -129,9 +130,9 @@ pub enum Refusal {
     NoConfiguration,
     #[error("ContentLog {policy} must store this request, and cannot now; try again")]
     NotRecorded { policy: String },
-    #[error("backend {backend} could not be reached: {reason}")]
+    #[error("backend {backend} {}: {reason}", outcome(.reason))]
     Unreachable { backend: String, reason: &'static str },
-    #[error("backend {backend} could not be reached: {reason}")]
+    #[error("backend {backend} {}: {reason}", outcome(.reason))]
     McpUnreachable { backend: String, reason: String },
     #[error("backend {backend} rejected the gateway's credential; contact the gateway operator")]
     CredentialRejected { backend: String },
@@ -176,6 +177,15 @@ impl From<Inactive> for Refusal {
 impl From<Full> for Refusal {
     fn from(full: Full) -> Self {
         Self::Full(full)
+    }
+}
+
+/// Says what became of a request that got no response, so that its client knows whether to repeat it.
+fn outcome(reason: &str) -> &'static str {
+    if reason == Cause::Interrupted.reason() {
+        "may have processed the request"
+    } else {
+        "could not be reached"
     }
 }
 
