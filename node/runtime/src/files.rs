@@ -1,5 +1,9 @@
-//! Reads the free disk space and raises the open-file limit. Connections and the Raft log both need file descriptors.
+//! Reads the free disk space, and manages file descriptors, which connections and the Raft log both need.
 
+use std::io;
+use std::os::fd::{AsFd as _, AsRawFd as _};
+
+use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Upper bound for the open-file limit; more than any node needs.
@@ -18,6 +22,40 @@ pub fn raise_limit() -> u64 {
         Ok(()) => target,
         Err(_) => soft_limit,
     }
+}
+
+/// A socket that traffic opens. Each kind leaves the last descriptors to what matters more.
+#[derive(Clone, Copy, Debug)]
+pub enum Socket {
+    /// Leaves descriptors for the node's own files and its peers.
+    Client,
+    /// Also leaves some for new clients, because a pooled connection stays open while it is idle.
+    Upstream,
+}
+
+impl Socket {
+    /// Fails as a full descriptor table does if this socket would take a reserved descriptor.
+    pub fn check_room(self) -> io::Result<()> {
+        let Some(limit) = getrlimit(Resource::Nofile).current else { return Ok(()) };
+        // A new descriptor gets the lowest free number (POSIX, "File Descriptor Allocation").
+        let lowest_free = io::stderr().as_fd().try_clone_to_owned()?.as_raw_fd();
+        let has_room = u64::from(lowest_free.unsigned_abs()) < limit - self.reserve(limit);
+        if has_room { Ok(()) } else { Err(Errno::MFILE.into()) }
+    }
+
+    /// How many descriptors stay free. A very low limit has a smaller reserve.
+    fn reserve(self, limit: u64) -> u64 {
+        let for_files = (limit / 16).min(64);
+        match self {
+            Self::Client => for_files,
+            Self::Upstream => 3 * for_files,
+        }
+    }
+}
+
+/// Whether the process or the machine has run out of file descriptors.
+pub fn is_shortage(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// Returns the free space on the file system that contains `directory`, if known.

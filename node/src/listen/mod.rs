@@ -23,6 +23,7 @@ use tollgate_mcp::McpGateway;
 use tollgate_pipeline::call::connection::Connection;
 use tollgate_pipeline::pools::{Pool, Resource};
 use tollgate_runtime::compute;
+use tollgate_runtime::files::Socket;
 use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::throttle::Throttle;
 use tollgate_runtime::ticks::next_tick;
@@ -146,6 +147,7 @@ async fn accept(
     permits: &Arc<Semaphore>,
 ) -> io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
     let permit = Arc::clone(permits).acquire_owned().await.map_err(io::Error::other)?;
+    Socket::Client.check_room()?;
     let (stream, peer) = listener.accept().await?;
     Ok((stream, peer, permit))
 }

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
-use http_body_util::Empty;
+use http_body_util::{Empty, Full};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tollgate_harness::client::open_over;
 use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, MockProvider, TestRequest, WAIT_TIMEOUT, ports, until};
 
-use super::routes;
+use super::{metric, routes};
 use crate::every_route::resource;
 
 async fn start(provider: &MockProvider, arguments: &[&str]) -> Gateway {
@@ -86,4 +88,45 @@ async fn a_failed_accept_is_reported_and_tried_again() {
     logged(&gateway, "cannot accept a client connection").await;
     drop(idle);
     gateway.send(&TestRequest::get("/v1/models")).await.expect(200);
+}
+
+#[tokio::test]
+async fn upstream_connections_leave_descriptors_for_files_and_clients() {
+    // This backend takes connections, and never responds.
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let backend = openai("one", &silent.local_addr().unwrap().to_string());
+    tokio::spawn(async move {
+        let mut sockets = Vec::new();
+        loop {
+            sockets.push(silent.accept().await.unwrap());
+        }
+    });
+    let manifest = [GATEWAY, &backend, &route("all", "", &rule("gpt", "{name: one}", ""))].concat();
+    let gateway = Gateway::start(&manifest).await;
+    gateway.process.limit_files(256);
+
+    let mut requests = JoinSet::new();
+    for _ in 0..4 {
+        let socket = TokioIo::new(TcpStream::connect(gateway.client.address).await.unwrap());
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), socket).await.unwrap();
+        tokio::spawn(connection);
+        for _ in 0..70 {
+            let body =
+                Full::<Bytes>::from(r#"{"model": "gpt", "messages": [{"role": "user", "content": "Hi"}]}"#);
+            let request = Request::post("http://gateway.test/v1/chat/completions");
+            let request = request.header("content-type", "application/json").body(body).unwrap();
+            requests.spawn(sender.send_request(request));
+        }
+    }
+    for _ in 0..50 {
+        let response = timeout(WAIT_TIMEOUT, requests.join_next()).await.unwrap();
+        assert_eq!(response.unwrap().unwrap().unwrap().status(), 502);
+    }
+
+    let open_files = std::fs::read_dir(format!("/proc/{}/fd", gateway.process.id())).unwrap().count();
+    assert!(open_files < 230, "{open_files} files are open");
+    gateway.send(&TestRequest::get("/v1/models")).await.expect(200);
+    let series = r#"tollgate_upstream_failures_total{backend="default/one",cause="file_limit"}"#;
+    assert!(metric(&gateway, series).await >= 50.0);
+    assert!(!gateway.process.output().contains("circuit breaker opened"));
 }

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tollgate_crds::{Backend, Egress, Endpoint, Roots, UpstreamTls};
+use tollgate_runtime::files::Socket;
 use tower_service::Service;
 
 use super::tls;
@@ -171,7 +172,11 @@ impl Shared {
         let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let stream: Box<dyn Stream> = if let Some(path) = &self.unix {
-            Box::new(Stage::Socket.run(deadline, UnixStream::connect(path)).await?)
+            let connect = async {
+                Socket::Upstream.check_room()?;
+                UnixStream::connect(path).await
+            };
+            Box::new(Stage::Socket.run(deadline, connect).await?)
         } else if let Some(selected) = proxy::select(&self.egress, uri)? {
             Box::new(Stage::Proxy.run(deadline, proxy::open_tunnel(selected, host, port)).await?)
         } else {

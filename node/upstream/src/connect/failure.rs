@@ -6,6 +6,7 @@ use std::iter;
 
 use rustls::CertificateError;
 use tokio::time::{Instant, timeout_at};
+use tollgate_runtime::files;
 
 use super::CONNECT_TIMEOUT;
 
@@ -24,6 +25,8 @@ pub enum ConnectFailure {
     Tls(&'static str),
     /// The server accepted the connection, but closed it before it was ready for a request.
     Dropped,
+    /// This node has no file descriptor to spare.
+    FileLimit,
     /// Any other error, such as a missing route.
     Other,
 }
@@ -69,6 +72,7 @@ impl ConnectFailure {
         let marked = causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref());
         let Some(StageError { stage, error }) = marked else { return Self::Other };
         match stage {
+            _ if files::is_shortage(error) => Self::FileLimit,
             Stage::Dns => Self::Dns,
             Stage::Proxy => Self::Proxy,
             Stage::Socket | Stage::Tls if is_closed(error) => Self::Dropped,
@@ -88,6 +92,7 @@ impl ConnectFailure {
             Self::Proxy => "proxy",
             Self::Tls(_) => "tls",
             Self::Dropped => "closed",
+            Self::FileLimit => "file_limit",
             Self::Other => "connect",
         }
     }
@@ -101,6 +106,7 @@ impl ConnectFailure {
             Self::Proxy => "the connection through the proxy failed",
             Self::Tls(reason) => reason,
             Self::Dropped => "the server closed the connection during the handshake",
+            Self::FileLimit => "this node has too many open connections",
             Self::Other => "the connection failed",
         }
     }

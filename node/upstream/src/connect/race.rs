@@ -8,6 +8,7 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::task::JoinSet;
+use tollgate_runtime::files::Socket;
 
 /// Delay before the next address is tried in parallel (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -44,7 +45,10 @@ async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no addresses");
     loop {
         if let Some(address) = waiting.next() {
-            running.spawn(TcpStream::connect(address));
+            running.spawn(async move {
+                Socket::Upstream.check_room()?;
+                TcpStream::connect(address).await
+            });
         }
         match tokio::time::timeout(ATTEMPT_DELAY, running.join_next()).await {
             Ok(Some(Ok(Ok(stream)))) => return Ok(stream),

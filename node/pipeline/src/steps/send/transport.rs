@@ -10,6 +10,7 @@ use metrics::counter;
 use tollgate_telemetry::metrics::{UPSTREAM_FAILURES, UPSTREAM_RESENDS};
 use tollgate_upstream::Endpoint;
 use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::connect::ConnectFailure;
 use tollgate_upstream::redact::Redactor;
 use tollgate_upstream::send::{self, Cause, Options, Sent};
 
@@ -28,7 +29,8 @@ pub(crate) struct Sending<'a> {
     pub(crate) was_sent: Option<&'a Arc<AtomicBool>>,
 }
 
-/// The failures that count against the endpoint's circuit breaker. A request that was declined never does.
+/// The failures that count against the endpoint's circuit breaker. A request that was declined never does, and
+/// neither does this node's own file limit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Blame {
     AnyFailure,
@@ -76,7 +78,7 @@ pub(super) fn record_failure(gateway: &Gateway, endpoint: &Endpoint, cause: Caus
     let backend = Arc::clone(endpoint.backend());
     counter!(UPSTREAM_FAILURES, "backend" => backend, "cause" => cause.name()).increment(1);
     let is_blamed = match cause {
-        Cause::Declined => false,
+        Cause::Declined | Cause::Connect(ConnectFailure::FileLimit) => false,
         Cause::Connect(_) | Cause::ClosedEarly => blame != Blame::Never,
         Cause::Interrupted | Cause::Timeout(_) => blame == Blame::AnyFailure,
     };
