@@ -152,10 +152,8 @@ async fn cell(caller: &mut Caller<'_>, provider: &mut Provider, fault: Option<Fa
         }
         Some(Fault::ResetAfter) if has_struck => {
             let message = outcome.expect_err("it was served").message;
-            assert!(
-                message.contains("closed before a response") && copies == 1,
-                "{copies} copies: {message}"
-            );
+            let cause = "may have processed the request: the connection closed before a response";
+            assert!(message.contains(cause) && copies == 1, "{copies} copies: {message}");
         }
         Some(_) | None => {
             outcome.unwrap();

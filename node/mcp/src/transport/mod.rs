@@ -59,9 +59,8 @@ impl Failure {
     /// The error for the client.
     pub(super) fn into_refusal(self, backend: String) -> Refusal {
         let reason = match self {
-            Self::NotSent(reason) | Self::Interrupted(reason) => {
-                return Refusal::McpUnreachable { backend, reason };
-            }
+            Self::NotSent(reason) => return Refusal::McpUnreachable { backend, reason },
+            Self::Interrupted(reason) => return Refusal::Interrupted { backend, reason },
             Self::NoEndpoint => return Refusal::NoEndpoint { backend },
             Self::CredentialRejected => return Refusal::CredentialRejected { backend },
             Self::Challenge(status, challenge) => {

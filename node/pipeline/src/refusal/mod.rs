@@ -22,7 +22,6 @@ use tollgate_config::people::Inactive;
 use tollgate_crds::{Forbidden, KeyRecord};
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
-use tollgate_upstream::send::Cause;
 
 use crate::pools::{Full, Resource, Shortage};
 use budget::{BudgetRefusal, Unavailable};
@@ -130,10 +129,13 @@ pub enum Refusal {
     NoConfiguration,
     #[error("ContentLog {policy} must store this request, and cannot now; try again")]
     NotRecorded { policy: String },
-    #[error("backend {backend} {}: {reason}", outcome(.reason))]
+    #[error("backend {backend} could not be reached: {reason}")]
     Unreachable { backend: String, reason: &'static str },
-    #[error("backend {backend} {}: {reason}", outcome(.reason))]
+    #[error("backend {backend} could not be reached: {reason}")]
     McpUnreachable { backend: String, reason: String },
+    /// The connection ended between the request and its response.
+    #[error("backend {backend} may have processed the request: {reason}")]
+    Interrupted { backend: String, reason: String },
     #[error("backend {backend} rejected the gateway's credential; contact the gateway operator")]
     CredentialRejected { backend: String },
     #[error("backend {backend} has no ready endpoint; try again")]
@@ -177,15 +179,6 @@ impl From<Inactive> for Refusal {
 impl From<Full> for Refusal {
     fn from(full: Full) -> Self {
         Self::Full(full)
-    }
-}
-
-/// Says what became of a request that got no response, so that its client knows whether to repeat it.
-fn outcome(reason: &str) -> &'static str {
-    if reason == Cause::Interrupted.reason() {
-        "may have processed the request"
-    } else {
-        "could not be reached"
     }
 }
 
@@ -312,7 +305,9 @@ impl Refusal {
             Self::Unconfirmed => "unconfirmed_cluster",
             Self::NoConfiguration => "no_configuration",
             Self::NotRecorded { .. } => "content_log_full",
-            Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
+            Self::Unreachable { .. } | Self::McpUnreachable { .. } | Self::Interrupted { .. } => {
+                "unreachable"
+            }
             Self::CredentialRejected { .. } => "credential_not_taken",
             Self::NoEndpoint { .. } => "no_endpoint",
             Self::UpstreamTimeout { .. } => "upstream_timeout",
@@ -411,9 +406,10 @@ impl Refusal {
                 let (status, kind) = refusal.status_and_kind();
                 (status, kind, refusal.retry_after().map_or(Never, After))
             }
-            Self::Unreachable { .. } | Self::McpUnreachable { .. } | Self::InvalidResponse { .. } => {
-                (Code::BAD_GATEWAY, Kind::Upstream, ByStatus)
-            }
+            Self::Unreachable { .. }
+            | Self::McpUnreachable { .. }
+            | Self::Interrupted { .. }
+            | Self::InvalidResponse { .. } => (Code::BAD_GATEWAY, Kind::Upstream, ByStatus),
             Self::CredentialRejected { .. } => (Code::BAD_GATEWAY, Kind::Upstream, Never),
             Self::UpstreamTimeout { .. } => (Code::GATEWAY_TIMEOUT, Kind::Timeout, ByStatus),
             Self::Upstream { status, .. } => (*status, Kind::Upstream, ByStatus),

@@ -83,12 +83,16 @@ pub(crate) fn unmetered(
     let response = match forwarded {
         Ok(response) => response,
         Err(refusal) => {
-            // A request that the upstream may have run is charged. Any other counts only toward request limits.
-            let never_ran = matches!(
+            // A request that the upstream may have run is charged, unless the connection broke before a response. Any
+            // other counts only toward request limits.
+            let is_free = matches!(
                 refusal,
-                Refusal::Unreachable { .. } | Refusal::NoEndpoint { .. } | Refusal::CredentialRejected { .. }
+                Refusal::Unreachable { .. }
+                    | Refusal::Interrupted { .. }
+                    | Refusal::NoEndpoint { .. }
+                    | Refusal::CredentialRejected { .. }
             );
-            if never_ran || !admission.was_received() {
+            if is_free || !admission.was_received() {
                 admission.fail_attempt(AttemptState::Rejected);
             }
             return Err(refusal);

@@ -91,16 +91,17 @@ pub(super) fn record_failure(gateway: &Gateway, endpoint: &Endpoint, cause: Caus
 pub(crate) fn refusal(cause: Cause, backend: String) -> Refusal {
     match cause {
         Cause::Timeout(timeout) => Refusal::UpstreamTimeout { backend, timeout },
-        Cause::Connect(_) | Cause::Declined | Cause::ClosedEarly | Cause::Interrupted => {
+        Cause::Interrupted => Refusal::Interrupted { backend, reason: cause.reason().to_owned() },
+        Cause::Connect(_) | Cause::Declined | Cause::ClosedEarly => {
             Refusal::Unreachable { backend, reason: cause.reason() }
         }
     }
 }
 
 /// Whether the backend may have acted on a request that ended with `refusal`, although it gave no valid response.
-pub(crate) fn may_be_processed(refusal: &Refusal) -> bool {
-    if let Refusal::Unreachable { reason, .. } = refusal {
-        return *reason == Cause::Interrupted.reason();
-    }
-    matches!(refusal, Refusal::UpstreamTimeout { .. } | Refusal::InvalidResponse { .. })
+pub(crate) const fn may_be_processed(refusal: &Refusal) -> bool {
+    matches!(
+        refusal,
+        Refusal::Interrupted { .. } | Refusal::UpstreamTimeout { .. } | Refusal::InvalidResponse { .. }
+    )
 }
