@@ -31,6 +31,8 @@ pub struct SendError {
     pub cause: Cause,
     /// The underlying errors, for the operator. They can contain addresses.
     pub detail: String,
+    /// The debug form of the error's source, for the debug log.
+    pub(super) inner: String,
 }
 
 impl Cause {
@@ -83,9 +85,10 @@ impl Cause {
 }
 
 impl SendError {
-    pub(super) fn new(cause: Cause, error: &(dyn Error + 'static)) -> Self {
+    /// Describes `error`, which has this `cause`.
+    pub fn new(cause: Cause, error: &(dyn Error + 'static)) -> Self {
         let messages: Vec<String> = causes(error).map(ToString::to_string).collect();
-        Self { cause, detail: messages.join(": ") }
+        Self { cause, detail: messages.join(": "), inner: format!("{:?}", error.source()) }
     }
 }
 

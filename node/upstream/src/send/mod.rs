@@ -83,17 +83,16 @@ pub async fn connect(connector: &Connector, uri: &Uri) -> Result<Box<dyn Stream>
     connect_once(connector, uri).await
 }
 
-/// Logs a failure at `endpoint`: as a warning, unless there has just been one.
-pub fn log(endpoint: &Endpoint, SendError { cause, detail }: &SendError) {
+/// Logs a failure at `endpoint`. It is also a warning, unless there has just been one.
+pub fn log(endpoint: &Endpoint, SendError { cause, detail, inner }: &SendError) {
     let backend = &*endpoint.backend;
     let address = endpoint.address();
     let reason = cause.reason();
     let cause = cause.name();
     if endpoint.learned.warnings.is_due() {
         tracing::warn!(%backend, %address, %cause, error = %detail, "upstream request failed: {reason}");
-    } else {
-        tracing::debug!(%backend, %address, %cause, error = %detail, "upstream request failed: {reason}");
     }
+    tracing::debug!(%backend, %address, %cause, error = %detail, source = %inner, "upstream request failed");
 }
 
 async fn send_until_processed(

@@ -20,8 +20,8 @@ use tollgate_upstream::send::{self, Cause, SendError};
 use super::account::AccountClient;
 use super::auth::{self, Credential};
 use super::health::DEFAULT_PAUSE;
+use super::milliseconds;
 use super::transport::{self, Blame};
-use super::{milliseconds, with_timeout};
 use crate::call::headers::hop;
 use crate::call::kind::REALTIME;
 use crate::refusal::Refusal;
@@ -71,26 +71,25 @@ impl AccountClient {
             match client_async_with_config(request, stream, Some(config)).await {
                 Ok((stream, _)) => Ok(Ok(stream)),
                 Err(Error::Http(refusal)) => Ok(Err(refusal)),
-                Err(error) => Err(SendError { cause: Cause::Interrupted, detail: error.to_string() }),
+                Err(error) => Err(SendError::new(Cause::Interrupted, &error)),
             }
         };
         // A backend may serve HTTP but no WebSocket, so a failure does not count against the circuit breaker.
-        let refusal = match with_timeout(Some(timeout), handshake).await {
-            Some(Ok(Ok(stream))) => {
-                return Ok(ProviderSocket { stream, redactor, _key: credential.into_key() });
-            }
-            Some(Ok(Err(mut response))) => {
+        let timed_out = |elapsed| Err(SendError::new(Cause::Timeout(timeout), &elapsed));
+        let refusal = match tokio::time::timeout(timeout, handshake).await.unwrap_or_else(timed_out) {
+            Ok(Ok(stream)) => return Ok(ProviderSocket { stream, redactor, _key: credential.into_key() }),
+            Ok(Err(mut response)) => {
                 redactor.begin(&mut response);
                 let response =
                     response.map(|body| body.map(|body| redactor.mask_message(&body).unwrap_or(body)));
                 self.refused_handshake(response, &credential)
             }
-            Some(Err(error)) => {
+            Err(error) => {
+                tracing::debug!(backend = %backend.name, error = %error.detail, "WebSocket handshake failed");
                 send::log(endpoint, &error);
                 transport::record_failure(&self.gateway, endpoint, error.cause, Blame::Never);
                 transport::refusal(error.cause, backend.name.to_string())
             }
-            None => Refusal::UpstreamTimeout { backend: backend.name.to_string(), timeout },
         };
         Err(refusal)
     }
