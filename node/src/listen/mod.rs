@@ -27,7 +27,7 @@ use tollgate_runtime::files::Socket;
 use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::throttle::Throttle;
 use tollgate_runtime::ticks::next_tick;
-use tollgate_upstream::connect::enable_keepalive;
+use tollgate_upstream::connect::watch_client;
 
 use connection::Client;
 use tls::Certificates;
@@ -155,7 +155,7 @@ async fn accept(
 fn configure(stream: &TcpStream) -> io::Result<()> {
     // Without this, the last chunk of a stream waits 40 ms for the client's delayed ACK.
     stream.set_nodelay(true)?;
-    enable_keepalive(stream)?;
+    watch_client(stream)?;
     limit_unsent_bytes(stream)
 }
 

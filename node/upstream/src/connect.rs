@@ -2,6 +2,7 @@
 
 mod environment;
 mod failure;
+mod liveness;
 mod proxy;
 mod race;
 mod stale;
@@ -30,7 +31,7 @@ use tower_service::Service;
 use super::tls;
 pub use failure::ConnectFailure;
 use failure::Stage;
-pub use race::enable_keepalive;
+pub use liveness::watch_client;
 use stale::StaleDetector;
 pub(crate) use stale::is_stale;
 
@@ -202,11 +203,18 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {
         false
     }
 
+    /// The TCP socket that carries the stream. `None` for a Unix socket.
+    fn tcp(&self) -> Option<&TcpStream>;
+
     /// Takes the socket's pending error, such as a reset that arrived after the server's close.
     fn take_error(&self) -> Option<io::Error>;
 }
 
 impl Stream for TcpStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self)
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         // This calls the socket's own method of the same name.
         Self::take_error(self).ok()?
@@ -214,6 +222,10 @@ impl Stream for TcpStream {
 }
 
 impl Stream for UnixStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        None
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         // This calls the socket's own method of the same name.
         Self::take_error(self).ok()?
@@ -224,6 +236,11 @@ impl Stream for TlsStream<Box<dyn Stream>> {
     fn is_h2(&self) -> bool {
         let (_, session) = self.get_ref();
         session.alpn_protocol() == Some(b"h2")
+    }
+
+    fn tcp(&self) -> Option<&TcpStream> {
+        let (stream, _) = self.get_ref();
+        stream.tcp()
     }
 
     fn take_error(&self) -> Option<io::Error> {

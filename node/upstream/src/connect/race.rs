@@ -5,25 +5,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::task::JoinSet;
 use tollgate_runtime::files::Socket;
 
+use super::liveness;
+
 /// Delay before the next address is tried in parallel (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-
-/// NAT gateways forget a silent connection: Azure's after 4 minutes, and AWS's after 350 seconds. A model can reason
-/// for longer than that. With Linux's nine probes, a peer that has vanished is noticed after about three minutes.
-/// <https://learn.microsoft.com/azure/nat-gateway/nat-gateway-resource#idle-timeout-timers>
-/// <https://docs.aws.amazon.com/vpc/latest/userguide/nat-gateway-troubleshooting.html>
-const KEEPALIVE: TcpKeepalive =
-    TcpKeepalive::new().with_time(Duration::from_mins(1)).with_interval(Duration::from_secs(15));
-
-/// Makes a silent connection send TCP keepalive probes.
-pub fn enable_keepalive(stream: &TcpStream) -> io::Result<()> {
-    SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE)
-}
 
 /// Looks up a host name. An IP address needs no lookup.
 pub(super) async fn resolve(name: impl ToSocketAddrs) -> io::Result<Vec<SocketAddr>> {
@@ -34,7 +23,7 @@ pub(super) async fn resolve(name: impl ToSocketAddrs) -> io::Result<Vec<SocketAd
 pub(super) async fn connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let stream = race(addresses).await?;
     stream.set_nodelay(true)?;
-    enable_keepalive(&stream)?;
+    liveness::watch_upstream(&stream)?;
     Ok(stream)
 }
 

@@ -11,9 +11,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::Stream;
+use super::liveness::AckTimeout;
 
 /// A reset follows the close within one round trip. The wait for it is the time that connecting took, plus this margin.
 const RESET_MARGIN: Duration = Duration::from_millis(100);
@@ -35,6 +37,7 @@ pub(super) struct StaleDetector {
     stream: Box<dyn Stream>,
     reset_wait: Duration,
     state: State,
+    ack_timeout: AckTimeout,
 }
 
 enum State {
@@ -51,7 +54,12 @@ enum State {
 impl StaleDetector {
     /// Wraps a connection that has just been opened. Connecting began at `started`.
     pub(super) fn new(stream: Box<dyn Stream>, started: Instant) -> Self {
-        Self { stream, reset_wait: started.elapsed() + RESET_MARGIN, state: State::New }
+        Self {
+            stream,
+            reset_wait: started.elapsed() + RESET_MARGIN,
+            state: State::New,
+            ack_timeout: AckTimeout::default(),
+        }
     }
 
     fn poll_write_with(
@@ -61,7 +69,9 @@ impl StaleDetector {
         if matches!(self.state, State::Responded) {
             self.state = State::Reused;
         }
-        write(Pin::new(&mut *self.stream)).map_err(|error| self.classify(error))
+        let written = ready!(write(Pin::new(&mut *self.stream))).map_err(|error| self.classify(error))?;
+        self.ack_timeout.record_write(&*self.stream, written);
+        Poll::Ready(Ok(written))
     }
 
     /// A write that fails on a reused connection means that the server did not get the whole request.
@@ -95,6 +105,7 @@ impl AsyncRead for StaleDetector {
                 result.as_ref().map_or_else(|error| error.kind() == ErrorKind::UnexpectedEof, |()| !has_data);
             if has_data {
                 this.state = State::Responded;
+                this.ack_timeout.record_read();
             }
             if !is_closed || !matches!(this.state, State::Reused) {
                 return Poll::Ready(result);
@@ -131,6 +142,10 @@ impl AsyncWrite for StaleDetector {
 }
 
 impl Stream for StaleDetector {
+    fn tcp(&self) -> Option<&TcpStream> {
+        self.stream.tcp()
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         self.stream.take_error()
     }
