@@ -22,7 +22,7 @@ use tollgate_harness::{Gateway, MockProvider, TestRequest, ports, until};
 use super::metric;
 use crate::every_route::{TO_UPSTREAM, backend, resource};
 
-const CLIENTS: usize = 12;
+const CLIENTS: usize = 24;
 const RELOADS: usize = 4;
 const RELOAD_INTERVAL: Duration = Duration::from_millis(1_500);
 /// A proxy also recycles a connection after this many requests.
@@ -58,6 +58,15 @@ impl Drop for Proxy {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn real_programs_nginx_is_reloaded_under_load() {
+    reload_nginx(REQUESTS_PER_CONNECTION).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn real_programs_nginx_takes_one_request_on_each_connection() {
+    reload_nginx(1).await;
+}
+
+async fn reload_nginx(requests_per_connection: usize) {
     let program = match on_path("nginx") {
         Ok(program) => program,
         Err(reason) => return skip(&reason, "nginx"),
@@ -68,7 +77,7 @@ async fn real_programs_nginx_is_reloaded_under_load() {
     let temporary = folders.map(|name| format!("{name}_temp_path .;")).concat();
     let configuration = format!(
         "daemon off; pid pid; error_log stderr crit; events {{}}
-        http {{ access_log off; {temporary} keepalive_requests {REQUESTS_PER_CONNECTION}; server {{
+        http {{ access_log off; {temporary} keepalive_requests {requests_per_connection}; server {{
             listen 127.0.0.1:{port} ssl http2; ssl_certificate server.crt; ssl_certificate_key server.key;
             location / {{ proxy_pass http://{provider}; proxy_http_version 1.1; proxy_buffering off; }}
         }} }}",

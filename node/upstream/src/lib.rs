@@ -304,8 +304,7 @@ fn build_clients(config: &TransportConfig, count: usize) -> Result<PerWorker, St
     builder.http2_initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     builder.http2_keep_alive_interval(PING_INTERVAL);
     builder.http2_keep_alive_timeout(PING_TIMEOUT);
-    let build = || builder.build(connector.clone());
-    Ok((0..count.max(1)).map(|_| ShardedClient::new(config, &connector, build)).collect())
+    Ok((0..count.max(1)).map(|_| ShardedClient::new(config, &connector, &builder)).collect())
 }
 
 /// The value of `Host` and `:authority`. Omits `default_port`, as other clients do.

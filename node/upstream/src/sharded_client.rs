@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use hyper_util::client::legacy::Builder;
+
 use super::HttpClient;
 use super::connect::{Connector, TransportConfig};
 
@@ -16,6 +18,8 @@ const MAX_SHARDS: usize = 16;
 /// A set of HTTP clients. HTTP/1.1 needs only one, because it uses a connection per request.
 pub(crate) struct ShardedClient {
     shards: Vec<Shard>,
+    /// Opens a connection for each request.
+    pub(crate) unpooled: HttpClient,
     pub(crate) connector: Connector,
     /// Whether the connections use HTTP/2. `None` if the server decides.
     pub(crate) is_http_2: Option<bool>,
@@ -34,15 +38,17 @@ pub struct StreamPermit {
 
 impl ShardedClient {
     /// Creates several shards if HTTP/2 is possible, and otherwise one.
-    pub(super) fn new(
-        transport: &TransportConfig,
-        connector: &Connector,
-        build: impl Fn() -> HttpClient,
-    ) -> Self {
+    pub(super) fn new(transport: &TransportConfig, connector: &Connector, builder: &Builder) -> Self {
         let count = if transport.may_h2() { MAX_SHARDS } else { 1 };
-        let shard = || Shard { client: build(), in_flight: Arc::default() };
+        let shard = || Shard { client: builder.build(connector.clone()), in_flight: Arc::default() };
         let is_http_2 = if transport.may_h2() && !transport.h2 { None } else { Some(transport.h2) };
-        Self { shards: (0..count).map(|_| shard()).collect(), connector: connector.clone(), is_http_2 }
+        let unpooled = builder.clone().pool_max_idle_per_host(0).build(connector.clone());
+        Self {
+            shards: (0..count).map(|_| shard()).collect(),
+            unpooled,
+            connector: connector.clone(),
+            is_http_2,
+        }
     }
 
     /// Returns the first shard with capacity, or else the least busy one.

@@ -22,6 +22,9 @@ pub use failure::{Cause, SendError};
 
 /// The pause before each further sending. The first ones have none, because a new connection is all that they need.
 const RESEND_DELAYS_MS: [u64; 7] = [0, 0, 5, 10, 20, 40, 80];
+/// After this many resends, a request gets a connection of its own. A server that takes only a few requests on each
+/// connection could otherwise always prefer the other ones.
+const POOLED_RESENDS: u64 = 2;
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
 /// The values of `Learned::protocol`.
@@ -46,6 +49,13 @@ pub struct Sent {
     pub permit: StreamPermit,
     /// How often the request was sent again.
     pub resends: u64,
+}
+
+/// Whether a request may share its connection with other ones.
+#[derive(Clone, Copy)]
+enum Pooling {
+    Pooled,
+    Unpooled,
 }
 
 /// What earlier requests have shown about an endpoint.
@@ -110,7 +120,8 @@ async fn send_until_processed(
     let mut schedule = RESEND_DELAYS_MS.into_iter();
     let mut resends = 0;
     loop {
-        let error = match send_once(endpoint, Request::from_parts(head.clone(), reader)).await {
+        let pooling = if resends > POOLED_RESENDS { Pooling::Unpooled } else { Pooling::Pooled };
+        let error = match send_once(endpoint, Request::from_parts(head.clone(), reader), pooling).await {
             Ok((response, permit)) => return Ok(Sent { response, permit, resends }),
             Err(error) if error.cause.may_be_processed() => return Err(error),
             Err(error) => error,
@@ -135,6 +146,7 @@ async fn send_until_processed(
 async fn send_once(
     endpoint: &Endpoint,
     mut request: Request<BodyReader>,
+    pooling: Pooling,
 ) -> Result<(Response<Incoming>, StreamPermit), SendError> {
     let headers = request.headers();
     if headers.contains_key(header::HOST) && Box::pin(uses_http_2(endpoint, request.uri(), headers)).await? {
@@ -142,7 +154,11 @@ async fn send_once(
     }
     let learned = &endpoint.learned;
     let client_set = endpoint.client(request.headers());
-    let (client, permit) = client_set.acquire();
+    let (pooled, permit) = client_set.acquire();
+    let client = match pooling {
+        Pooling::Pooled => pooled,
+        Pooling::Unpooled => &client_set.unpooled,
+    };
     // Capturing gives a handle with which the connection can be taken out of the pool. It allocates, so it is skipped
     // for servers that are known to keep their connections open.
     let keeps_connections = learned.keeps_connections.load(Ordering::Relaxed);
