@@ -3,11 +3,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use serde_json::json;
 use socket2::{Domain, Socket, Type};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::manifest::{GATEWAY, route, rule};
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::system_faults::SystemFaults;
+use tollgate_harness::tls::Authority;
 use tollgate_harness::{Gateway, MockProvider, TestRequest, ports, until};
 
 use super::{metric, routes};
@@ -70,6 +72,46 @@ async fn each_cause_is_in_the_response_the_log_and_the_metrics() {
         let warnings = || gateway.process.output().lines().filter(is_warning).count();
         until("the warning", async || (warnings() > 0).then_some(())).await;
     }
+}
+
+#[tokio::test]
+async fn plain_http_to_a_tls_port_is_named_and_free() {
+    let acceptor = Authority::new().sign(&["localhost"]).acceptor(&["http/1.1"]);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let backend = openai("one", &listener.local_addr().unwrap().to_string());
+    tokio::spawn(async move {
+        loop {
+            let (socket, _) = listener.accept().await.unwrap();
+            assert!(acceptor.accept(socket).await.is_err());
+        }
+    });
+    let manifest = [GATEWAY, &backend, &route("all", "", &rule("gpt", "{name: one}", ""))].concat();
+    let gateway = Gateway::start(&manifest).await;
+    let response = gateway.send(&TestRequest::chat("gpt")).await.expect(502);
+    assert!(response.text().contains("could not be reached: it expects TLS"), "{response:?}");
+    assert_eq!(gateway.ledger_row("gpt", 1).await["usage"]["input"], 0);
+}
+
+#[tokio::test]
+async fn a_server_that_is_slow_to_read_a_large_request_keeps_its_connection() {
+    /// This is longer than a vanished backend is waited for.
+    const PAUSE: Duration = Duration::from_secs(36);
+    let provider = MockProvider::start(&[]).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let backend = openai("one", &listener.local_addr().unwrap().to_string());
+    let address = provider.address();
+    // Only one connection is accepted, so a retry would fail.
+    tokio::spawn(async move {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        drop(listener);
+        tokio::time::sleep(PAUSE).await;
+        let mut provider = TcpStream::connect(address).await.unwrap();
+        let _closed = tokio::io::copy_bidirectional(&mut socket, &mut provider).await;
+    });
+    let manifest = [GATEWAY, &backend, &route("all", "", &rule("gpt", "{name: one}", ""))].concat();
+    let gateway = Gateway::start(&manifest).await;
+    let messages = json!([{"role": "user", "content": "some words ".repeat(100_000)}]);
+    gateway.send(&TestRequest::chat("gpt").with("messages", messages).simulate("tokens=1")).await.expect(200);
 }
 
 #[tokio::test]

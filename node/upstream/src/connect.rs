@@ -33,7 +33,7 @@ pub use failure::ConnectFailure;
 use failure::Stage;
 pub use liveness::watch_client;
 use stale::StaleDetector;
-pub(crate) use stale::is_stale;
+pub(crate) use stale::Unread;
 
 /// Covers the name lookup, the TCP connection, the proxy's CONNECT response and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Recognizes a request that was written to a pooled HTTP/1 connection while the server was closing it.
+//! Recognizes an HTTP/1 request that was written but not read, such as on a pooled connection that was closing.
 //!
 //! A server may close an idle connection at any time (RFC 9112, section 9.5). The client then sees a close without a
 //! response, as it does when a server fails in the middle of a request. Only the first case also causes a TCP reset,
@@ -20,19 +20,27 @@ use super::liveness::AckTimeout;
 /// A reset follows the close within one round trip. The wait for it is the time that connecting took, plus this margin.
 const RESET_MARGIN: Duration = Duration::from_millis(100);
 
-/// The cause of a failure that [`is_stale`] recognizes.
-#[derive(Debug, thiserror::Error)]
-#[error("the server closed an idle connection without reading the request")]
-struct StaleConnection;
+/// The start of a TLS alert record (RFC 8446, section 5.1), with which a TLS server rejects plain HTTP.
+const TLS_ALERT: &[u8] = &[21, 3];
 
-/// Whether a request failed because the server closed a reused connection without reading it.
-pub(crate) fn is_stale(error: &(dyn Error + 'static)) -> bool {
-    std::iter::successors(Some(error), |cause| (*cause).source())
-        .filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref())
-        .any(<dyn Error + Send + Sync>::is::<StaleConnection>)
+/// A sign that the server has not read the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unread {
+    #[error("the server closed an idle connection without reading the request")]
+    Stale,
+    #[error("the server responded with a TLS alert")]
+    ExpectsTls,
 }
 
-/// An HTTP/1 connection whose errors [`is_stale`] can classify.
+impl Unread {
+    /// Finds such a sign among the causes of a request's failure.
+    pub(crate) fn of(error: &(dyn Error + 'static)) -> Option<Self> {
+        let mut causes = std::iter::successors(Some(error), |cause| (*cause).source());
+        causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref().copied())
+    }
+}
+
+/// An HTTP/1 connection whose errors [`Unread::of`] can classify.
 pub(super) struct StaleDetector {
     stream: Box<dyn Stream>,
     reset_wait: Duration,
@@ -78,7 +86,7 @@ impl StaleDetector {
     fn classify(&self, error: io::Error) -> io::Error {
         let is_reused = matches!(self.state, State::Reused | State::Closed(_));
         let is_closed = matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset);
-        if is_reused && is_closed { io::Error::new(error.kind(), StaleConnection) } else { error }
+        if is_reused && is_closed { io::Error::new(error.kind(), Unread::Stale) } else { error }
     }
 }
 
@@ -103,6 +111,10 @@ impl AsyncRead for StaleDetector {
             // TLS reports a close without `close_notify` as `UnexpectedEof`.
             let is_closed =
                 result.as_ref().map_or_else(|error| error.kind() == ErrorKind::UnexpectedEof, |()| !has_data);
+            if matches!(this.state, State::New) && buffer.filled()[filled..].starts_with(TLS_ALERT) {
+                buffer.set_filled(filled);
+                return Poll::Ready(Err(io::Error::new(ErrorKind::InvalidData, Unread::ExpectsTls)));
+            }
             if has_data {
                 this.state = State::Responded;
                 this.ack_timeout.record_read();

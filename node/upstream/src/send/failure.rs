@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::Error as ClientError;
 
-use crate::connect::{self, ConnectFailure};
+use crate::connect::{ConnectFailure, Unread};
 
 /// Why a request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,9 +72,12 @@ impl Cause {
 
     fn of(error: &ClientError) -> Self {
         let is_in_chain = |matches: fn(&(dyn Error + 'static)) -> bool| causes(error).any(matches);
+        let unread = Unread::of(error);
         if error.is_connect() {
             Self::Connect(ConnectFailure::of(error))
-        } else if connect::is_stale(error) || is_in_chain(is_declined_stream) {
+        } else if unread == Some(Unread::ExpectsTls) {
+            Self::Connect(ConnectFailure::Tls("it expects TLS, but is configured for plain HTTP"))
+        } else if unread == Some(Unread::Stale) || is_in_chain(is_declined_stream) {
             Self::Declined
         } else if is_in_chain(is_unstarted) {
             Self::ClosedEarly
