@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +31,8 @@ pub struct AccessLog {
 /// The file that the log is written to.
 struct LogFile {
     path: PathBuf,
-    file: File,
+    /// `None` until the writer thread has opened a named pipe, which waits for the pipe's reader.
+    file: Option<File>,
     must_reopen: Arc<AtomicBool>,
     warnings: Throttle,
 }
@@ -46,11 +47,15 @@ impl AccessLog {
             Sink::File(path) => {
                 let mut file = LogFile {
                     path: path.clone(),
-                    file: open(path)?,
+                    file: if is_pipe(path) { None } else { Some(open(path)?) },
                     must_reopen: Arc::clone(&must_reopen),
                     warnings: Throttle::default(),
                 };
-                Some(LineLog::start("access-log", Mode::Batched, dropped, move |lines| file.write(lines))?)
+                let lines =
+                    LineLog::start("access-log", Mode::Batched, dropped, move |lines| file.write(lines))?;
+                // A pipe's reader waits until the pipe is opened.
+                lines.wake();
+                Some(lines)
             }
         };
         Ok(Self { lines, must_reopen })
@@ -81,9 +86,27 @@ impl AccessLog {
 
 impl LogFile {
     fn write(&mut self, lines: &[u8]) -> io::Result<()> {
-        if self.must_reopen.swap(false, Ordering::Relaxed) || (!lines.is_empty() && self.was_rotated()) {
+        let written = self.append(lines);
+        if let Err(error) = &written
+            && self.warnings.is_due()
+        {
+            tracing::warn!(
+                "cannot write the access log {}, so lines are dropped: {error}",
+                self.path.display()
+            );
+        }
+        written
+    }
+
+    fn append(&mut self, lines: &[u8]) -> io::Result<()> {
+        let must_reopen = self.must_reopen.swap(false, Ordering::Relaxed);
+        let file = match &mut self.file {
+            Some(file) => file,
+            None => self.file.insert(open(&self.path)?),
+        };
+        if must_reopen || (!lines.is_empty() && was_rotated(&self.path, file)) {
             match open(&self.path) {
-                Ok(file) => self.file = file,
+                Ok(reopened) => *file = reopened,
                 Err(error) if self.warnings.is_due() => {
                     let path = self.path.display();
                     tracing::warn!(
@@ -93,14 +116,18 @@ impl LogFile {
                 Err(_already_logged) => {}
             }
         }
-        self.file.write_all(lines)
+        file.write_all(lines)
     }
+}
 
-    /// Whether the open file was renamed or deleted.
-    fn was_rotated(&self) -> bool {
-        let identity = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
-        fs::metadata(&self.path).map(identity).ok() != self.file.metadata().map(identity).ok()
-    }
+/// Whether `file` is no longer at `path`, because it was renamed or deleted.
+fn was_rotated(path: &Path, file: &File) -> bool {
+    let identity = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
+    fs::metadata(path).map(identity).ok() != file.metadata().map(identity).ok()
+}
+
+fn is_pipe(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo())
 }
 
 fn open(path: &Path) -> io::Result<File> {

@@ -5,6 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use tollgate_harness::client::Client;
+use tollgate_harness::gateway::Settings;
 use tollgate_harness::{Gateway, MockProvider, TestRequest, ports, until};
 
 use super::routes;
@@ -17,6 +18,11 @@ impl Drop for Running {
     fn drop(&mut self) {
         let _may_have_ended = (self.0.kill(), self.0.wait());
     }
+}
+
+async fn logging_to(provider: &MockProvider, path: &str) -> Gateway {
+    let arguments = &["--access-log", path];
+    Gateway::with(Settings { manifest: &routes(provider), arguments, ..Settings::default() }).await
 }
 
 #[tokio::test]
@@ -44,6 +50,27 @@ async fn the_access_log_follows_a_rotation_with_or_without_a_signal() {
         assert!(fs::read_to_string(path.with_extension(rotated)).unwrap().ends_with("}\n"));
     }
     serve_and_log().await;
+}
+
+#[tokio::test]
+async fn a_pipe_without_a_reader_does_not_delay_the_start() {
+    let provider = MockProvider::start(&[]).await;
+    let directory = tempfile::tempdir().unwrap();
+    let pipe = directory.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let gateway = logging_to(&provider, pipe.to_str().unwrap()).await;
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200);
+    let line = BufReader::new(fs::File::open(pipe).unwrap()).lines().next().unwrap().unwrap();
+    assert!(line.contains(r#""status":200"#), "{line}");
+}
+
+#[tokio::test]
+async fn a_full_disk_is_reported_and_fails_no_request() {
+    let provider = MockProvider::start(&[]).await;
+    let gateway = logging_to(&provider, "/dev/full").await;
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200);
+    let warning = "cannot write the access log /dev/full, so lines are dropped: No space left";
+    until("the warning", async || gateway.process.output().contains(warning).then_some(())).await;
 }
 
 #[tokio::test]
