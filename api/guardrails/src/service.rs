@@ -161,6 +161,11 @@ impl Protocol {
 }
 
 impl Check<'_> {
+    /// The size of all texts.
+    pub fn text_bytes(&self) -> usize {
+        self.documents.iter().copied().flatten().map(|text| text.text.len()).sum()
+    }
+
     /// The request's body. `call` is a JSON object with metadata about the client's request. Only the generic API
     /// receives it.
     pub fn request(&self, phase: Phase, call: &Value) -> Value {

@@ -91,11 +91,14 @@ impl State {
         let has_services =
             covering.iter().flat_map(|guardrail| &guardrail.rules).any(|rule| rule.service.is_some());
         let consumer = &plan.caller.consumer;
-        let services = has_services
-            .then(|| Services::new(gateway, &plan.config, consumer, &call.peek.model, context.request_id()));
+        let owner = call.memory.owner();
+        let services = has_services.then(|| {
+            Services::new(gateway, &plan.config, consumer, &call.peek.model, context.request_id())
+                .with_owner(owner)
+        });
         let masks = Masks::new(&gateway.cipher().mask_secret(), &consumer.owner());
         let mut guard = Guard::new(covering, masks, services)?;
-        guard.owner = call.memory.owner();
+        guard.owner = owner;
         // Masking would change the size of an upload's part, so the guard blocks instead.
         guard.has_fixed_size = call.kind == Kind::UploadPart;
         Ok(Some(guard))

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Uri, header};
 use tollgate_api::edit::Segments;
 use tollgate_crds::{AwsKeys, Sensitive};
+use tollgate_runtime::compute::Owner;
 
 use super::{UnsignedRequest, sign};
 
@@ -20,7 +21,7 @@ fn signed(uri: &str, keys: &AwsKeys, headers: &mut HeaderMap) -> Result<(), Stri
     let body = Segments::from(Bytes::from_static(br#"{"messages":[]}"#));
     let at = "2026-11-23T09:00:05Z".parse().unwrap();
     sign(
-        &UnsignedRequest { method: &Method::POST, uri: &uri, body: &body, at },
+        &UnsignedRequest { method: &Method::POST, uri: &uri, body: &body, at, owner: Owner::default() },
         (keys, "us-east-1", "bedrock"),
         headers,
     )

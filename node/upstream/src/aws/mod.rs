@@ -18,6 +18,7 @@ use jiff::Timestamp;
 use ring::digest::{Context, SHA256};
 use tollgate_api::edit::Segments;
 use tollgate_crds::{Aws, AwsKeys, Sensitive};
+use tollgate_runtime::compute::{Effort, Owner};
 
 pub use keyring::Keyring;
 use sigv4::{Scope, Signable};
@@ -45,6 +46,8 @@ pub struct UnsignedRequest<'a> {
     pub body: &'a Segments,
     /// The signing time.
     pub at: Timestamp,
+    /// Whose share of the compute threads is used to hash a large body.
+    pub owner: Owner,
 }
 
 impl Signer {
@@ -63,11 +66,11 @@ impl Signer {
         headers: &mut HeaderMap,
     ) -> Result<Option<Arc<AwsKeys>>, String> {
         if let Some(keys) = client_keys {
-            sign(unsigned, (keys, &self.region, &self.service), headers)?;
+            self.sign_with(keys, unsigned, headers).await?;
             return Ok(None);
         }
         let keys = self.keyring.keys().await?;
-        sign(unsigned, (&*keys, &self.region, &self.service), headers)?;
+        self.sign_with(&keys, unsigned, headers).await?;
         Ok(Some(keys))
     }
 
@@ -78,6 +81,16 @@ impl Signer {
             Keyring::Temporary(renewal) => renewal.report_rejected(keys),
         }
     }
+
+    async fn sign_with(
+        &self,
+        keys: &AwsKeys,
+        unsigned: &UnsignedRequest<'_>,
+        headers: &mut HeaderMap,
+    ) -> Result<(), String> {
+        let work = || sign(unsigned, (keys, &self.region, &self.service), headers);
+        unsigned.owner.run_sized(Effort::Skim, unsigned.body.len(), work).await
+    }
 }
 
 fn sign(
@@ -85,7 +98,7 @@ fn sign(
     (keys, region, service): (&AwsKeys, &str, &str),
     headers: &mut HeaderMap,
 ) -> Result<(), String> {
-    let UnsignedRequest { method, uri, body, at } = *unsigned;
+    let UnsignedRequest { method, uri, body, at, .. } = *unsigned;
     let invalid_header = |_| "the AWS keys are not valid in an HTTP header".to_owned();
     let host = host(uri);
     headers.insert(header::HOST, HeaderValue::try_from(&host).map_err(|error| error.to_string())?);

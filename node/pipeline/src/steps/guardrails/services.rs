@@ -19,6 +19,7 @@ use tollgate_crds::{GuardrailAction, GuardrailService};
 use tollgate_guardrails::service::{Check, Protocol, Text, Verdict};
 use tollgate_guardrails::{Finding, Phase};
 use tollgate_identity::consumer::Consumer;
+use tollgate_runtime::compute::{Effort, Owner};
 use tollgate_telemetry::guardrails::Outcome;
 use tollgate_upstream::Endpoint;
 use tollgate_upstream::body::UpstreamBody;
@@ -50,6 +51,8 @@ pub(crate) struct Services {
     caller: String,
     /// The details of the call that are sent to a service with LiteLLM's generic guardrail API.
     call: Value,
+    /// Whose share of the compute threads is used for long texts.
+    owner: Owner,
 }
 
 /// Why a service gave no decision. The message never quotes the response, which may repeat the content or a key.
@@ -138,7 +141,17 @@ impl Services {
         let call = json!({"litellm_call_id": request_id, "model": model, "request_data": request_data});
         let end_user = consumer.authenticated().and_then(|known| known.end_user.as_deref());
         let caller = format!("{:?}", (consumer.owner(), end_user));
-        Self { gateway: Arc::clone(gateway), config: Arc::clone(config), caller, call }
+        Self {
+            gateway: Arc::clone(gateway),
+            config: Arc::clone(config),
+            caller,
+            call,
+            owner: Owner::default(),
+        }
+    }
+
+    pub(crate) fn with_owner(self, owner: Owner) -> Self {
+        Self { owner, ..self }
     }
 
     /// Cuts the texts into pieces that the service accepts, and maps its findings back to the whole texts.
@@ -180,7 +193,9 @@ impl Services {
         texts: &[Text<'_>],
     ) -> Result<Verdict, ServiceError> {
         let cache = &self.gateway.verdicts;
-        let keys = self.keys(service, phase, texts);
+        let hash = || self.keys(service, phase, texts);
+        let bytes = texts.iter().map(|text| text.text.len()).sum();
+        let keys = self.owner.run_sized(Effort::Skim, bytes, hash).await;
         // `known` maps each key to its text's findings. A text that is not cached gets an empty entry for now, and is
         // added to `new_texts`.
         let mut known = hashbrown::HashMap::new();
@@ -242,7 +257,8 @@ impl Services {
         phase: Phase,
         check: &Check<'_>,
     ) -> Result<Verdict, ServiceError> {
-        let body = Bytes::from(check.request(phase, &self.call).to_string());
+        let encode = || Bytes::from(check.request(phase, &self.call).to_string());
+        let body = self.owner.run_sized(Effort::Parse, check.text_bytes(), encode).await;
         let (endpoint, request) = self.request(service, &body).await?;
         // The caller has a deadline for all checks together.
         let sending = Sending::new(None, Blame::Never);
@@ -254,7 +270,9 @@ impl Services {
         let limited =
             Limited::new(response.into_body(), MAX_RESPONSE_FACTOR * body.len() + MAX_EXTRA_RESPONSE_BYTES);
         let response = limited.collect().await.map_err(|_| ServiceError::Invalid)?.to_bytes();
-        check.verdict(&response).ok_or(ServiceError::Invalid)
+        let bytes = body.len() + response.len();
+        let verdict = self.owner.run_sized(Effort::Parse, bytes, || check.verdict(&response)).await;
+        verdict.ok_or(ServiceError::Invalid)
     }
 
     /// Builds a request to the service, with the rule's API key and the backend's own credential, if they have any.
@@ -290,6 +308,7 @@ impl Services {
             affinity: KeyAffinity::None,
             model: "",
             timeout: Some(service.timeout),
+            owner: self.owner,
         };
         unsigned.apply(&self.gateway, upstream, &mut headers).await.map_err(|_| ServiceError::Unusable)?;
         // This request is the check itself.

@@ -257,6 +257,7 @@ impl AccountClient {
             // The request is not for a model, and its key is fixed.
             model: "",
             timeout: Some(TIMEOUT),
+            owner: self.memory.owner(),
         };
         let credential = unsigned.apply(&self.gateway, upstream, &mut headers).await;
         *request.headers_mut() = headers;

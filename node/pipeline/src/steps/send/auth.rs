@@ -13,6 +13,7 @@ use tollgate_api::edit::Segments;
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_crds::{AwsKeys, Backend};
 use tollgate_runtime::clock;
+use tollgate_runtime::compute::Owner;
 use tollgate_upstream::aws::{Signer, UnsignedRequest};
 use tollgate_upstream::credentials::{self, NoCredential};
 use tollgate_upstream::keys::{KeyAffinity, KeyGuard};
@@ -64,6 +65,8 @@ pub(crate) struct CredentialRequest<'a> {
     pub(crate) model: &'a str,
     /// How long to wait for an access token.
     pub(crate) timeout: Option<Duration>,
+    /// Whose share of the compute threads is used to sign a large body.
+    pub(crate) owner: Owner,
 }
 
 /// Why a request has no credential.
@@ -121,7 +124,8 @@ impl CredentialRequest<'_> {
         let body = self.body.ok_or_else(|| self.unreachable("uploads cannot be signed for AWS"))?;
         let client_keys =
             credentials::client_aws_keys(self.backend, self.client).map_err(|reason| self.missing(reason))?;
-        let unsigned = UnsignedRequest { method: self.method, uri: self.uri, body, at: clock::now() };
+        let unsigned =
+            UnsignedRequest { method: self.method, uri: self.uri, body, at: clock::now(), owner: self.owner };
         let keys = signer.sign(&unsigned, client_keys.as_ref(), headers).await.map_err(|error| {
             tracing::debug!(backend = %self.backend.name, %error, "cannot sign the request");
             self.unreachable("AWS request signing failed")
@@ -224,6 +228,7 @@ impl Attempt<'_> {
             model: self.health_name(),
             // Only a backend with access tokens may have to wait for its credential.
             timeout: upstream.auth.tokens.as_ref().and_then(|_| self.read_timeout()),
+            owner: self.call.memory.owner(),
         };
         request.apply(self.gateway, upstream, &mut outgoing.headers).await.map_err(|error| match error {
             CredentialError::TimedOut => self.timed_out(endpoint),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_api::edit::Segments;
 use tollgate_crds::{McpRoute, ResourceName};
 use tollgate_runtime::clock;
+use tollgate_runtime::compute::Owner;
 use tollgate_upstream::aws::UnsignedRequest;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::redact::UrlSecrets;
@@ -78,8 +79,13 @@ impl ToolServer {
         let mut headers = request.headers.clone();
         let body = request.body.clone().map(Segments::from);
         if let Some(signer) = &upstream.auth.signer {
-            let unsigned =
-                UnsignedRequest { method: request.method, uri: &uri, body: &body, at: clock::now() };
+            let unsigned = UnsignedRequest {
+                method: request.method,
+                uri: &uri,
+                body: &body,
+                at: clock::now(),
+                owner: Owner::default(),
+            };
             if let Err(error) = Box::pin(signer.sign(&unsigned, None, &mut headers)).await {
                 tracing::warn!(backend = %self.name(), %error, "cannot sign the request");
                 return Err(ToolError::NotSent("AWS request signing failed"));
