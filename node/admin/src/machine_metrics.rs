@@ -11,10 +11,10 @@ use rustls::pki_types::CertificateDer;
 use tollgate_cluster::clock;
 use tollgate_config::expiry;
 use tollgate_ledger::backup::ScheduleStatus;
-use tollgate_runtime::files;
+use tollgate_runtime::{compute, files};
 use tollgate_telemetry::metrics::{
     BACKUP_AGE, BACKUP_FAILURES, BACKUP_INTERVAL, CERTIFICATE_EXPIRY, CLOCK_CORRECTION, CLUSTER_TIME_AHEAD,
-    DISK_FREE, LOG_LINES_DROPPED, WORKER_LAG,
+    COMPUTE_JOBS, DISK_FREE, LOG_LINES_DROPPED, WORKER_LAG,
 };
 use tollgate_telemetry::node_log;
 
@@ -37,6 +37,7 @@ pub(crate) fn render(admin: &Admin) -> String {
         let labels = [Label::new("worker", index.to_string())];
         set_gauge(&recorder, WORKER_LAG, &labels, status.lag.as_secs_f64());
     }
+    set_gauge(&recorder, COMPUTE_JOBS, &[], compute::jobs() as f64);
     set_counter(&recorder, LOG_LINES_DROPPED, node_log::dropped_lines());
     recorder.handle().render()
 }

@@ -133,6 +133,11 @@ impl Owner {
     }
 }
 
+/// The number of jobs that are running or waiting.
+pub fn jobs() -> usize {
+    backlogs().values().map(|backlog| backlog.jobs).sum()
+}
+
 /// Wraps the whole of a task, so that it can use [`Owner::run`].
 pub fn movable<F>(task: F) -> impl Future<Output = F::Output>
 where
@@ -298,6 +303,7 @@ mod tests {
         while backlogs().get(&(ALICE, Lane::Long)).is_none_or(|alice| alice.jobs < backlog.len()) {
             yield_now().await;
         }
+        assert!(jobs() >= backlog.len());
         timeout(Duration::from_secs(30), movable(BOB.run(|| ()))).await.expect("bob gets a thread");
         drop(closed);
         backlog.join_all().await;

@@ -35,6 +35,7 @@ pub(super) const CAPACITY_WAIT: &str = "tollgate.capacity.wait.duration";
 pub(super) const CAPACITY_WAITING: &str = "tollgate.capacity.waiting";
 const GUARDRAIL_RESULTS: &str = "tollgate.guardrail.results";
 const IN_FLIGHT: &str = "tollgate.requests.in_flight";
+pub const CLIENT_CONNECTIONS: &str = "tollgate.client.connections";
 const CONFIG_PROBLEMS: &str = "tollgate.config.problems";
 const CONFIG_REVISION: &str = "tollgate.config.revision";
 const KUBERNETES_WATCHING: &str = "tollgate.kubernetes.watching";
@@ -108,6 +109,8 @@ pub const CLOCK_CORRECTION: (&str, &str) = (
 );
 pub const WORKER_LAG: (&str, &str) =
     ("tollgate.worker.lag_seconds", "The longest recent wait of a task that was ready to run on a worker.");
+pub const COMPUTE_JOBS: (&str, &str) =
+    ("tollgate.compute.jobs", "Long jobs, such as scans, that run on a compute thread or wait for one.");
 pub const LOG_LINES_DROPPED: (&str, &str) =
     ("tollgate.log.lines_dropped", "Lines of the node's log that were dropped because nothing read them.");
 pub const CLUSTER_TIME_AHEAD: (&str, &str) =
@@ -228,6 +231,7 @@ impl Metrics {
             (CAPACITY_WAITING, "Requests that wait for provider capacity."),
             (GUARDRAIL_RESULTS, "Requests and responses that a Guardrail's rule has read, by result."),
             (IN_FLIGHT, "Requests in flight."),
+            (CLIENT_CONNECTIONS, "Open client connections."),
             (CONFIG_PROBLEMS, "Errors in the current configuration."),
             (CONFIG_REVISION, "Increases each time a new configuration takes effect."),
             (KUBERNETES_WATCHING, "1 on the node that watches the Kubernetes API server."),

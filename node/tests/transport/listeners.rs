@@ -71,8 +71,14 @@ async fn connections_beyond_the_limit_wait_and_are_reported() {
     let mut waiting = Box::pin(open_over(connect().await, &request));
     assert!(timeout(Duration::from_secs(1), &mut waiting).await.is_err(), "the third connection waits");
     logged(&gateway, "this node has reached its connection limit").await;
+    let are_open = async |count: f64| {
+        let open = metric(&gateway, "tollgate_client_connections").await;
+        ((open - count).abs() < 0.5).then_some(())
+    };
+    until("two connections", async || are_open(2.0).await).await;
     drop(idle);
     waiting.await.rest().await.expect(200);
+    until("no connection", async || are_open(0.0).await).await;
 }
 
 #[tokio::test]

@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use metrics::gauge;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tollgate_telemetry::metrics::CLIENT_CONNECTIONS;
 
 use crate::pools::{Full, Permit, Pool, Principal};
 
@@ -19,6 +21,7 @@ pub struct Connection {
 
 impl Connection {
     pub fn new(pool: &Arc<Pool>, accepted: OwnedSemaphorePermit) -> Arc<Self> {
+        gauge!(CLIENT_CONNECTIONS).increment(1);
         Arc::new(Self {
             permit: Mutex::new(pool.empty_permit()),
             is_claimed: AtomicBool::new(false),
@@ -48,5 +51,11 @@ impl Connection {
         }
         self.is_claimed.store(true, Ordering::Relaxed);
         Ok(())
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        gauge!(CLIENT_CONNECTIONS).decrement(1);
     }
 }
