@@ -111,6 +111,10 @@ async fn column(fault: Option<Fault>) -> Outcome {
         charges.extend(
             column.callers.iter().map(|caller| (format!("{:?}", caller.entry), charge(caller, &rows))),
         );
+        let metrics = gateway.metrics().await;
+        if metrics.contains("tollgate_upstream_failures_total{") {
+            column.failures.push(format!("a failure was counted:\n{}", gateway.process.output()));
+        }
     }
     Outcome { fault, failures: column.failures, charges }
 }
