@@ -90,7 +90,7 @@ fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiE
     Ok(Sample {
         model: request.model.clone(),
         prompt: "Hello!".to_owned(),
-        host: call::host_of(&Uri::default(), &headers),
+        host: call::host_of(&Uri::default(), &headers).into_owned(),
         headers,
         source: request.source.unwrap_or(Ipv4Addr::LOCALHOST.into()),
     })

@@ -105,7 +105,7 @@ fn console_call(
     let AdminRequest { admin, headers, uri, .. } = request;
     let ClientPort { url, port, .. } = &admin.client_port;
     let config = admin.gateway.config.latest();
-    let host = call::host_of(url.as_ref().unwrap_or(uri), headers);
+    let host = call::host_of(url.as_ref().unwrap_or(uri), headers).into_owned();
     let inbound = inbound_port(&admin.client_port, &config.snapshot, &host);
     let scheme = if inbound.protocol == Protocol::Https { "https" } else { "http" };
     let address = match url {

@@ -18,7 +18,7 @@ pub(super) fn find(config: &ActiveConfig, incoming: &Incoming) -> Result<Option<
         && **sni != *host
         && config.snapshot.find_listener(*inbound_port, sni) != listener
     {
-        return Err(Refusal::Misdirected { host });
+        return Err(Refusal::Misdirected { host: host.into_owned() });
     }
     Ok(listener)
 }

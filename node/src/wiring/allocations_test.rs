@@ -20,9 +20,9 @@ use crate::listen::connection::Client;
 use crate::settings::{Cli, Command};
 use crate::startup;
 
-/// A plain request makes 61 allocations of 38 KiB in total. Raise these only for a feature that every request needs.
-const MAX_ALLOCATIONS: u64 = 64;
-const MAX_ALLOCATED_BYTES: u64 = 41 * 1024;
+/// A plain request makes 55 allocations of 37 KiB in total. Raise these only for a feature that every request needs.
+const MAX_ALLOCATIONS: u64 = 55;
+const MAX_ALLOCATED_BYTES: u64 = 38 * 1024;
 
 const KIB: usize = 1024;
 const CHAT: &str = "/v1/chat/completions";

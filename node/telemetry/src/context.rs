@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use hyper::body::Body;
 use tollgate_api::endpoint::Dialect;
@@ -305,7 +306,8 @@ impl RequestContext {
         if self.end == EndReason::ClientGone {
             self.end = EndReason::Complete;
         }
-        let id = HeaderValue::from_str(&self.request_id).expect("a request ID is a valid header value");
+        let id = Bytes::from_owner(Arc::<[u8]>::from(Arc::clone(&self.request_id)));
+        let id = HeaderValue::from_maybe_shared(id).expect("a request ID is a valid header value");
         let headers = response.headers_mut();
         headers.insert(TOLLGATE_REQUEST_ID, id.clone());
         let dialect_header = match self.dialect {

@@ -45,8 +45,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hashbrown::HashMap;
-use http::Uri;
 use http::uri::{Authority, PathAndQuery, Scheme};
+use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::runtime::Handle;
@@ -142,6 +142,8 @@ pub struct Endpoint {
     backend: Arc<str>,
     scheme: Scheme,
     authority: Authority,
+    /// The value of `Host`, which hyper would otherwise format for every request.
+    host: HeaderValue,
     clients: PerWorker,
     /// Clients that use only HTTP/1.1. They are set if the server may choose HTTP/2 for `clients`.
     http1_clients: Option<PerWorker>,
@@ -421,8 +423,12 @@ impl Upstream {
 
 impl Endpoint {
     fn new(backend: &Arc<str>, scheme: Scheme, authority: Authority, clients: PerWorker) -> Self {
+        let default_port = if scheme == Scheme::HTTPS { 443 } else { 80 };
+        let host =
+            if authority.port_u16() == Some(default_port) { authority.host() } else { authority.as_str() };
         Self {
             backend: Arc::clone(backend),
+            host: HeaderValue::from_str(host).expect("an authority is a valid header value"),
             scheme,
             authority,
             clients,

@@ -13,6 +13,7 @@ pub mod response;
 pub(crate) mod timeouts;
 pub(crate) mod upstream_request;
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -134,7 +135,7 @@ impl Call {
     ) -> Self {
         Self {
             kind: Kind::Lookup,
-            host: host_of(&parts.uri, &parts.headers),
+            host: host_of(&parts.uri, &parts.headers).into_owned(),
             method: parts.method,
             headers: parts.headers,
             uri: parts.uri,
@@ -277,7 +278,7 @@ pub struct Ingress<'a> {
 }
 
 /// The host that the client addressed, without its port, in lower case.
-pub fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
+pub fn host_of<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Cow<'a, str> {
     let authority = uri.authority().map(http::uri::Authority::as_str);
     let authority = authority.or_else(|| headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
     // In an IPv6 address without a port, such as `[::1]`, the last colon is inside the brackets.
@@ -285,7 +286,11 @@ pub fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
         Some(colon) if !authority[colon..].contains(']') => &authority[..colon],
         Some(_) | None => authority,
     };
-    without_port.to_ascii_lowercase()
+    if without_port.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        Cow::Owned(without_port.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(without_port)
+    }
 }
 
 /// A client's request to switch protocols.

@@ -110,7 +110,7 @@ async fn send_until_processed(
     request: Request<UpstreamBody>,
     was_sent: Option<&Arc<AtomicBool>>,
 ) -> Result<Sent, SendError> {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let was_sent_before = was_sent.is_some_and(|flag| flag.load(Ordering::Relaxed));
     if let Some(was_sent) = was_sent {
         body.report_to(was_sent);
@@ -121,7 +121,10 @@ async fn send_until_processed(
     let mut resends = 0;
     loop {
         let pooling = if resends > POOLED_RESENDS { Pooling::Unpooled } else { Pooling::Pooled };
-        let error = match send_once(endpoint, Request::from_parts(head.clone(), reader), pooling).await {
+        // The copy is kept and the original is sent, because only that has room for further headers.
+        let copy = head.clone();
+        let request = Request::from_parts(std::mem::replace(&mut head, copy), reader);
+        let error = match send_once(endpoint, request, pooling).await {
             Ok((response, permit)) => return Ok(Sent { response, permit, resends }),
             Err(error) if error.cause.may_be_processed() => return Err(error),
             Err(error) => error,
@@ -154,6 +157,9 @@ async fn send_once(
     }
     let learned = &endpoint.learned;
     let client_set = endpoint.client(request.headers());
+    if client_set.is_http_2 == Some(false) {
+        request.headers_mut().entry(header::HOST).or_insert_with(|| endpoint.host.clone());
+    }
     let (pooled, permit) = client_set.acquire();
     let client = match pooling {
         Pooling::Pooled => pooled,
