@@ -111,10 +111,11 @@ async fn column(fault: Option<Fault>) -> Outcome {
         charges.extend(
             column.callers.iter().map(|caller| (format!("{:?}", caller.entry), charge(caller, &rows))),
         );
-        let metrics = gateway.metrics().await;
-        if metrics.contains("tollgate_upstream_failures_total{") {
-            column.failures.push(format!("a failure was counted:\n{}", gateway.process.output()));
-        }
+    }
+    // A restart of the front can really fail one of the gateway's background requests, such as the poll of a batch.
+    let is_harmless = fault.is_none_or(|fault| fault != Fault::ResetAfter && !needs_restart(fault));
+    if is_harmless && gateway.metrics().await.contains("tollgate_upstream_failures_total{") {
+        column.failures.push(format!("a failure was counted:\n{}", gateway.process.output()));
     }
     Outcome { fault, failures: column.failures, charges }
 }
@@ -179,17 +180,13 @@ impl Provider {
                 caller.gateway.send(&signed(LATECOMER, request)).await.expect(200);
             }
         }
-        let needs_new_connection = matches!(
-            fault,
-            Fault::GoAway | Fault::ResetBefore | Fault::ExpiredCertificate | Fault::DnsChange
-        );
         // The gateway polls batches in the background, so the fault must be armed before that can reconnect. An event
         // needs its WebSocket first.
         let is_event = Way::of(caller.entry) == Way::NoRequest;
         if !is_event {
             self.front.arm(fault, marker);
         }
-        if needs_new_connection {
+        if needs_restart(fault) {
             self.front.restart(ip).await;
             tokio::time::sleep(CLOSE_DELAY).await;
         }
@@ -231,6 +228,11 @@ impl Way {
             Fault::DnsChange => false,
         }
     }
+}
+
+/// Whether the fault strikes only a new connection, so that the front must close the open ones first.
+const fn needs_restart(fault: Fault) -> bool {
+    matches!(fault, Fault::GoAway | Fault::ResetBefore | Fault::ExpiredCertificate | Fault::DnsChange)
 }
 
 /// The requests, tokens and cost in the ledger rows of the call under test.

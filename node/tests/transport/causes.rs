@@ -85,11 +85,16 @@ async fn plain_http_to_a_tls_port_is_named_and_free() {
             assert!(acceptor.accept(socket).await.is_err());
         }
     });
-    let manifest = [GATEWAY, &backend, &route("all", "", &rule("gpt", "{name: one}", ""))].concat();
+    let provider = MockProvider::start(&[]).await;
+    let rules = rule("gpt", "{name: one}", "") + &rule("later", "{name: two}", "");
+    let manifest =
+        [GATEWAY, &backend, &openai("two", &provider.address()), &route("all", "", &rules)].concat();
     let gateway = Gateway::start(&manifest).await;
     let response = gateway.send(&TestRequest::chat("gpt")).await.expect(502);
+    gateway.send(&TestRequest::chat("later")).await.expect(200);
+    let later = gateway.ledger_row("later", 1).await;
+    assert_eq!(gateway.admin_json("/v1/ledger").await["rows"], json!([later]));
     assert!(response.text().contains("could not be reached: it expects TLS"), "{response:?}");
-    assert_eq!(gateway.ledger_row("gpt", 1).await["usage"]["input"], 0);
 }
 
 #[tokio::test]
