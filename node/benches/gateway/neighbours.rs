@@ -27,18 +27,25 @@ pub(crate) async fn compare(launcher: &Launcher) -> Result<(), String> {
     );
     println!("  {:<18} {:>15} {:>9} {:>9}", "large connections", "large requests", "p50 ms", "p99 ms");
     for connections in [0, 1, 4] {
-        let large = load::run(large_prompts(target.address, connections), &[]);
-        let (large, mut small) = tokio::try_join!(large, load::run(small_requests(target.address), &[]))?;
+        let large = send_large_prompts(target.address, connections);
+        let (finished, mut small) = tokio::try_join!(large, load::run(small_requests(target.address), &[]))?;
         let mut latency_ms = |percent| percentile(&mut small.total_us, percent).unwrap_or(f64::NAN) / 1000.0;
         let median = latency_ms(50);
         let tail = latency_ms(99);
         let verdict = if tail < GOAL_MS { "reached" } else { "NOT REACHED" };
         println!(
-            "  {connections:<18} {:>15} {median:>9.2} {tail:>9.2}   under {GOAL_MS} ms: {verdict}",
-            large.finished
+            "  {connections:<18} {finished:>15} {median:>9.2} {tail:>9.2}   under {GOAL_MS} ms: {verdict}"
         );
     }
     Ok(())
+}
+
+/// Returns how many requests have finished.
+async fn send_large_prompts(address: SocketAddr, connections: usize) -> Result<usize, String> {
+    if connections == 0 {
+        return Ok(0);
+    }
+    Ok(load::run(large_prompts(address, connections), &[]).await?.finished)
 }
 
 fn manifest() -> String {
