@@ -55,7 +55,10 @@ impl Workers {
                 .enable_all()
                 .thread_name("compute")
                 .thread_stack_size(STACK_BYTES)
-                .on_thread_start(move || become_helper(index))
+                .on_thread_start(move || {
+                    become_helper(index);
+                    lower_priority();
+                })
                 .build()?;
             let monitor = Arc::new(Monitor::default());
             watcher.spawn(Arc::clone(&monitor).watch(index, runtime.handle().clone()));
@@ -124,6 +127,22 @@ fn become_helper(index: usize) {
     IS_HELPER.set(true);
 }
 
+/// Lets the workers go first when the current thread competes with them. It gets a third of a worker's share of a core.
+#[cfg(target_os = "linux")]
+fn lower_priority() {
+    use rustix::process::{getpid, getpriority_process, setpriority_process};
+
+    const NICE_INCREMENT: i32 = 5;
+    // On Linux, each thread has its own nice value (setpriority(2), "Bugs"). The process ID names the main thread.
+    if let Ok(of_main_thread) = getpriority_process(Some(getpid())) {
+        let _keeps_its_priority_if_refused = setpriority_process(None, of_main_thread + NICE_INCREMENT);
+    }
+}
+
+/// On other systems, the priority is that of the whole process.
+#[cfg(not(target_os = "linux"))]
+const fn lower_priority() {}
+
 /// One value for each core, so that workers do not share a lock or a cache line. If there are more workers than cores,
 /// some of them share a value.
 #[derive(Debug)]
@@ -149,5 +168,20 @@ impl<T> PerWorker<T> {
     /// All values, always in the same order.
     pub fn all(&self) -> impl Iterator<Item = &T> {
         self.0.iter().map(|Aligned(value)| value)
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use crate::compute::{Owner, movable};
+
+    #[tokio::test]
+    async fn a_compute_thread_has_a_lower_priority_than_its_worker() {
+        const LOWEST: i32 = 19;
+        let nice = || rustix::process::getpriority_process(None).unwrap();
+        let workers = Workers::start(1, &Handle::current()).unwrap();
+        let task = movable(async move { [Owner(0).run(nice).await, nice()] });
+        assert_eq!(workers.next().spawn(task).await.unwrap(), [LOWEST.min(nice() + 5), nice()]);
     }
 }
