@@ -2,6 +2,7 @@
 
 mod environment;
 mod failure;
+mod last_frames;
 mod liveness;
 mod proxy;
 mod race;
@@ -31,6 +32,7 @@ use tower_service::Service;
 use super::tls;
 pub use failure::ConnectFailure;
 use failure::Stage;
+use last_frames::LastFrames;
 pub use liveness::watch_client;
 use stale::StaleDetector;
 pub(crate) use stale::Unread;
@@ -160,9 +162,14 @@ impl Service<Uri> for Connector {
             let started = Instant::now();
             let stream = shared.open(&uri, started + CONNECT_TIMEOUT).await?;
             let is_h2 = shared.is_h2_only || stream.is_h2();
-            // A server may close an idle HTTP/1 connection just as it is reused. `StaleDetector` recognizes that case,
-            // so that the request can be sent again safely.
-            Ok(TokioIo::new(if is_h2 { stream } else { Box::new(StaleDetector::new(stream, started)) }))
+            // A server may close a connection just as a request is written. These wrappers find out whether it has
+            // processed the request, and so whether that can be sent again safely.
+            let stream: Box<dyn Stream> = if is_h2 {
+                Box::new(LastFrames::new(stream))
+            } else {
+                Box::new(StaleDetector::new(stream, started))
+            };
+            Ok(TokioIo::new(stream))
         })
     }
 }
