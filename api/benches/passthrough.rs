@@ -40,6 +40,7 @@ fn main() {
         edits: &edits,
         output_cap: None,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::Responses,
         rejected_fields: Additions::default(),
         gathers: false,

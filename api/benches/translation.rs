@@ -141,6 +141,7 @@ fn sent(endpoint: Endpoint, schema: Schema, body: &Bytes) -> Option<ResponseCont
         edits: &edits,
         output_cap: None,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::Responses,
         rejected_fields: Additions::default(),
         gathers: false,

@@ -32,7 +32,7 @@ pub mod transcript;
 pub mod usage_details;
 
 pub use framing::sse;
-pub use tollgate_api_types::{endpoint, terms};
+pub use tollgate_api_types::{endpoint, model_rules, terms};
 
 use tollgate_api_types::borrowed;
 

@@ -20,7 +20,6 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::borrowed::{Count, Text};
-use crate::dialects::gemini;
 use crate::wire::Wire;
 
 /// Search counts by source.
@@ -63,11 +62,17 @@ pub fn always_searches(model: &str) -> bool {
     model.starts_with("gpt-") && (model.contains("-search-api") || model.contains("-search-preview"))
 }
 
+/// Whether all searches in a request are billed as one, which is the case up to Gemini 2.5.
+fn bills_searches_per_request(model: &str) -> bool {
+    let name = model.rsplit('/').next().unwrap_or(model);
+    name.starts_with("gemini-1.") || name.starts_with("gemini-2.")
+}
+
 impl Searches {
     /// Applies the billing rules of `model` to these counts.
     #[must_use]
     pub fn billed_by(self, model: &str) -> Self {
-        let web = if gemini::bills_searches_per_request(model) { self.web.min(1) } else { self.web };
+        let web = if bills_searches_per_request(model) { self.web.min(1) } else { self.web };
         // A model that always searches is billed for at least one search.
         Self { web: web.max(u64::from(always_searches(model))), ..self }
     }

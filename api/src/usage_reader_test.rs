@@ -172,6 +172,7 @@ fn exchange(endpoint: Endpoint, content_type: &str, response: &str) -> ResponseS
         edits: &BodyEdits::default(),
         output_cap: None,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::Responses,
         rejected_fields: Additions::default(),
         gathers: false,

@@ -27,6 +27,7 @@ fn stream_is_metered_when_the_client_did_not_request_usage() {
         edits: &BodyEdits::default(),
         output_cap: Some(100),
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::Responses,
         rejected_fields: Additions::default(),
         gathers: false,

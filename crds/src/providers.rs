@@ -66,6 +66,15 @@ impl Provider {
         self.prefixes[0]
     }
 
+    /// The host of the default URL, unless the server is self-hosted.
+    pub fn public_host(&self) -> Option<&'static str> {
+        if self.api == Api::Local {
+            return None;
+        }
+        // The host follows the two slashes of the scheme.
+        self.default_url?.split('/').nth(2)
+    }
+
     /// Whether the server is known to stop generating when its client disconnects. Ollama cancels the request's context,
     /// vLLM aborts the request, and llama.cpp's server, on which the others are built, cancels its task.
     pub fn stops_on_disconnect(&self) -> bool {
@@ -76,6 +85,11 @@ impl Provider {
 /// Finds a provider by any of its names.
 pub fn named(prefix: &str) -> Option<&'static Provider> {
     PROVIDERS.iter().find(|provider| provider.prefixes.contains(&prefix))
+}
+
+/// Finds the hosted provider whose default URL has this host.
+pub fn at_host(host: &str) -> Option<&'static Provider> {
+    PROVIDERS.iter().find(|provider| provider.public_host() == Some(host))
 }
 
 /// Parses a line. Spaces separate its columns, commas separate the items of a column, and `-` is an empty column.

@@ -18,8 +18,9 @@ pub(crate) use json::{Json, JsonPath};
 pub(crate) use logprobs::{ChosenToken, LogprobsRequest, TokenLogprob};
 pub(crate) use reply::{Block, Extras, Reply, Stop, StopReason, ToolsCalled};
 pub(crate) use request::{
-    Audio, Content, Document, Effort, ImageDetail, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode,
-    Request, Role, Sampling, Source, TextConstraint, TextRule, Tier, Tool, ToolChoice, Turn,
+    Audio, Content, Document, ImageDetail, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode, Request,
+    Role, Sampling, Source, TextConstraint, TextRule, Tier, Tool, ToolChoice, Turn,
 };
 pub(crate) use retained::{ClientTool, Retained, ToolKind};
+pub(crate) use tollgate_api_types::canonical::Effort;
 pub use tollgate_api_types::canonical::{Usage, usage};

@@ -4,7 +4,7 @@
 //! so encoders never have to guess. Vendor-specific fields sent by a client of another dialect are kept unparsed in
 //! `extensions`.
 
-use super::{ImageOutput, Json, JsonPath, LogprobsRequest, Retained, VendorExtension};
+use super::{Effort, ImageOutput, Json, JsonPath, LogprobsRequest, Retained, VendorExtension};
 
 /// A request, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -226,50 +226,6 @@ pub(crate) enum ReasoningMode {
     Budget(u64),
     /// The model decides how much to reason.
     Adaptive,
-}
-
-/// OpenAI's `reasoning_effort` and Anthropic's `output_config.effort`, in ascending order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Effort {
-    None,
-    Minimal,
-    Low,
-    Medium,
-    High,
-    Xhigh,
-    Max,
-}
-
-impl Effort {
-    /// Maps a token budget to one of the three levels that every reasoning model supports.
-    pub(crate) const fn from_budget(tokens: u64) -> Self {
-        match tokens {
-            0..=4096 => Self::Low,
-            4097..=16_384 => Self::Medium,
-            _ => Self::High,
-        }
-    }
-
-    /// The level's name, which is the same in both APIs.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Minimal => "minimal",
-            Self::Low => "low",
-            Self::Medium => "medium",
-            Self::High => "high",
-            Self::Xhigh => "xhigh",
-            Self::Max => "max",
-        }
-    }
-
-    /// Parses the name of a level.
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|effort| effort.name() == name)
-    }
-
-    const ALL: [Self; 7] =
-        [Self::None, Self::Minimal, Self::Low, Self::Medium, Self::High, Self::Xhigh, Self::Max];
 }
 
 /// The required format of the response text.

@@ -31,6 +31,8 @@ pub(crate) struct Retained {
     pub(crate) is_text_quoted: bool,
     /// The gateway has written cache markers that the request works without.
     pub(crate) has_added_markers: bool,
+    /// The stop sequences that the gateway applies, because the model does not take them all.
+    pub(crate) stop_sequences: Vec<String>,
 
     // Set by the `ResponseContext`.
     /// The common part of the IDs of output items. The default is the response's ID.

@@ -3,6 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{ChatFields, Codec, EncodeTarget, anthropic_messages, cohere_chat, openai_chat};
+use crate::endpoint::Schema;
+use crate::model_rules::ModelRules;
 
 /// Returns the upstream request body for `model` when the client sends `body`.
 fn sent(pair: [&Codec; 2], model: &str, body: &Value) -> Value {
@@ -10,6 +12,7 @@ fn sent(pair: [&Codec; 2], model: &str, body: &Value) -> Value {
     let request = (client.decode_request)(body.to_string().as_bytes()).unwrap();
     let target = EncodeTarget {
         model,
+        rules: ModelRules::built_in(Schema::OpenAi, model),
         output_cap: None,
         model_max_output: None,
         fields: ChatFields::OPENAI,

@@ -8,10 +8,13 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::feature_probes::{CLIENTS, Client, Probe, REQUESTS, RESPONSES, UPSTREAMS, Upstream};
+use super::golden_test::apply_rules;
 use super::random::SeededRng;
 use super::roundtrip_test::{collected, streamed};
 use super::{ChatFields, EncodeTarget};
 use crate::canonical::{Event, Reply, Retained};
+use crate::endpoint::Schema;
+use crate::model_rules::ModelRules;
 
 const INTRODUCTION: &str = "\
 # Translation support
@@ -86,13 +89,20 @@ fn request_cell(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
     };
     let target = EncodeTarget {
         model: upstream.model,
+        rules: ModelRules::built_in(Schema::OpenAi, upstream.model),
         output_cap: None,
         model_max_output: None,
         fields: ChatFields::OPENAI,
         capacity: 0,
     };
-    let request = (client.codec.decode_request)(body.as_bytes());
-    match request.and_then(|request| (upstream.codec.encode_request)(&request, &target)) {
+    let mut applies_stop = false;
+    let sent = (client.codec.decode_request)(body.as_bytes()).and_then(|mut request| {
+        apply_rules(&mut request, upstream.codec, &target)?;
+        applies_stop = !request.retained.stop_sequences.is_empty();
+        (upstream.codec.encode_request)(&request, &target)
+    });
+    match sent {
+        Ok(_) if applies_stop => "applied by the gateway".to_owned(),
         // Gemini clients may not ask for several candidates, so this request cannot be decoded.
         Ok(sent) if String::from_utf8_lossy(&sent).contains(r#""candidateCount":2"#) => {
             "translated".to_owned()

@@ -24,16 +24,12 @@ pub(crate) struct Fitting<'a> {
 
 impl Fitting<'_> {
     /// The JSON of a field, unless it is missing or `null`.
-    pub(super) fn json(&self, path: &[&str]) -> Option<Bytes> {
-        let mut value = self.draft.value(path[0])?;
-        for name in &path[1..] {
-            value = Draft::read(value).value(name)?;
-        }
-        (value != "null").then_some(value)
+    pub(crate) fn json(&self, path: &[&str]) -> Option<Bytes> {
+        json_at(self.draft, path)
     }
 
     /// The value of a field, if it has the expected type. Other values are left for the backend to reject.
-    pub(super) fn read<T: DeserializeOwned>(&self, path: &[&str]) -> Option<T> {
+    pub(crate) fn read<T: DeserializeOwned>(&self, path: &[&str]) -> Option<T> {
         serde_json::from_slice(&self.json(path)?).ok()
     }
 
@@ -41,12 +37,12 @@ impl Fitting<'_> {
         Effort::from_name(&self.read::<String>(path)?)
     }
 
-    pub(super) fn is_set_by_operator(&self, field: &str) -> bool {
+    pub(crate) fn is_set_by_operator(&self, field: &str) -> bool {
         self.edits.set().iter().any(|(name, _)| name == field)
     }
 
     /// Sets a field, unless the operator's edits set its top-level field.
-    pub(super) fn set(&mut self, path: &[&str], value: &impl Serialize) {
+    pub(crate) fn set(&mut self, path: &[&str], value: &impl Serialize) {
         if !self.is_set_by_operator(path[0]) {
             write(self.draft, path, Some(to_json(value).into()));
         }
@@ -54,7 +50,7 @@ impl Fitting<'_> {
 
     /// Removes a field, unless the operator sets it. The client is told under the name `hint`, which is the field's
     /// name in Chat Completions.
-    pub(super) fn remove(&mut self, path: &[&str], hint: &str) {
+    pub(crate) fn remove(&mut self, path: &[&str], hint: &str) {
         if self.json(path).is_some() && !self.is_set_by_operator(path[0]) {
             write(self.draft, path, None);
             self.dropped.hint(hint);
@@ -71,6 +67,15 @@ impl Fitting<'_> {
             None => self.remove(path, "reasoning_effort"),
         }
     }
+}
+
+/// The JSON of the field at `path`, unless it is missing or `null`.
+pub(crate) fn json_at(draft: &Draft, path: &[&str]) -> Option<Bytes> {
+    let mut value = draft.value(path[0])?;
+    for name in &path[1..] {
+        value = Draft::read(value).value(name)?;
+    }
+    (value != "null").then_some(value)
 }
 
 /// Sets the field at `path`, or removes it if `value` is `None`. An object that becomes empty is removed too.

@@ -18,7 +18,12 @@ use super::{
     ChatFields, Codec, EncodeTarget, EncoderOptions, anthropic_messages, bedrock_converse, gemini,
     openai_chat, openai_responses,
 };
+use crate::canonical::Request;
 use crate::canonical::{Event, Retained};
+use crate::endpoint::Schema;
+use crate::error::Untranslatable;
+use crate::model_rules::ModelRules;
+use crate::wire::Wire;
 
 /// Finding fewer cases means that the test data was not read correctly.
 const MIN_CASES: usize = 6;
@@ -100,6 +105,31 @@ fn run(directory: &str, client: &Codec, upstream: &Codec, model: &str) {
     }
 }
 
+/// Applies the model's rules, as a translation does before it encodes a request with `upstream`.
+pub(super) fn apply_rules(
+    request: &mut Request,
+    upstream: &Codec,
+    target: &EncodeTarget<'_>,
+) -> Result<(), Untranslatable> {
+    let wires = [
+        Wire::ChatCompletions,
+        Wire::Responses,
+        Wire::Messages,
+        Wire::GenerateContent,
+        Wire::Converse,
+        Wire::CohereChat,
+    ];
+    let is_upstream =
+        |wire: &Wire| std::ptr::fn_addr_eq(super::codec(*wire).unwrap().decode_reply, upstream.decode_reply);
+    let wire = wires.into_iter().find(is_upstream).unwrap();
+    crate::exchange::apply_rules(
+        request,
+        wire,
+        &target.rules,
+        target.rules.rejected_fields.unwrap_or_default(),
+    )
+}
+
 /// Checks the translated request and returns the data that its response must repeat.
 fn check_request(case: &Path, client: &Codec, upstream: &Codec, model: &str) -> Arc<Retained> {
     let Some(body) = read(&case.join("client.json")) else {
@@ -109,13 +139,15 @@ fn check_request(case: &Path, client: &Codec, upstream: &Codec, model: &str) -> 
         read(&case.join("target.json")).map_or(Value::Null, |text| serde_json::from_str(&text).unwrap());
     let target = EncodeTarget {
         model: target["model"].as_str().unwrap_or(model),
+        rules: ModelRules::built_in(Schema::OpenAi, target["model"].as_str().unwrap_or(model)),
         output_cap: target["output_cap"].as_u64(),
         model_max_output: None,
         fields: ChatFields::OPENAI,
         capacity: 0,
     };
-    let request = (client.decode_request)(body.as_bytes())
+    let mut request = (client.decode_request)(body.as_bytes())
         .unwrap_or_else(|error| panic!("{}: {error}", case.display()));
+    apply_rules(&mut request, upstream, &target).unwrap();
     let sent = (upstream.encode_request)(&request, &target)
         .unwrap_or_else(|error| panic!("{}: {error}", case.display()));
     compare_json(&case.join("upstream.json"), &sent);

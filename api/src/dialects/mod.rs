@@ -52,9 +52,9 @@
 //! | a tool's `input_schema` | `parameters`; an object schema without `properties` gets empty ones |
 //! | `tool_choice` without tools | dropped: OpenAI rejects it |
 //! | `max_tokens` | `max_completion_tokens` |
-//! | `thinking` with a budget | a `reasoning_effort` that the model supports (`openai_chat/models.rs`): low up to 4,096, medium up to 16,384, high above; `disabled` is `none`, `adaptive` uses the model's default; always `none` for gpt-5.4 and later with tools, because chat completions rejects tools with reasoning |
+//! | `thinking` with a budget | a `reasoning_effort` that the model supports (see [`crate::model_rules`]): low up to 4,096, medium up to 16,384, high above; `disabled` is `none`, `adaptive` uses the model's default; always `none` for gpt-5.4 and later with tools, because chat completions rejects tools with reasoning |
 //! | `output_config.effort`, `output_config.format` (or `output_format`) | `reasoning_effort`, a `json_schema` named `response`; strict if every object requires all its properties and forbids others |
-//! | `temperature`, `top_p`; `stop_sequences` | while an OpenAI model reasons, the first two are dropped and `stop_sequences` is refused |
+//! | `temperature`, `top_p`; `stop_sequences` | while an OpenAI model reasons, the first two are dropped; the gateway applies stop sequences that the model does not take |
 //! | thinking from earlier turns | `reasoning_content` for models that expect it (`ReasoningReplay`), otherwise dropped; for signatures see `openai_chat/signatures.rs` |
 //! | cache markers, `context_management`, `diagnostics`, tool hints | dropped: only Anthropic's servers use them |
 //! | `metadata.user_id` | `user`, unless it exceeds OpenAI's limit of 64 bytes |
@@ -203,6 +203,7 @@ use writer::to_sized_json;
 use crate::borrowed::Text;
 use crate::canonical::{Event, Part, Reply, Request, Retained};
 use crate::error::{Malformed, Untranslatable};
+use crate::model_rules::ModelRules;
 
 /// The decoders and encoders of one wire format.
 pub(crate) struct Codec {
@@ -230,6 +231,8 @@ fn refuse(part: &Part, reason: &str) -> Untranslatable {
 pub(crate) struct EncodeTarget<'a> {
     /// The upstream's name for the model.
     pub(crate) model: &'a str,
+    /// What the model accepts.
+    pub(crate) rules: ModelRules,
     /// The gateway's limit on output tokens. It can lower the client's limit but never raises it.
     pub(crate) output_cap: Option<u64>,
     /// The model's max output tokens, if the catalog has them.

@@ -4,19 +4,24 @@ use super::{
     ChatFields, Codec, EncodeTarget, anthropic_messages, bedrock_converse, cohere_chat, gemini, openai_chat,
     openai_responses,
 };
+use crate::endpoint::Schema;
+use crate::model_rules::ModelRules;
 
-const TARGET: EncodeTarget<'_> = EncodeTarget {
-    model: "claude-sonnet-4-5",
-    output_cap: None,
-    model_max_output: None,
-    fields: ChatFields::OPENAI,
-    capacity: 0,
-};
+fn target() -> EncodeTarget<'static> {
+    EncodeTarget {
+        model: "claude-sonnet-4-5",
+        rules: ModelRules::built_in(Schema::OpenAi, "claude-sonnet-4-5"),
+        output_cap: None,
+        model_max_output: None,
+        fields: ChatFields::OPENAI,
+        capacity: 0,
+    }
+}
 
 /// Returns the rejected path and the error message. The path is `-` if the request is accepted.
 fn refused(client: &Codec, upstream: &Codec, body: &str) -> (String, String) {
     let request = (client.decode_request)(body.as_bytes());
-    match request.and_then(|request| (upstream.encode_request)(&request, &TARGET)) {
+    match request.and_then(|request| (upstream.encode_request)(&request, &target())) {
         Ok(_) => ("-".to_owned(), String::new()),
         Err(error) => (error.param.unwrap_or_default(), error.message),
     }
@@ -256,6 +261,7 @@ fn converse_tool_options_depend_on_the_vendor() {
         let request = (openai_chat::CODEC.decode_request)(body.as_bytes()).unwrap();
         let target = EncodeTarget {
             model,
+            rules: ModelRules::built_in(Schema::OpenAi, model),
             output_cap: None,
             model_max_output: None,
             fields: ChatFields::OPENAI,

@@ -6,16 +6,21 @@ use super::{
     gemini, openai_chat, openai_responses,
 };
 use crate::canonical::{Block, Event, Reply, Request, Retained, StopReason, Usage};
+use crate::endpoint::Schema;
+use crate::model_rules::ModelRules;
 
 const SEEDS: u64 = 200;
 
-const TARGET: EncodeTarget<'_> = EncodeTarget {
-    model: "target",
-    output_cap: None,
-    model_max_output: None,
-    fields: ChatFields::OPENAI,
-    capacity: 0,
-};
+fn target() -> EncodeTarget<'static> {
+    EncodeTarget {
+        model: "target",
+        rules: ModelRules::built_in(Schema::OpenAi, "target"),
+        output_cap: None,
+        model_max_output: None,
+        fields: ChatFields::OPENAI,
+        capacity: 0,
+    }
+}
 
 const CODECS: [(WireFormat, &Codec); 6] = [
     (WireFormat::Chat, &openai_chat::CODEC),
@@ -47,7 +52,7 @@ fn requests_round_trip() {
     for (carrier, codec) in CODECS {
         for seed in 0..SEEDS {
             let request = random::request(&mut SeededRng::new(seed), carrier);
-            let body = (codec.encode_request)(&request, &TARGET).unwrap();
+            let body = (codec.encode_request)(&request, &target()).unwrap();
             let text = String::from_utf8_lossy(&body);
             let read = (codec.decode_request)(&body)
                 .unwrap_or_else(|error| panic!("{carrier:?} {seed}: {error} in {text}"));

@@ -24,12 +24,11 @@ use std::collections::BTreeMap;
 
 use super::{billing_line, image_history, turn_order};
 use crate::canonical::{Content, Part, Request, Role, TextRule, ToolChoice, Turn};
-use crate::dialects::anthropic_messages::{JSON_OBJECT_INSTRUCTION, adapt_schemas, rejects_prefill};
+use crate::dialects::anthropic_messages::{JSON_OBJECT_INSTRUCTION, adapt_schemas};
 use crate::dialects::bedrock_converse::{accepts_result_images, accepts_tool_choice_none};
 use crate::dialects::is_closed;
-use crate::endpoint::Schema;
 use crate::error::Untranslatable;
-use crate::tokenizer::is_openai_model;
+use crate::model_rules::{Family, ModelRules, SystemMessages, ToolCallIds};
 use crate::wire::Wire;
 
 /// The max length of a tool name: `FunctionObject` at OpenAI, `ToolName` at Bedrock.
@@ -52,19 +51,17 @@ enum IdFormat {
     Unrestricted,
 }
 
-/// Adapts the request to a model and API. `schema` is the kind of provider, not a JSON schema. Renamed tools are
-/// recorded in `request.retained` for the response. The module's table lists the restrictions behind most steps.
+/// Adapts the request to a model and API. Renamed tools are recorded in `request.retained` for the response.
+/// The module's table lists the restrictions behind most steps.
 pub(super) fn adapt(
     request: &mut Request,
     wire: Wire,
-    schema: Schema,
+    rules: &ModelRules,
     model: &str,
 ) -> Result<(), Untranslatable> {
     let is_chat = wire == Wire::ChatCompletions;
-    // An Azure deployment can have any name.
-    let is_openai = is_openai_model(model) || schema == Schema::AzureOpenAi;
 
-    rename_calls(&mut request.turns, IdFormat::of(wire, model));
+    rename_calls(&mut request.turns, IdFormat::of(wire, rules));
     // Anthropic allows names twice as long.
     let max_len = if wire == Wire::Messages { 2 * MAX_TOOL_NAME_BYTES } else { MAX_TOOL_NAME_BYTES };
     rename_tools(request, max_len);
@@ -73,19 +70,19 @@ pub(super) fn adapt(
     // the prompt cache.
     billing_line::remove_from_turns(&mut request.turns);
     // Only Gemini accepts images in assistant turns.
-    image_history::relocate_images(&mut request.turns, wire, model);
+    image_history::relocate_images(&mut request.turns, wire, rules);
     if wire == Wire::Responses {
         request.max_output = request.max_output.map(|max| max.max(MIN_RESPONSES_OUTPUT_TOKENS));
     } else {
         turn_order::group_tool_results(&mut request.turns);
     }
-    if is_chat && !is_openai {
+    if is_chat && rules.system_messages != Some(SystemMessages::Anywhere) {
         turn_order::keep_one_system_message(&mut request.turns);
     } else if matches!(wire, Wire::Messages | Wire::Converse | Wire::GenerateContent) {
         turn_order::demote_later_system(&mut request.turns);
     }
 
-    if is_openai && (is_chat || wire == Wire::Responses) {
+    if rules.is(Family::OpenAi) && (is_chat || wire == Wire::Responses) {
         for tool in &mut request.tools {
             if tool.schema.as_ref().is_some_and(|schema| !is_closed(schema)) {
                 tool.strict = None;
@@ -100,35 +97,28 @@ pub(super) fn adapt(
     }
 
     if wire == Wire::Converse {
-        adapt_tools_to_converse(request, model);
+        adapt_tools_to_converse(request, rules, model);
     }
     // A prefill is a final assistant message, which the model is meant to continue.
-    if matches!(wire, Wire::Messages | Wire::Converse) && rejects_prefill(model) {
+    if matches!(wire, Wire::Messages | Wire::Converse) && rules.accepts_prefill == Some(false) {
         add_continue_turn(&mut request.turns);
     }
-    if wire == Wire::Messages || (wire == Wire::Converse && model.contains("claude")) {
+    if wire == Wire::Messages || (wire == Wire::Converse && rules.is(Family::Claude)) {
         adapt_schemas(request)?;
     }
     Ok(())
 }
 
-fn adapt_tools_to_converse(request: &mut Request, model: &str) {
-    if !accepts_tool_choice_none(model) && request.tool_choice == Some(ToolChoice::None) {
+fn adapt_tools_to_converse(request: &mut Request, rules: &ModelRules, model: &str) {
+    if !accepts_tool_choice_none(rules, model) && request.tool_choice == Some(ToolChoice::None) {
         request.tools.clear(); // Removing the tools prevents tool calls.
     }
-    if !accepts_result_images(model) {
+    if !accepts_result_images(rules, model) {
         turn_order::lift_result_images(&mut request.turns);
     }
     if request.tools.is_empty() {
         tool_calls_to_text(&mut request.turns);
     }
-}
-
-/// Whether the name belongs to a Mistral model family.
-fn is_mistral_model(model: &str) -> bool {
-    ["mistral", "magistral", "ministral", "codestral", "devstral", "pixtral"]
-        .iter()
-        .any(|name| model.contains(name))
 }
 
 /// Converts an ID to a form that Anthropic accepts.
@@ -138,11 +128,11 @@ pub(super) fn plain_id(id: &str) -> Cow<'_, str> {
 
 impl IdFormat {
     /// The format of tool call IDs for a model and API.
-    fn of(wire: Wire, model: &str) -> Self {
+    fn of(wire: Wire, rules: &ModelRules) -> Self {
         let is_chat = wire == Wire::ChatCompletions;
         if matches!(wire, Wire::Messages | Wire::Converse) {
             Self::Plain { max_len: 64 }
-        } else if is_chat && is_mistral_model(model) {
+        } else if is_chat && rules.tool_call_ids == Some(ToolCallIds::NineCharacters) {
             Self::Exactly(9)
         } else if is_chat || wire == Wire::Responses {
             Self::Short { max_len: 40 }
@@ -295,10 +285,11 @@ mod tests {
 
     use super::*;
     use crate::dialects::openai_chat;
+    use crate::endpoint::Schema;
 
     fn adapt_body(body: &Value, wire: Wire, model: &str) -> Request {
         let mut request = (openai_chat::CODEC.decode_request)(body.to_string().as_bytes()).unwrap();
-        adapt(&mut request, wire, Schema::OpenAi, model).unwrap();
+        adapt(&mut request, wire, &ModelRules::built_in(Schema::OpenAi, model), model).unwrap();
         request
     }
 

@@ -7,11 +7,12 @@
 
 use http::StatusCode;
 
-use super::cache_markers;
+use super::hints;
 use crate::dialects::{ChatFields, MaxTokensField, ReasoningReplay, SignatureReplay};
 use crate::edit::BodyEdits;
-use crate::endpoint::Schema;
-use crate::tokenizer::is_openai_model;
+use crate::error::ApiError;
+use crate::model_rules::{CapField, Hints, ModelRules};
+use crate::wire::Wire;
 
 /// A set of fields that the gateway added, or that an upstream is known to reject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub struct Additions {
     pub signatures: bool,
     /// The markers for Claude's prompt cache that the client has not written in the upstream's spelling.
     pub cache_markers: bool,
+    /// The client's optional fields. They count as the gateway's if it chose the model or the API.
+    pub hints: Hints,
 }
 
 impl Additions {
@@ -40,6 +43,7 @@ impl Additions {
         reasoning_content: false,
         signatures: false,
         cache_markers: false,
+        hints: Hints::NONE,
     };
 
     /// Whether the set contains any field.
@@ -57,6 +61,17 @@ impl Additions {
             reasoning_content: self.reasoning_content || other.reasoning_content,
             signatures: self.signatures || other.signatures,
             cache_markers: self.cache_markers || other.cache_markers,
+            hints: self.hints.union(other.hints),
+        }
+    }
+
+    /// The output cap field that the gateway writes into a request in the format `wire`.
+    pub(super) fn cap_of(wire: Wire, fields: ChatFields) -> Self {
+        let is = |field| wire == Wire::ChatCompletions && fields.max_tokens_field == Some(field);
+        Self {
+            max_completion_tokens: is(MaxTokensField::MaxCompletionTokens),
+            max_tokens: is(MaxTokensField::MaxTokens),
+            ..Self::NONE
         }
     }
 
@@ -96,30 +111,31 @@ impl Additions {
                 && !mentions("passed back"),
             signatures: self.signatures && (mentions("extra_content") || mentions("reasoning_details")),
             cache_markers: self.cache_markers && (mentions("cache_control") || mentions("cachePoint")),
+            hints: hints::called_unsupported(self.hints, &ApiError::from_response(status, body)),
         }
     }
 
-    /// The fields to use in a chat request, given that the upstream rejects this set. `schema` is the kind of provider.
-    /// A *replay* says what is sent back of the model's thinking in earlier turns.
-    pub(crate) fn chat_fields(self, schema: Schema, model: &str) -> ChatFields {
-        let reasoning =
-            if self.reasoning_content { ReasoningReplay::Never } else { ReasoningReplay::of(model) };
+    /// The fields to use in a chat request, given that the upstream rejects this set. A *replay* says what is sent back
+    /// of the model's thinking in earlier turns.
+    pub(crate) fn chat_fields(self, rules: &ModelRules) -> ChatFields {
+        let reasoning_replay = match rules.reasoning_replay {
+            Some(replay) if !self.reasoning_content => replay,
+            Some(_) | None => ReasoningReplay::Never,
+        };
         ChatFields {
-            max_tokens_field: self.cap_field(schema, model),
+            max_tokens_field: self.cap_field(rules),
             include_usage: !self.stream_options,
-            reasoning_replay: reasoning,
-            signatures: if self.signatures { SignatureReplay::NONE } else { SignatureReplay::of(model) },
-            has_cache_markers: !self.cache_markers && cache_markers::are_understood(schema, model),
+            reasoning_replay,
+            signatures: if self.signatures { SignatureReplay::NONE } else { SignatureReplay::of(rules) },
+            has_cache_markers: !self.cache_markers && rules.needs_cache_markers == Some(true),
         }
     }
 
     /// The field for the output cap, given that the upstream rejects this set. `None` if it rejects both.
-    fn cap_field(self, schema: Schema, model: &str) -> Option<MaxTokensField> {
-        // An Azure deployment can have any name.
-        let is_openai = schema == Schema::AzureOpenAi || is_openai_model(model);
-        // A set flag means that the field is rejected. OpenAI's models prefer `max_completion_tokens` and all others
-        // prefer `max_tokens`. If the preferred field is rejected, the other one is used.
-        match (is_openai, self.max_completion_tokens, self.max_tokens) {
+    fn cap_field(self, rules: &ModelRules) -> Option<MaxTokensField> {
+        let prefers_newer = matches!(rules.cap_field, Some(CapField::MaxCompletionTokens | CapField::Either));
+        // A set flag means that the field is rejected. If the preferred field is, the other one is used.
+        match (prefers_newer, self.max_completion_tokens, self.max_tokens) {
             (_, true, true) => None,
             (true, false, _) | (false, false, true) => Some(MaxTokensField::MaxCompletionTokens),
             (true, true, false) | (false, _, false) => Some(MaxTokensField::MaxTokens),
@@ -130,6 +146,7 @@ impl Additions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::endpoint::Schema;
 
     #[test]
     fn detects_added_fields_named_in_a_rejection() {
@@ -138,8 +155,7 @@ mod tests {
             max_completion_tokens: false,
             max_tokens: true,
             reasoning_content: true,
-            signatures: false,
-            cache_markers: false,
+            ..Additions::NONE
         };
         #[rustfmt::skip]
         let rows = [
@@ -186,7 +202,7 @@ mod tests {
             ("m",             Schema::OpenAi,      (true, true),   None,        "both fields were rejected"),
         ];
         for (model, schema, (newer, older), want, why) in rows {
-            assert_eq!(refused(newer, older).cap_field(schema, model), want, "{why}");
+            assert_eq!(refused(newer, older).cap_field(&ModelRules::built_in(schema, model)), want, "{why}");
         }
     }
 }

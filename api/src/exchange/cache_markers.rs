@@ -13,7 +13,6 @@ use serde_json::value::RawValue;
 
 use super::Target;
 use crate::canonical::{Content, Json, Part, Request, Role, Turn};
-use crate::endpoint::Schema;
 use crate::scan;
 use crate::wire::Wire;
 
@@ -23,16 +22,6 @@ const MAX_MARKERS: usize = 4;
 const MIN_CACHEABLE_BYTES: usize = 2_000;
 /// The marker for the cache of five minutes.
 const EPHEMERAL: &str = r#"{"type":"ephemeral"}"#;
-/// The Claude models for which Bedrock refuses markers.
-/// <https://docs.aws.amazon.com/bedrock/latest/userguide/prompt-caching.html>
-const UNCACHED_AT_BEDROCK: [&str; 6] = [
-    "claude-instant",
-    "claude-v2",
-    "claude-3-haiku",
-    "claude-3-sonnet",
-    "claude-3-opus",
-    "claude-3-5-sonnet",
-];
 
 /// What the top-level fields of a client's request say about caching.
 #[derive(Default)]
@@ -45,17 +34,13 @@ struct Settings {
     is_explicit: bool,
 }
 
-/// Whether the model at this kind of provider caches up to markers.
-pub(super) fn are_understood(schema: Schema, model: &str) -> bool {
-    let is_bedrock = matches!(schema, Schema::AwsBedrock | Schema::AwsAnthropic);
-    let is_uncached = is_bedrock && UNCACHED_AT_BEDROCK.iter().any(|name| model.contains(name));
-    model.contains("claude") && !is_uncached
-}
-
 /// Adds the markers that keep the caching of the client's `body`. `client` is its format, and `wire` the upstream's.
 pub(super) fn place(request: &mut Request, client: Wire, wire: Wire, body: &[u8], target: &Target<'_>) {
     let has_markers = matches!(wire, Wire::Messages | Wire::Converse | Wire::ChatCompletions);
-    if !has_markers || target.rejected_fields.cache_markers || !are_understood(target.schema, target.model) {
+    if !has_markers
+        || target.rejected_fields.cache_markers
+        || target.rules().needs_cache_markers != Some(true)
+    {
         return;
     }
     move_stranded_markers(&mut request.turns, wire);

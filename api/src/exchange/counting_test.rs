@@ -34,6 +34,7 @@ fn exchanged(
         edits: &edits,
         output_cap: None,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::default(),
         rejected_fields: Additions::default(),
         gathers: false,

@@ -36,6 +36,7 @@ fn prepared(target: &Value, body: &str) -> Result<UpstreamRequest, Untranslatabl
         edits: &BodyEdits::default(),
         output_cap: None,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::default(),
         rejected_fields: Additions::default(),
         gathers: false,

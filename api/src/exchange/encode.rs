@@ -5,11 +5,12 @@ use bytes::Bytes;
 
 use super::adapt::adapt;
 use super::estimate::rough_input_tokens;
-use super::{Target, cache_markers, counting, dropped_hints};
+use super::{Target, cache_markers, counting, dropped_hints, hints, stop_sequences};
 use crate::canonical::{Request, Retained};
 use crate::dialects::embeddings::{self, Encoding};
 use crate::dialects::{self, ChatFields, EncodeTarget, extensions};
 use crate::error::Untranslatable;
+use crate::model_rules::{Hints, ModelRules};
 use crate::peek::Peek;
 use crate::providers;
 use crate::wire::Wire;
@@ -68,7 +69,12 @@ pub(super) fn translate(
         // Some dialects have the model and the stream flag in the path instead of the body.
         let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
         // Note the optional settings now, to report those that are missing from the encoded body.
-        let hints = dropped_hints::requested(&request);
+        let requested_hints = dropped_hints::requested(&request);
+        let rules = target.rules();
+        // The model of a Converse request is not chosen yet.
+        if client != Wire::Converse {
+            apply_rules(&mut request, wire, &rules, target.rejected_hints())?;
+        }
         // The client of an adapted request has used Converse, which caches only on request.
         cache_markers::place(
             &mut request,
@@ -77,7 +83,7 @@ pub(super) fn translate(
             body,
             target,
         );
-        adapt(&mut request, wire, target.schema, target.model)?;
+        adapt(&mut request, wire, &rules, target.model)?;
         if client == Wire::Messages && peek.stream {
             // Anthropic's first event reports the input tokens, so an estimate is kept in case the upstream's does not.
             request.retained.input_tokens = rough_input_tokens(&request);
@@ -85,6 +91,7 @@ pub(super) fn translate(
         let extensions = extensions::supported(&request.extensions, wire, &mut request.retained.dropped)?;
         let encode = EncodeTarget {
             model: target.model,
+            rules,
             output_cap: target.output_cap,
             model_max_output: target.model_max_output,
             fields,
@@ -94,7 +101,19 @@ pub(super) fn translate(
         let encoded = (to.encode_request)(&request, &encode)?;
         drop(request.turns); // Frees memory before `extensions::apply` copies the encoded body.
         let body = extensions::apply(encoded, &extensions);
-        dropped_hints::record_missing(&hints, &body, &mut request.retained.dropped);
+        dropped_hints::record_missing(&requested_hints, &body, &mut request.retained.dropped);
         Ok((body, request.retained))
     }))
+}
+
+/// Takes out of a request what the model does not accept. `rejected` are the optional fields among that.
+pub(crate) fn apply_rules(
+    request: &mut Request,
+    wire: Wire,
+    rules: &ModelRules,
+    rejected: Hints,
+) -> Result<(), Untranslatable> {
+    hints::remove_from_request(request, rejected);
+    request.retained.stop_sequences = stop_sequences::take(&mut request.stop, wire, rules, rejected)?;
+    Ok(())
 }

@@ -28,7 +28,6 @@ fn chat_requests() {
         ("gpt-5",         json!({"reasoning_effort": "none"}),                      json!({"reasoning_effort": "minimal"}), ""),
         ("gpt-5",         json!({"reasoning_effort": "novel"}),                     json!({"reasoning_effort": "novel"}), ""),
         ("gpt-5.1",       json!({"temperature": 0.2, "stop": []}),                  json!({"temperature": 0.2, "stop": []}), ""),
-        ("gpt-5.6",       json!({"stop": "x"}),                                     json!({"stop": "x", "reasoning_effort": "none"}), ""),
         ("gpt-4o",        json!({"max_tokens": 9, "reasoning_effort": "low"}),      json!({"max_tokens": 9}), "reasoning_effort"),
         ("mistral-large", json!({"max_completion_tokens": 9, "top_p": 0.5}),        json!({"max_tokens": 9, "top_p": 0.5}), ""),
         ("ft:o4-mini:a",  json!({"max_completion_tokens": 9}),                      json!({"max_completion_tokens": 9}), ""),

@@ -182,6 +182,7 @@ fn prepared(
         edits: &BodyEdits::default(),
         output_cap,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::Responses,
         rejected_fields: Additions::default(),
         gathers: false,

@@ -5,6 +5,7 @@
 //! on a text-only model.
 
 use crate::canonical::{Content, Image, Part, Role, Source, Turn};
+use crate::model_rules::{Family, ModelRules};
 use crate::wire::Wire;
 
 const MOVED: &str = "[The generated image is attached to the next message.]";
@@ -21,8 +22,8 @@ const MAX_CLAUDE_IMAGE_BYTES: usize = 5_000_000;
 const MIN_IMAGE_BYTES: usize = 16 * 1024;
 const MAX_SHORT_IMAGES: usize = 8;
 
-/// Puts the images of assistant turns where `model` accepts them.
-pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
+/// Puts the images of assistant turns where the model accepts them.
+pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, rules: &ModelRules) {
     let mut short_images = 0;
     let original_turns = std::mem::replace(turns, Vec::with_capacity(turns.len()));
     for mut turn in original_turns {
@@ -35,7 +36,7 @@ pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
                 if wire == Wire::GenerateContent && !is_svg(source) {
                     continue;
                 }
-                if accepts(model, source) {
+                if accepts(rules, source) {
                     let image = std::mem::replace(&mut part.content, Content::Text(MOVED.to_owned()));
                     moved.push(Part::new(image, part.path.clone()));
                 } else {
@@ -80,11 +81,10 @@ fn parse_markdown(parts: &mut Vec<Part>, short_images: &mut usize) {
     }
 }
 
-/// Whether `model` is known to accept this image in a user turn.
-fn accepts(model: &str, source: &Source) -> bool {
-    let is_claude = model.contains("claude");
-    let has_vision = is_claude
-        || ["gpt-4o", "gpt-4.1", "gpt-5", "gpt-6", "gemini"].iter().any(|name| model.contains(name));
+/// Whether the model is known to accept this image in a user turn.
+fn accepts(rules: &ModelRules, source: &Source) -> bool {
+    let is_claude = rules.is(Family::Claude);
+    let has_vision = rules.accepts_images == Some(true);
     let Source::Base64 { media_type, data } = source else { return has_vision };
     has_vision
         && COMMON_TYPES.contains(&media_type.as_str())

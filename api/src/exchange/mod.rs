@@ -11,13 +11,16 @@ mod counting;
 mod dropped_hints;
 mod encode;
 mod estimate;
+mod fit;
 mod foreign;
+mod hints;
 mod image_history;
 mod output_cap;
 mod parts;
 mod prepare;
 mod refusal;
 mod reply;
+mod stop_sequences;
 mod stream_writer;
 mod translation;
 mod turn_order;
@@ -31,6 +34,7 @@ pub use adapter::{Adapter, ResponseAdapter};
 pub use additions::Additions;
 pub use client_stream::ClientStream;
 pub use estimate::{cannot_count, estimate};
+pub use hints::hints_in;
 pub use parts::{join, parts};
 pub use prepare::{
     ApiSupport, Target, UpstreamRequest, belongs_to, can_be_gathered, enforced_client_cap, prepare,
@@ -41,6 +45,9 @@ pub use reply::{Mode, ResponseContext, ResponseProcessor, stored_response_stats,
 pub use stream_writer::StreamWriter;
 pub use warmup::empty_response;
 pub use wire_choice::needs_translation;
+
+#[cfg(test)]
+pub(crate) use encode::apply_rules;
 
 #[cfg(test)]
 mod bedrock_test;

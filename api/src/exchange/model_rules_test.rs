@@ -43,7 +43,7 @@ fn chat_requests_are_translated_only_where_needed() {
         (OpenAi,      "deepseek-v4-pro",    json!({}),              false, "another vendor"),
         (OpenAi,      "openai/gpt-5-pro",   json!({}),              false, "another gateway translates"),
         (OpenAi,      "gpt-5-pro",          json!({"n": 2}),        false, "a proxy may serve it"),
-        (OpenAi,      "gpt-5-pro",          json!({"stop": ["x"]}), false, "a proxy may serve it"),
+        (OpenAi,      "gpt-5-pro",          json!({"stop": ["x"]}), true,  "the gateway applies it"),
     ];
     for (schema, model, body, translated, why) in rows {
         let request = Backend::new(schema, model).prepare(ChatCompletions, &body).unwrap();

@@ -26,6 +26,7 @@ fn sent(endpoint: Endpoint, schema: Schema, members: &Value) -> Result<Value, St
         edits: &BodyEdits::default(),
         output_cap: None,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::Responses,
         rejected_fields: Additions::default(),
         gathers: false,

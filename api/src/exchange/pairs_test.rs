@@ -67,6 +67,7 @@ impl Backend {
             edits: &BodyEdits::default(),
             output_cap: None,
             model_max_output: None,
+            rules: None,
             api_support: self.has,
             rejected_fields: Additions::default(),
             gathers: self.gathers,

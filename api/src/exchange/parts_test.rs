@@ -25,6 +25,7 @@ fn split_input((schema, model): (Schema, &str), input: &Value) -> Result<Option<
         edits: &edits,
         output_cap: None,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::default(),
         rejected_fields: Additions::default(),
         gathers: false,

@@ -7,7 +7,6 @@
 //! Bedrock's Converse API, and the gateway has already converted the body to the format of one of its own endpoints.
 
 use std::borrow::Cow;
-use std::cell::LazyCell;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -16,24 +15,22 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use super::encode::encode_body;
 use super::output_cap::{cap_output, default_cap_field};
 use super::wire_choice::upstream_wire;
-use super::{Additions, ResponseContext, billing_line, foreign};
+use super::{Additions, ResponseContext, billing_line, fit, foreign};
 use crate::bound::media::MediaRequest;
 use crate::canonical::Retained;
 use crate::dialects::anthropic_messages::{NO_THREADS, default_max_tokens};
 use crate::dialects::embeddings::Encoding;
 use crate::dialects::fitting::Fitting;
-use crate::dialects::{
-    ChatFields, MaxTokensField, ReasoningReplay, SignatureReplay, anthropic_messages, gemini, openai_chat,
-};
+use crate::dialects::{ChatFields, MaxTokensField, ReasoningReplay, SignatureReplay, openai_chat};
 use crate::edit::{BodyEdits, Draft, Segments};
 use crate::endpoint::{Dialect, Endpoint, Schema};
 use crate::error::Untranslatable;
 use crate::form::{Form, FormDraft};
 use crate::gather::can_gather;
+use crate::model_rules::{Family, Hints, ModelRules};
 use crate::objects::items;
 use crate::peek::Peek;
 use crate::providers::{self, Address, Project};
-use crate::tokenizer::is_openai_model;
 use crate::wire::Wire;
 
 /// The upstream and the options for which a request is prepared.
@@ -49,6 +46,8 @@ pub struct Target<'a> {
     pub project: Option<Project<'a>>,
     /// The model name to send upstream.
     pub model: &'a str,
+    /// What the model accepts. `None` selects the built-in rules for `schema` and `model`.
+    pub rules: Option<&'a ModelRules>,
     /// The operator's changes to the body.
     pub edits: &'a BodyEdits,
     /// The output token cap to write into the upstream's cap field. A lower cap from the client is kept.
@@ -138,22 +137,27 @@ pub fn prepare(
         return pass_form(endpoint, client_headers, body, form, peek, target);
     }
     let provider = providers::provider(target.schema);
+    let rules = target.rules();
+    let target = &Target { rules: Some(&rules), ..*target };
     let client = Wire::of(endpoint);
     let wire = upstream_wire(endpoint, body, peek, target)
         .ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
     let translated = wire != client;
+    // If the gateway chose the model or the API, the client cannot know what is accepted, so its request is fitted.
+    let is_fitted = translated || peek.is_adapted || !fit::names_model(peek, target.model);
+    let target = &if is_fitted { target.within_model_max(peek) } else { *target };
     let gathers = target.gathers && !peek.stream && can_gather(wire);
     // From here on, `peek` describes the upstream request, which is a stream if the response is gathered.
     let upstream_peek =
         if gathers { Cow::Owned(Peek { stream: true, ..peek.clone() }) } else { Cow::Borrowed(peek) };
     let wants_usage = peek.wants_usage;
     let peek = &*upstream_peek;
-    let fields = LazyCell::new(|| target.chat_fields()); // A request that is forwarded unchanged needs none.
+    let fields = target.chat_fields();
 
     // Messages and Converse need an output cap, which a client of another API may not have set.
     let needs_cap = (translated || peek.is_adapted) && matches!(wire, Wire::Messages | Wire::Converse);
     let default_cap = (needs_cap && peek.output_cap.is_none())
-        .then(|| default_max_tokens(target.model, target.model_max_output, target.output_cap));
+        .then(|| default_max_tokens(&rules, target.model_max_output, target.output_cap));
 
     // Either an encoder writes a new body, or the client's body is edited. An adapted body may have chat fields that
     // only the gateway knows, so it is encoded again even for a chat upstream. Gemini's token count is always rebuilt,
@@ -167,7 +171,7 @@ pub fn prepare(
     } else {
         let mut draft = passthrough_draft(wire, body, peek, target)?;
         if let Some(cap) = default_cap {
-            cap_output(&mut draft, wire, *fields, cap);
+            cap_output(&mut draft, wire, fields, cap);
         }
         if gathers && wire != Wire::GenerateContent {
             draft.set("stream", Bytes::from_static(b"true")); // Gemini selects streaming by the path.
@@ -186,30 +190,27 @@ pub fn prepare(
     }
 
     // `added` lists the fields that come from the gateway, so that a retry can leave out one that is rejected.
-    let mut added = if is_encoded { added_by_translation(wire, peek, *fields) } else { Additions::default() };
+    let mut added = if is_encoded { added_by_translation(wire, peek, fields) } else { Additions::default() };
     added.cache_markers = retained.has_added_markers;
-    // If the gateway chose the model, the client cannot know which settings it rejects, so they are adjusted.
-    if !is_encoded && !names_model(peek, target.model) {
-        let fitting = Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped };
-        added = fit(fitting, wire, target);
+    if is_fitted && !is_encoded {
+        let mut body = Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped };
+        added = fit::settings(&mut body, wire, target);
+        retained.stop_sequences = fit::take_stop_sequences(&mut body, wire, target);
+    }
+    if is_fitted {
+        added.hints = Hints::ALL.without(target.rejected_hints());
     }
     // Gemini rejects earlier tool calls that have no thought signature, so they get a placeholder.
     if !is_encoded && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
-        added.signatures = openai_chat::add_placeholders(&mut draft, body, target.model);
+        added.signatures = openai_chat::add_placeholders(&mut draft, body, &rules);
     }
-    // Request usage and write the cap. A translated body already has both, unless it was edited afterwards.
+    // A translated body already has the fields for usage and the cap, unless it was edited afterwards.
     if !translated || draft.is_changed() {
-        if peek.stream && fields.include_usage {
-            added.stream_options |= request_usage(&mut draft, wire);
-        }
-        // The cap is skipped if the client's own is low enough and no edit can have changed it. This is the usual case.
-        let is_within = |cap| peek.output_cap.is_some_and(|client_cap| client_cap <= cap);
-        if let Some(cap) = target.output_cap.filter(|cap| draft.is_changed() || !is_within(*cap)) {
-            write_cap(&mut draft, wire, *fields, peek, cap);
-            added = added.union(caps_added(wire, *fields));
-        }
+        added = added.union(write_metering_fields(&mut draft, wire, peek, target));
     }
 
+    // The gateway applies stop sequences by translating the response.
+    let translated = translated || !retained.stop_sequences.is_empty();
     let response_context = ResponseContext::new(client, wire, wants_usage)
         .with_retained(retained)
         .with_encoding(encoding)
@@ -229,29 +230,19 @@ pub fn prepare(
     })
 }
 
-/// Whether the client named the model itself, possibly after a prefix such as `openai/`.
-fn names_model(peek: &Peek, model: &str) -> bool {
-    peek.written_model().strip_suffix(model).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
-}
-
-/// Fits an untranslated request to a model that the gateway chose. Returns the fields that this added.
-fn fit(mut body: Fitting<'_>, wire: Wire, target: &Target<'_>) -> Additions {
-    if wire == Wire::ChatCompletions {
-        openai_chat::fit::chat(&mut body, target.model);
-        let fields = target.chat_fields();
-        if let Some(field) = fields.max_tokens_field
-            && openai_chat::fit::move_cap(&mut body, target.model, field)
-        {
-            return caps_added(wire, fields);
+/// Requests usage and writes the gateway's output cap. Returns the fields that this added.
+fn write_metering_fields(draft: &mut Draft, wire: Wire, peek: &Peek, target: &Target<'_>) -> Additions {
+    let fields = target.chat_fields();
+    let stream_options = peek.stream && fields.include_usage && request_usage(draft, wire);
+    // The cap is skipped if the client's own is low enough and no edit can have changed it. This is the usual case.
+    let is_within = |cap| peek.output_cap.is_some_and(|client_cap| client_cap <= cap);
+    match target.output_cap {
+        Some(cap) if draft.is_changed() || !is_within(cap) => {
+            write_cap(draft, wire, fields, peek, cap);
+            Additions { stream_options, ..Additions::cap_of(wire, fields) }
         }
-    } else if wire == Wire::Responses {
-        openai_chat::fit::responses(&mut body, target.model);
-    } else if wire == Wire::Messages {
-        anthropic_messages::fit::messages(&mut body, target.model);
-    } else if wire == Wire::GenerateContent {
-        gemini::fit::generate_content(&mut body, target.model);
+        Some(_) | None => Additions { stream_options, ..Additions::NONE },
     }
-    Additions::NONE
 }
 
 /// Writes the gateway's output cap, without scanning the body if that is possible.
@@ -284,8 +275,9 @@ fn passthrough_draft(
         }
         clean_messages(&mut draft, body, target);
     }
-    let is_openai = || target.schema == Schema::AzureOpenAi || is_openai_model(target.model);
-    if matches!(wire, Wire::Responses | Wire::Compact | Wire::InputTokens) && is_openai() {
+    if matches!(wire, Wire::Responses | Wire::Compact | Wire::InputTokens)
+        && target.rules().is(Family::OpenAi)
+    {
         items::remove_foreign(&mut draft, body);
     }
     Ok(draft)
@@ -294,7 +286,7 @@ fn passthrough_draft(
 /// Repairs a passthrough Messages request. For Claude, removes other vendors' thinking and fixes tool call IDs. Unless
 /// the target is Claude at Anthropic, removes Claude Code's billing line.
 fn clean_messages(draft: &mut Draft, body: &[u8], target: &Target<'_>) {
-    let is_claude = target.model.contains("claude");
+    let is_claude = target.rules().is(Family::Claude);
     if is_claude {
         foreign::sanitize(draft, body);
     }
@@ -312,24 +304,33 @@ fn added_by_translation(wire: Wire, peek: &Peek, fields: ChatFields) -> Addition
         stream_options: peek.stream && fields.include_usage,
         reasoning_content: fields.reasoning_replay != ReasoningReplay::Never,
         signatures: fields.signatures != SignatureReplay::NONE,
-        ..if peek.output_cap.is_some() { caps_added(wire, fields) } else { Additions::default() }
-    }
-}
-
-/// The output cap field that the gateway writes into a chat request.
-fn caps_added(wire: Wire, fields: ChatFields) -> Additions {
-    let is = |field| wire == Wire::ChatCompletions && fields.max_tokens_field == Some(field);
-    Additions {
-        max_completion_tokens: is(MaxTokensField::MaxCompletionTokens),
-        max_tokens: is(MaxTokensField::MaxTokens),
-        ..Additions::default()
+        ..if peek.output_cap.is_some() { Additions::cap_of(wire, fields) } else { Additions::default() }
     }
 }
 
 impl Target<'_> {
+    /// What the model accepts.
+    pub(super) fn rules(&self) -> ModelRules {
+        self.rules.copied().unwrap_or_else(|| ModelRules::built_in(self.schema, self.model))
+    }
+
+    /// The optional fields that the model's rules exclude, or that the upstream has rejected.
+    pub(super) fn rejected_hints(&self) -> Hints {
+        self.rules().rejected_fields.unwrap_or_default().union(self.rejected_fields.hints)
+    }
+
+    /// Makes the model's max output the gateway's cap, if the client asks for more.
+    fn within_model_max(self, peek: &Peek) -> Self {
+        let Some(max) = self.model_max_output else { return self };
+        if peek.output_cap.is_none_or(|client_cap| client_cap <= max) {
+            return self;
+        }
+        Self { output_cap: Some(self.output_cap.map_or(max, |cap| cap.min(max))), ..self }
+    }
+
     /// The optional fields that a chat request to this target may contain.
     pub(super) fn chat_fields(&self) -> ChatFields {
-        self.rejected_fields.union(Additions::removed_by(self.edits)).chat_fields(self.schema, self.model)
+        self.rejected_fields.union(Additions::removed_by(self.edits)).chat_fields(&self.rules())
     }
 
     fn address(&self, wire: Wire, peek: &Peek) -> Address<'_> {

@@ -37,6 +37,7 @@ fn prepared(
         edits: &BodyEdits::new(set, Vec::new()).unwrap(),
         output_cap: options.cap,
         model_max_output: None,
+        rules: None,
         api_support: options.api_support,
         rejected_fields: Additions::default(),
         gathers: false,
@@ -58,6 +59,7 @@ fn body_edits_can_remove_added_fields() {
             edits: &BodyEdits::new(Vec::new(), removed).unwrap(),
             output_cap: Some(9),
             model_max_output: None,
+            rules: None,
             api_support: ApiSupport::Responses,
             rejected_fields: Additions::default(),
             gathers: false,
@@ -186,6 +188,7 @@ fn beta_headers_move_into_the_bedrock_body() {
         edits: &edits,
         output_cap: None,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::Responses,
         rejected_fields: Additions::default(),
         gathers: false,
@@ -272,7 +275,7 @@ fn selects_responses_or_chat_completions() {
         (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS}"#),                  responses), // reasons by default
         (Messages,       "gpt-5.6", ApiSupport::ChatOnly,   format!(r#""messages":[],{TOOLS}"#),                  chat),
         (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS},"thinking":{{"type":"disabled"}}"#), chat),
-        (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS},"stop_sequences":["x"]"#), chat),
+        (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS},"stop_sequences":["x"]"#), responses),
         (Messages,       "gpt-5.6", ApiSupport::Responses,  r#""messages":[]"#.to_owned(),                        chat),
         (Messages,       "gpt-5.2", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS}"#),                  chat),
         (ChatCompletions, "gpt-5.6", ApiSupport::Responses, format!(r#""messages":[],{FUNCTIONS}"#),              chat),      // no reasoning requested

@@ -1,71 +1,27 @@
 //! Processes an upstream response chunk by chunk, and ends it on success, failure or truncation.
 
 mod collected;
-
-use std::sync::Arc;
+mod context;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, StatusCode};
 
+pub use self::context::ResponseContext;
 use super::body_buffer::BodyBuffer;
 use super::client_stream::ClientStream;
-use super::refusal::{self, DialectPair};
 use super::translation::TranslatedStream;
-use crate::bound::media::MediaEstimate;
-use crate::canonical::StopReason;
-use crate::canonical::{Retained, Usage};
-use crate::dialects::EncoderOptions;
-use crate::dialects::embeddings::Encoding;
+use crate::canonical::{StopReason, Usage};
 use crate::dropped::Dropped;
 use crate::endpoint::Endpoint;
 use crate::error::{ApiError, Malformed};
-use crate::framing::Framing;
 use crate::framing::bedrock_events::BedrockEvents;
 use crate::framing::json_list::JsonList;
 use crate::gather::Gather;
-use crate::objects::items;
-use crate::passthrough::{
-    ChoicesObserver, CohereObserver, GeminiObserver, Kind, MediaObserver, MessagesObserver,
-    PassthroughStream, ResponsesObserver, StreamObserver, UsageChunk, head_tail, unstreamed,
-};
-use crate::peek::Peek;
+use crate::passthrough::{PassthroughStream, head_tail, unstreamed};
 use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// The max size of an unstreamed response that is buffered for parsing.
 const MAX_BUFFERED_BYTES: usize = 64 * 1024 * 1024;
-
-/// Everything needed to process the response to one `UpstreamRequest`. Cheap to clone. A `Wire` is an API's format.
-#[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
-pub struct ResponseContext {
-    client: Wire,
-    upstream: Wire,
-    /// The client requested the usage chunk.
-    wants_usage: bool,
-    /// The creation time to use if the upstream reports none, in Unix seconds.
-    now_s: u64,
-    /// The response ID and model to use if the upstream reports none.
-    id: String,
-    model: String,
-    /// Request data needed to encode the response.
-    retained: Arc<Retained>,
-    /// The embedding encoding that the client requested.
-    encoding: Encoding,
-    /// The input token count from the response headers.
-    input_tokens: Option<u64>,
-    /// The usage of an image or audio request, in case the provider reports none.
-    estimate: Option<MediaEstimate>,
-    /// The client wants the stream as one JSON array.
-    as_list: bool,
-    /// Stream events are aggregated, because the client wants an unstreamed response.
-    gathers: bool,
-    /// A stream was requested from the upstream.
-    wants_stream: bool,
-    /// The client uses Converse, so the body must be buffered and parsed even if it needs no translation here. It is
-    /// converted later, when failover is no longer possible, so an unreadable body must be detected now.
-    is_validated: bool,
-}
 
 /// How a response is delivered to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,193 +56,6 @@ enum BodyState {
     Gather(Box<Gather>),
     Stream(PassthroughStream),
     Translate(Box<TranslatedStream>),
-}
-
-impl ResponseContext {
-    pub(super) fn new(client: Wire, upstream: Wire, wants_usage: bool) -> Self {
-        Self {
-            client,
-            upstream,
-            wants_usage,
-            now_s: 0,
-            id: String::new(),
-            model: String::new(),
-            retained: Arc::default(),
-            encoding: Encoding::default(),
-            input_tokens: None,
-            estimate: None,
-            as_list: false,
-            gathers: false,
-            wants_stream: false,
-            is_validated: false,
-        }
-    }
-
-    /// Whether a stream was requested. Some upstreams still send an unstreamed response.
-    pub fn wants_stream(&self) -> bool {
-        self.wants_stream
-    }
-
-    /// The request fields that the translation dropped.
-    pub fn dropped(&self) -> &Dropped {
-        &self.retained.dropped
-    }
-
-    /// Sets the requested model.
-    pub(super) fn with_model(self, model: &str) -> Self {
-        Self { model: model.to_owned(), ..self }
-    }
-
-    /// Sets the request data needed to encode the response.
-    pub(super) fn with_retained(mut self, retained: Retained) -> Self {
-        *Arc::make_mut(&mut self.retained) = retained;
-        self
-    }
-
-    /// Sets the embedding encoding.
-    pub(super) fn with_encoding(self, encoding: Encoding) -> Self {
-        Self { encoding, ..self }
-    }
-
-    /// Reads the response headers. For some models, Bedrock reports input tokens only there.
-    #[must_use]
-    pub fn with_headers(self, headers: &HeaderMap) -> Self {
-        static COUNT: HeaderName = HeaderName::from_static("x-amzn-bedrock-input-token-count");
-        let count = headers.get(&COUNT).and_then(|count| count.to_str().ok());
-        Self { input_tokens: count.and_then(|count| count.parse().ok()), ..self }
-    }
-
-    /// Copies from `peek` whether the upstream streams, the client's stream format, and whether it uses Converse.
-    pub(super) fn with_framing(self, peek: &Peek) -> Self {
-        Self { as_list: peek.as_list, wants_stream: peek.stream, is_validated: peek.is_adapted, ..self }
-    }
-
-    /// Sets whether the upstream's stream is aggregated into one response.
-    pub(super) fn with_gathering(self, gathers: bool) -> Self {
-        Self { gathers, ..self }
-    }
-
-    /// Sets the usage estimate that applies if the provider reports none.
-    pub(super) fn with_estimate(self, estimate: Option<MediaEstimate>) -> Self {
-        Self { estimate, ..self }
-    }
-
-    /// Sets the creation time, in Unix seconds, to use if the upstream reports none.
-    #[must_use]
-    pub fn with_time(self, now_s: u64) -> Self {
-        Self { now_s, ..self }
-    }
-
-    /// Like `with_time`, but a translated response can also report when it was completed.
-    #[must_use]
-    pub fn with_clock(mut self, now_s: fn() -> u64) -> Self {
-        Arc::make_mut(&mut self.retained).clock = Some(now_s);
-        self.with_time(now_s())
-    }
-
-    /// Puts `node` into the IDs of translated Responses items, so that they can be found later. Call after `with_id`.
-    #[must_use]
-    pub fn with_node(mut self, node: u64) -> Self {
-        if self.client == Wire::Responses && self.upstream != self.client {
-            Arc::make_mut(&mut self.retained).item_id_stem = Some(items::id_stem(node, &self.id));
-        }
-        self
-    }
-
-    /// Sets the response ID to use if the upstream reports none.
-    #[must_use]
-    pub fn with_id(self, id: &str) -> Self {
-        Self { id: id.to_owned(), ..self }
-    }
-
-    /// A processor that only reports `stats`, for a response that the gateway built itself. It accepts no body.
-    pub(super) fn local_response(&self, stats: ResponseStats) -> ResponseProcessor {
-        let body = BodyState::Collect(BodyBuffer::with_limit(0));
-        ResponseProcessor { context: self.clone(), frames: None, list: None, body, stats, finished: true }
-    }
-
-    /// Starts processing a successful response with this content type.
-    pub fn begin_as(&self, content_type: &str) -> ResponseProcessor {
-        match Framing::of(content_type) {
-            None => self.begin(false),
-            Some(Framing::ServerSentEvents) => self.begin(true),
-            Some(Framing::AwsEventStream) => {
-                ResponseProcessor { frames: Some(BedrockEvents::default()), ..self.begin(true) }
-            }
-        }
-    }
-
-    /// Starts processing a successful response. `streaming` means that its content type is `text/event-stream`.
-    pub fn begin(&self, streaming: bool) -> ResponseProcessor {
-        // `None` means that the body is not handled as a stream, so it is passed on or collected.
-        let body = match streaming {
-            true if self.gathers => {
-                Gather::new(self.upstream).map(|gather| BodyState::Gather(Box::new(gather)))
-            }
-            true => self.stream(),
-            false => None,
-        };
-        let body = body.unwrap_or_else(|| {
-            if self.client == self.upstream && !self.is_validated {
-                // An audio body contains no usage, so it is not buffered.
-                let max_bytes = if self.upstream == Wire::Speech { 0 } else { MAX_BUFFERED_BYTES };
-                BodyState::Pass(BodyBuffer::with_limit(max_bytes))
-            } else {
-                BodyState::Collect(BodyBuffer::with_limit(MAX_BUFFERED_BYTES))
-            }
-        });
-        // Token counting requests are not billed.
-        let free = self.client.endpoint().is_some_and(Endpoint::only_counts);
-        let stats = ResponseStats { free, estimate: self.estimate, ..ResponseStats::default() };
-        let is_stream = matches!(body, BodyState::Stream(_) | BodyState::Translate(_));
-        let list = (self.as_list && is_stream).then(JsonList::new);
-        ResponseProcessor { context: self.clone(), frames: None, body, list, stats, finished: false }
-    }
-
-    /// Converts an upstream's error body to the client's dialect, keeping `status`. JSON in the client's dialect is
-    /// returned unchanged, and a body that is not JSON is wrapped.
-    #[expect(clippy::missing_panics_doc, reason = "every client format has a dialect")]
-    pub fn error(&self, status: StatusCode, body: Bytes, request_id: &str) -> Bytes {
-        let client = self.client.dialect().expect("every client format has a dialect");
-        let dialects = DialectPair { upstream: self.upstream.dialect(), client };
-        refusal::render(dialects, status, body, request_id)
-    }
-
-    /// Returns `None` if the format does not support streaming.
-    fn stream(&self) -> Option<BodyState> {
-        if self.client == self.upstream {
-            return Some(BodyState::Stream(PassthroughStream::new(self.observer(self.client)?)));
-        }
-        let retained = Arc::clone(&self.retained);
-        let options = EncoderOptions { show_usage: self.wants_usage, created_s: self.now_s, retained };
-        let stream = TranslatedStream::new(self.upstream, self.client, &options)?;
-        Some(BodyState::Translate(Box::new(stream.with_defaults(&self.id, &self.model))))
-    }
-
-    /// The reader that meters a stream in the format `wire`. Returns `None` if the format has no passthrough stream.
-    pub(super) fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
-        use Wire::{
-            AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
-            CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Embeddings, GenerateContent,
-            GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages,
-            Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
-        };
-        let usage_chunk = if self.wants_usage { UsageChunk::Shown } else { UsageChunk::Hidden };
-        match wire {
-            ChatCompletions => Some(Box::new(ChoicesObserver::new(Kind::Chat, usage_chunk))),
-            Completions => Some(Box::new(ChoicesObserver::new(Kind::Completions, usage_chunk))),
-            Responses => Some(Box::new(ResponsesObserver::default())),
-            Messages => Some(Box::new(MessagesObserver::default())),
-            GenerateContent => Some(Box::new(GeminiObserver::default())),
-            CohereChat => Some(Box::new(CohereObserver::default())),
-            ImageGenerations | ImageEdits | Speech | Transcriptions | Translations => {
-                Some(Box::new(MediaObserver))
-            }
-            Embeddings | InputTokens | CountTokens | Tokenize | Rerank | CountContents | Converse
-            | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings | CohereEmbeddings
-            | ImageVariations | SystemOne | Compact | Moderations | CreateCache => None,
-        }
-    }
 }
 
 /// Like [`whole_response_stats`], for a stored response of the Responses API. `None` if it has no response ID.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::stop_sequences::StopFilter;
 use super::unquote::Unquoter;
 use crate::canonical::{Event, Retained, Stop, StopReason, Usage};
 use crate::dialects::{self, EncoderOptions, EventDecoder, EventEncoder};
@@ -35,6 +36,7 @@ pub(super) struct TranslatedStream {
     retained: Arc<Retained>,
     /// Removes the quotes and escapes of a text that the upstream had to generate as a JSON string.
     unquoter: Unquoter,
+    stop_filter: StopFilter,
 }
 
 impl TranslatedStream {
@@ -52,6 +54,7 @@ impl TranslatedStream {
             model: String::new(),
             retained: Arc::clone(&options.retained),
             unquoter: Unquoter::default(),
+            stop_filter: StopFilter::default(),
         })
     }
 
@@ -89,7 +92,7 @@ impl TranslatedStream {
         // A failure to parse matters only if the stream has not already ended.
         rest?;
         if self.stopped && self.is_end_optional() {
-            out.push(self.write(&[Event::Ended]));
+            out.push(self.write([Event::Ended]));
             stats.complete = true;
             return Ok(());
         }
@@ -99,12 +102,12 @@ impl TranslatedStream {
     /// Encodes the events that end the response with a max-tokens stop reason.
     pub(super) fn truncate(&mut self, usage: &Usage) -> Bytes {
         let stop = Stop { reason: StopReason::MaxTokens, sequence: None };
-        self.write(&[Event::Usage(*usage), Event::Stopped(stop), Event::Ended])
+        self.write([Event::Usage(*usage), Event::Stopped(stop), Event::Ended])
     }
 
     /// Encodes an error event for the client.
     pub(super) fn fail(&mut self, error: &ApiError) -> Bytes {
-        self.write(&[Event::Failed(error.clone())])
+        self.write([Event::Failed(error.clone())])
     }
 
     /// Whether the terminal event is optional. Some OpenAI-compatible servers omit `[DONE]`, and Google has no terminal
@@ -114,12 +117,22 @@ impl TranslatedStream {
         matches!(self.upstream, Wire::ChatCompletions | Wire::GenerateContent | Wire::Converse)
     }
 
-    fn write(&mut self, events: &[Event]) -> Bytes {
+    fn write(&mut self, events: impl IntoIterator<Item = Event>) -> Bytes {
         let mut text = Vec::new();
         for event in events {
-            self.encoder.encode(event, &mut text);
+            self.encode(event, &mut text);
         }
         Bytes::from(text)
+    }
+
+    /// Encodes an event for the client, unless it follows a stop sequence that the gateway applies.
+    fn encode(&mut self, event: Event, text: &mut Vec<u8>) {
+        let sequences = &self.retained.stop_sequences;
+        if sequences.is_empty() {
+            self.encoder.encode(&event, text);
+        } else {
+            self.stop_filter.push(sequences, event, &mut |event| self.encoder.encode(event, text));
+        }
     }
 
     /// Decodes the complete events in `chunk`, meters them in `stats`, and appends their translation to `text`.
@@ -140,7 +153,9 @@ impl TranslatedStream {
             usage_reader::record_if_present(self.upstream, &event.data, stats);
             self.decoder.decode(event.name, &event.data, &mut self.events)?;
             let before = stats.output_bytes;
-            for mut event in self.events.drain(..) {
+            // The buffer is moved out, so that encoding can borrow `self`.
+            let mut events = std::mem::take(&mut self.events);
+            for mut event in events.drain(..) {
                 self.stopped |= matches!(event, Event::Stopped(_));
                 record_event(&event, stats);
                 if let Event::Started { id, model, usage, .. } = &mut event {
@@ -163,8 +178,9 @@ impl TranslatedStream {
                 if let (Event::Failed(error), Some(dialect)) = (&mut event, self.client.dialect()) {
                     *error = error.clone().for_dialect(dialect);
                 }
-                self.encoder.encode(&event, text);
+                self.encode(event, text);
             }
+            self.events = events;
             // An upstream event counts as output if `record_event` added to `output_bytes` for it.
             stats.output_events += u64::from(stats.output_bytes > before);
         }

@@ -203,6 +203,7 @@ fn translated_requests() {
             edits: &edits,
             output_cap: Some(50),
             model_max_output: None,
+            rules: None,
             api_support: ApiSupport::Responses,
             rejected_fields: Additions::default(),
             gathers: false,

@@ -3,11 +3,9 @@
 //! A `Wire` is the format of one API's requests and responses. `Peek` holds the few fields of the client's request that
 //! the gateway has already read, and `Target` describes the upstream and its model.
 
-use std::borrow::Cow;
-
 use super::{ApiSupport, Target, counting};
 use crate::dialects::openai_chat;
-use crate::endpoint::{Endpoint, Schema};
+use crate::endpoint::Endpoint;
 use crate::peek::Peek;
 use crate::providers;
 use crate::wire::Wire;
@@ -26,8 +24,8 @@ pub fn needs_translation(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -
     wire != Wire::of(endpoint)
         || wire == Wire::CountContents
         || (wire == Wire::ChatCompletions && peek.is_adapted)
-        || model_with_both_apis(wire, target)
-            .is_some_and(|model| openai_chat::may_need_responses(&model, || peek.has_modalities))
+        || (has_both_apis(wire, target)
+            && openai_chat::may_need_responses(&target.rules(), || peek.has_modalities))
 }
 
 /// The upstream's format for a request to `endpoint`, or `None` if the upstream does not support the endpoint.
@@ -45,10 +43,10 @@ pub(super) fn upstream_wire(
         peek.has_modalities
             || (client == Wire::GenerateContent && memchr::memmem::find(body, b"odalities\"").is_some())
     };
-    let needs_responses = model_with_both_apis(wire, target).is_some_and(|model| {
-        openai_chat::may_need_responses(&model, has_modalities)
-            && openai_chat::needs_responses(&model, client, body)
-    });
+    let rules = target.rules();
+    let needs_responses = has_both_apis(wire, target)
+        && openai_chat::may_need_responses(&rules, has_modalities)
+        && openai_chat::needs_responses(&rules, client, body);
     Some(if needs_responses { Wire::Responses } else { wire })
 }
 
@@ -66,17 +64,9 @@ fn default_wire(endpoint: Endpoint, target: &Target<'_>) -> Option<Wire> {
     })
 }
 
-/// The target's model, if `wire` is Chat Completions and the upstream has the Responses API too.
-fn model_with_both_apis<'a>(wire: Wire, target: &Target<'a>) -> Option<Cow<'a, str>> {
-    let has_both = wire == Wire::ChatCompletions
+/// Whether `wire` is Chat Completions, and the upstream has the Responses API too.
+fn has_both_apis(wire: Wire, target: &Target<'_>) -> bool {
+    wire == Wire::ChatCompletions
         && target.api_support == ApiSupport::Responses
-        && (providers::provider(target.schema).wire)(Endpoint::Responses) == Some(Wire::Responses);
-    if !has_both {
-        return None;
-    }
-    // At Azure the name is a deployment's, from which the model has to be derived.
-    if target.schema == Schema::AzureOpenAi {
-        return Some(openai_chat::deployed_model(target.model).into());
-    }
-    Some(target.model.into())
+        && (providers::provider(target.schema).wire)(Endpoint::Responses) == Some(Wire::Responses)
 }

@@ -175,6 +175,7 @@ fn targets(edits: &BodyEdits) -> [Target<'_>; TARGETS.len()] {
         edits,
         output_cap: Some(1_500),
         model_max_output: None,
+        rules: None,
         api_support,
         rejected_fields: Additions::default(),
         gathers: false,

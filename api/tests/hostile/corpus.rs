@@ -88,6 +88,7 @@ pub(crate) fn target(schema: Schema, edits: &BodyEdits, output_cap: Option<u64>)
         edits,
         output_cap,
         model_max_output: None,
+        rules: None,
         api_support: ApiSupport::Responses,
         rejected_fields: Additions::default(),
         gathers: false,

@@ -8,6 +8,7 @@ pub mod bound;
 pub mod canonical;
 pub mod edit;
 pub mod endpoint;
+pub mod model_rules;
 pub mod models;
 pub mod spans;
 pub mod terms;

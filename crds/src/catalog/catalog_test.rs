@@ -401,6 +401,7 @@ fn backend(schema: Schema) -> Backend {
         beta_filters: Vec::new(),
         is_chat_only: false,
         cache_markers: crate::CacheMarkers::Auto,
+        preset: None,
         on_disconnect: None,
     }
 }

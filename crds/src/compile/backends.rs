@@ -169,6 +169,7 @@ fn prepare_one<'a>(
     };
     let stops = loaded.inline().provider.is_some_and(Provider::stops_on_disconnect);
     let on_disconnect = stops.then_some(OnDisconnect::Stops);
+    let preset = loaded.inline().provider.or_else(|| preset_by_host(&prepared.backend)).map(Provider::name);
     let backend = Backend {
         schema,
         version,
@@ -176,10 +177,17 @@ fn prepare_one<'a>(
         beta_filters,
         is_chat_only,
         cache_markers,
+        preset,
         on_disconnect,
         ..prepared.backend
     };
     Some(PreparedBackend { loaded, backend, edits: edits?, fallback: prepared.fallback })
+}
+
+/// The hosted provider at whose address the backend is.
+fn preset_by_host(backend: &Backend) -> Option<&'static Provider> {
+    let crate::Endpoint::Host { host, .. } = backend.endpoints.first()? else { return None };
+    crate::providers::at_host(host)
 }
 
 /// Reads the annotation that selects one of OpenAI's two APIs. Returns true if requests must use Chat Completions, even

@@ -61,6 +61,7 @@ impl Upstream {
             beta_filters: Vec::new(),
             is_chat_only: false,
             cache_markers: crate::CacheMarkers::Auto,
+            preset: None,
             on_disconnect: None,
         }
     }

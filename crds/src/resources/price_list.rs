@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::Deserialize;
+use tollgate_api_types::model_rules::ModelRules;
 
 use super::ai_service_backend::SchemaName;
 use super::definition::{Crd, Definition, definition_of_spec};
@@ -71,7 +72,7 @@ pub(crate) enum PriceLayer {
     {"rule": "!(has(self.backends) && has(self.provider))", "message": "backends and provider are mutually exclusive"},
     {"rule": "!has(self.vendor) || !(has(self.backends) || has(self.provider))", "message": "vendor cannot be combined with backends or provider"},
     {
-        "rule": "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))",
+        "rule": "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens) || has(self.rules) || has(self.rulesOf))",
         "message": "perMillionTokens or perRequest is required",
     },
     {
@@ -137,6 +138,11 @@ pub(crate) struct PriceEntry {
     pub(crate) on_disconnect: Option<OnDisconnect>,
     /// How many tokens an input image costs.
     pub(crate) image_tokens: Option<ImageTokens>,
+    /// What the models accept in a request. These rules take precedence over the built-in ones.
+    pub(crate) rules: Option<ModelRules>,
+    /// The name of a known model, such as `claude-opus-5`, whose built-in rules apply instead of those for the models'
+    /// own names.
+    pub(crate) rules_of: Option<Pattern>,
 }
 
 /// Some hours of the week, in UTC.

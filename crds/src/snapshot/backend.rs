@@ -56,6 +56,8 @@ pub struct Backend {
     pub is_chat_only: bool,
     /// Whether the gateway adds markers for Claude's prompt cache.
     pub cache_markers: CacheMarkers,
+    /// The name of the provider preset that the backend names, or whose host it has.
+    pub preset: Option<&'static str>,
     /// What the server does after a disconnect, if its preset is known for that.
     pub on_disconnect: Option<crate::catalog::OnDisconnect>,
 }

@@ -95,8 +95,8 @@ pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
-    BudgetBuilder, ClassSelector, Condition, Discount, MissingDimension, OffPeak, Patch, PathMatch, Position,
-    PriceChange, PriceOverride, PriceRow, PriceRows, PriceScope, Tier, short_name,
+    BudgetBuilder, ClassSelector, Condition, Discount, EntryRules, MissingDimension, OffPeak, Patch,
+    PathMatch, Position, PriceChange, PriceOverride, PriceRow, PriceRows, PriceScope, Tier, short_name,
 };
 pub(crate) use references::labels_match;
 pub(crate) use security::{AccessRule, Digest, DuplicateCredential, TokenCondition};

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use tollgate_api::exchange::Additions;
 
+use crate::rejected_hints::RejectedHints;
 use crate::token_limits::TokenLimits;
 
 /// Whether an upstream streams on request. Some compatible servers ignore the option.
@@ -25,6 +26,8 @@ pub struct Capabilities {
     streaming: AtomicU8,
     /// The rejected fields, as a bit set of the constants below.
     rejected: AtomicU8,
+    /// The clients' optional fields that the provider has called unsupported.
+    pub rejected_hints: RejectedHints,
     /// The limits on tokens that the provider has stated.
     pub token_limits: TokenLimits,
 }
@@ -60,14 +63,13 @@ impl Capabilities {
             max_completion_tokens: has(MAX_COMPLETION_TOKENS),
             max_tokens: has(MAX_TOKENS),
             reasoning_content: has(REASONING_CONTENT),
-            signatures: false,
-            cache_markers: false,
+            ..Additions::NONE
         }
     }
 
     /// Records that the upstream has rejected these fields. A rejection of `signatures`, the signed reasoning of
     /// earlier turns, is not remembered, because one caller's invalid signature can cause it. The same goes for
-    /// `cache_markers`.
+    /// `cache_markers`. The `hints` are remembered in `rejected_hints`.
     pub fn record_rejected(&self, additions: Additions) {
         let Additions {
             stream_options,
@@ -76,6 +78,7 @@ impl Capabilities {
             reasoning_content,
             signatures: _,
             cache_markers: _,
+            hints: _,
         } = additions;
         let bit = |is_rejected: bool, bit: u8| if is_rejected { bit } else { 0 };
         let bits = bit(stream_options, STREAM_OPTIONS)

@@ -29,6 +29,7 @@ pub mod outbound;
 pub mod pauses;
 mod pool;
 pub mod redact;
+pub mod rejected_hints;
 mod renewal;
 pub mod response;
 pub mod retry;

@@ -3,12 +3,13 @@
 //!
 //! Up to Claude 4.5, thinking has a token budget (`enabled`). The budget counts towards `max_tokens`, is at least 1,024
 //! and must be less than `max_tokens`. From Claude 4.6, the model decides how much to think (`adaptive`), guided by an
-//! effort level; 4.7 and later reject budgets. Only the model name shows which form applies. A request that uses a form
+//! effort level; 4.7 and later reject budgets. The model's rules say which form applies. A request that uses a form
 //! that the model rejects is converted.
 
 use super::models::{self, ThinkingSupport};
 use crate::canonical::{Effort, Reasoning, ReasoningMode, Request};
 use crate::dialects::EncodeTarget;
+use crate::model_rules::ModelRules;
 
 /// A thinking budget leaves this much of the model's maximum for the response.
 const MIN_RESPONSE_TOKENS: u64 = 4096;
@@ -38,7 +39,7 @@ impl Budget {
 /// The target model and the limits on its output tokens.
 #[derive(Clone, Copy)]
 pub(in crate::dialects) struct OutputLimits<'a> {
-    pub(in crate::dialects) model: &'a str,
+    pub(in crate::dialects) rules: &'a ModelRules,
     /// The client's limit.
     pub(in crate::dialects) max_output: Option<u64>,
     /// The gateway's limit.
@@ -48,31 +49,32 @@ pub(in crate::dialects) struct OutputLimits<'a> {
 }
 
 impl<'a> OutputLimits<'a> {
-    pub(in crate::dialects) const fn of(request: &Request, target: &EncodeTarget<'a>) -> Self {
+    pub(in crate::dialects) const fn of(request: &Request, target: &'a EncodeTarget<'_>) -> Self {
         let cap = target.output_cap;
         let model_max = target.model_max_output;
-        Self { model: target.model, max_output: request.max_output, cap, model_max }
+        Self { rules: &target.rules, max_output: request.max_output, cap, model_max }
     }
 }
 
 /// The `max_tokens` for a request that has none. Anthropic requires it, and in the other APIs no cap means the model's
 /// maximum.
-pub(crate) fn default_max_tokens(model: &str, model_max: Option<u64>, cap: Option<u64>) -> u64 {
-    model_max.unwrap_or_else(|| models::max_output(model)).min(cap.unwrap_or(u64::MAX))
+pub(crate) fn default_max_tokens(rules: &ModelRules, model_max: Option<u64>, cap: Option<u64>) -> u64 {
+    model_max.unwrap_or_else(|| models::max_output(rules)).min(cap.unwrap_or(u64::MAX))
 }
 
 /// Fits the requested thinking within the output limit. Thinking is omitted if it does not fit: Anthropic rejects a
 /// budget below its minimum, and effort is only a hint.
 pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) -> Budget {
-    let OutputLimits { model, max_output, cap, model_max } = limits;
+    let OutputLimits { rules, max_output, cap, model_max } = limits;
     let max_tokens = match max_output {
         Some(requested) => requested.min(cap.unwrap_or(u64::MAX)),
-        None => default_max_tokens(model, model_max, cap),
+        None => default_max_tokens(rules, model_max, cap),
     };
-    let thinking = models::thinking_support(model);
+    let thinking = models::thinking_support(rules);
     let (mode, effort) =
-        if models::never_thinks(model) { (None, None) } else { adapt_to_model(thinking, reasoning) };
-    let effort = effort.map(|effort| models::closest_effort(model, effort));
+        if models::never_thinks(rules) { (None, None) } else { adapt_to_model(thinking, reasoning) };
+    // A model that takes no effort can still get a thinking budget for it.
+    let effort = effort.map(|effort| rules.nearest_effort(effort).unwrap_or(effort));
     // A budget below Anthropic's minimum leaves thinking out of the request.
     let with_budget = |tokens: u64, effort| Budget {
         max_tokens,
@@ -146,8 +148,9 @@ pub(in crate::dialects) const fn effort_name(effort: Effort) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use super::{Budget, OutputLimits, fit};
+    use super::{Budget, ModelRules, OutputLimits, fit};
     use crate::canonical::{Effort, Reasoning, ReasoningMode};
+    use crate::endpoint::Schema;
 
     #[test]
     fn thinking_budget_fits_within_max_tokens() {
@@ -192,7 +195,8 @@ mod tests {
         ];
         for (model, mode, effort, max_output, cap, max_tokens, expected_mode, expected_effort) in cases {
             let reasoning = Reasoning { mode, effort, display: None };
-            let budget = fit(&reasoning, OutputLimits { model, max_output, cap, model_max: None });
+            let rules = &ModelRules::built_in(Schema::Anthropic, model);
+            let budget = fit(&reasoning, OutputLimits { rules, max_output, cap, model_max: None });
             let expected = Budget { max_tokens, mode: expected_mode, effort: expected_effort };
             assert_eq!(budget, expected, "{model} {reasoning:?} {max_output:?} {cap:?}");
         }
@@ -202,7 +206,8 @@ mod tests {
     fn models_before_claude_3_7_get_no_thinking() {
         let reasoning = Reasoning { effort: Some(Effort::Medium), ..Reasoning::default() };
         let thinks = |model| {
-            fit(&reasoning, OutputLimits { model, max_output: None, cap: None, model_max: None })
+            let rules = &ModelRules::built_in(Schema::Anthropic, model);
+            fit(&reasoning, OutputLimits { rules, max_output: None, cap: None, model_max: None })
                 .is_thinking()
         };
         assert_eq!(["claude-3-5-haiku-20241022", "claude-3-7-sonnet-latest"].map(thinks), [false, true]);

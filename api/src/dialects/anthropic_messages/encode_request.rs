@@ -8,12 +8,13 @@ use serde::Serialize;
 
 use super::budget::{self, Budget, OutputLimits};
 use super::encode_message::{self, Block, Conversation, Message};
-use super::models::{self, SamplingSupport, ThinkingSupport};
+use super::models::{self, ThinkingSupport};
 use crate::canonical::{
     Json, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tier, Tool, ToolChoice,
 };
 use crate::dialects::{EncodeTarget, image_output, logprobs, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
+use crate::model_rules::{ModelRules, Samplers};
 use crate::wire::Wire;
 
 /// Anthropic rejects a lower `top_p` while thinking is enabled.
@@ -177,9 +178,9 @@ fn fit_to_model(
     target: &EncodeTarget<'_>,
 ) -> (Budget, Sampling) {
     let limits = OutputLimits::of(request, target);
-    let mut budget = budget::fit(&reasoning(request, conversation, target.model), limits);
-    budget.effort = budget.effort.and_then(|effort| models::output_effort(target.model, effort));
-    let sampling = sampling(&request.sampling, &budget, models::sampling_support(target.model));
+    let mut budget = budget::fit(&reasoning(request, conversation, &target.rules), limits);
+    budget.effort = budget.effort.and_then(|effort| target.rules.nearest_effort(effort));
+    let sampling = sampling(&request.sampling, &budget, models::samplers(&target.rules));
     (budget, sampling)
 }
 
@@ -188,7 +189,7 @@ fn fit_to_model(
 /// If the client set `thinking` explicitly, it is kept. If the client set only an effort, the effort is dropped in the
 /// two cases in which Anthropic rejects thinking: when a tool call is forced, and, on models with a thinking budget,
 /// when the conversation continues a tool call that was made without thinking.
-fn reasoning(request: &Request, conversation: &Conversation<'_>, model: &str) -> Reasoning {
+fn reasoning(request: &Request, conversation: &Conversation<'_>, rules: &ModelRules) -> Reasoning {
     if request.reasoning.mode.is_some() {
         return request.reasoning.clone();
     }
@@ -196,7 +197,7 @@ fn reasoning(request: &Request, conversation: &Conversation<'_>, model: &str) ->
         && matches!(request.tool_choice, Some(ToolChoice::Required | ToolChoice::Named(_)));
     // A model thinks within a token budget (`Budget`), as much as it chooses (`Adaptive`), or either way (`Any`).
     // `Always` is adaptive thinking that cannot be disabled. `Reasoning::default()` sends no thinking settings.
-    match models::thinking_support(model) {
+    match models::thinking_support(rules) {
         ThinkingSupport::Budget if forced || conversation.continues_without_thinking() => {
             Reasoning::default()
         }
@@ -214,14 +215,10 @@ fn reasoning(request: &Request, conversation: &Conversation<'_>, model: &str) ->
 
 /// Adapts the sampling parameters as Anthropic's OpenAI-compatible endpoint does: the temperature is capped, and
 /// penalties are dropped.
-pub(in crate::dialects) fn sampling(
-    requested: &Sampling,
-    budget: &Budget,
-    supported: SamplingSupport,
-) -> Sampling {
+pub(in crate::dialects) fn sampling(requested: &Sampling, budget: &Budget, supported: Samplers) -> Sampling {
     let Sampling { temperature, top_p, top_k, frequency_penalty: _, presence_penalty: _, seed: _ } =
         requested;
-    if supported == SamplingSupport::None {
+    if supported == Samplers::None {
         return Sampling::default();
     }
     // While thinking, Anthropic accepts no `temperature` or `top_k`, and only a high `top_p`.
@@ -230,9 +227,8 @@ pub(in crate::dialects) fn sampling(
         return Sampling { top_p, ..Sampling::default() };
     }
     // Next to a temperature, `top_p` is kept only if the model accepts both and it is not the default, which is 1.
-    let top_p = top_p.filter(|top_p| {
-        temperature.is_none() || (supported != SamplingSupport::TemperatureOrTopP && *top_p < 1.0)
-    });
+    let top_p = top_p
+        .filter(|top_p| temperature.is_none() || (supported != Samplers::TemperatureOrTopP && *top_p < 1.0));
     let temperature = temperature.map(|temperature| temperature.min(MAX_TEMPERATURE));
     Sampling { temperature, top_p, top_k: *top_k, ..Sampling::default() }
 }

@@ -1,43 +1,39 @@
-//! Fits an untranslated Messages request to its Claude model, by the rules in [`super::models`] and [`super::budget`].
+//! Fits an untranslated Messages request to the rules of its model.
 
 use super::budget::{self, Budget, OutputLimits};
 use super::{encode_request, models};
 use crate::canonical::{Reasoning, ReasoningMode, Sampling};
 use crate::dialects::fitting::Fitting;
+use crate::model_rules::ModelRules;
 
 /// The path of the reasoning effort in a request.
 const EFFORT: &[&str] = &["output_config", "effort"];
 
-/// Fits the thinking, the effort and the sampling parameters. Requests for other vendors' models stay as they are.
-pub(crate) fn messages(body: &mut Fitting<'_>, model: &str) {
-    if !model.contains(models::CLAUDE) {
+/// Fits the thinking, the effort and the sampling parameters. A request for a model without such rules stays as it is.
+pub(crate) fn messages(body: &mut Fitting<'_>, rules: &ModelRules) {
+    if rules.thinking.is_none() && rules.samplers.is_none() && rules.efforts.is_none() {
         return;
     }
-    // The rules expect dashes, and would take `claude-sonnet-4.5` for a later model.
-    let model = model.replace('.', "-");
-    fit_thinking(body, &model);
-
+    fit_thinking(body, rules);
     if let Some(requested) = body.effort(EFFORT) {
-        let closest = models::closest_effort(&model, requested);
-        body.set_effort(EFFORT, models::output_effort(&model, closest));
+        body.set_effort(EFFORT, rules.nearest_effort(requested));
     }
-
-    fit_sampling(body, &model);
+    fit_sampling(body, rules);
 }
 
 /// Converts a kind of thinking that the model rejects.
-fn fit_thinking(body: &mut Fitting<'_>, model: &str) {
+fn fit_thinking(body: &mut Fitting<'_>, rules: &ModelRules) {
     let requested = Reasoning {
         mode: thinking_mode(body),
         effort: body.effort(EFFORT),
         display: body.read(&["thinking", "display"]),
     };
-    let adapted = budget::adapt_to_model(models::thinking_support(model), &requested);
+    let adapted = budget::adapt_to_model(models::thinking_support(rules), &requested);
     // The model accepts the request as it is. One that cannot think at all still needs `thinking` removed.
-    if adapted == (requested.mode, requested.effort) && !models::never_thinks(model) {
+    if adapted == (requested.mode, requested.effort) && !models::never_thinks(rules) {
         return;
     }
-    let limits = OutputLimits { model, max_output: body.read(&["max_tokens"]), cap: None, model_max: None };
+    let limits = OutputLimits { rules, max_output: body.read(&["max_tokens"]), cap: None, model_max: None };
     let fitted = budget::fit(&requested, limits);
     match encode_request::thinking(&fitted, &requested) {
         Some(thinking) => body.set(&["thinking"], &thinking),
@@ -57,7 +53,7 @@ fn thinking_mode(body: &Fitting<'_>) -> Option<ReasoningMode> {
 }
 
 /// Removes the sampling parameters that the encoder would drop for this model.
-fn fit_sampling(body: &mut Fitting<'_>, model: &str) {
+fn fit_sampling(body: &mut Fitting<'_>, rules: &ModelRules) {
     let requested = Sampling {
         temperature: body.read(&["temperature"]),
         top_p: body.read(&["top_p"]),
@@ -66,7 +62,7 @@ fn fit_sampling(body: &mut Fitting<'_>, model: &str) {
     };
     // `sampling` reads only whether thinking is enabled, so the other fields are placeholders.
     let thinking = Budget { max_tokens: 0, mode: thinking_mode(body), effort: None };
-    let fitted = encode_request::sampling(&requested, &thinking, models::sampling_support(model));
+    let fitted = encode_request::sampling(&requested, &thinking, models::samplers(rules));
     for (field, is_dropped) in [
         ("temperature", requested.temperature.is_some() && fitted.temperature.is_none()),
         ("top_p", requested.top_p.is_some() && fitted.top_p.is_none()),

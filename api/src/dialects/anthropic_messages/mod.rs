@@ -24,8 +24,6 @@ pub(super) use encode_request::{
     NO_PARAMETERS, WireChoice, WireThinking, budget_and_sampling, sampling, thinking as encode_thinking,
     tool_choice as encode_tool_choice,
 };
-pub(super) use models::SamplingSupport;
-pub(crate) use models::rejects_prefill;
 pub(crate) use schema_rules::adapt_schemas;
 
 use super::Codec;

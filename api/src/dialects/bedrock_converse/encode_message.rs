@@ -8,13 +8,13 @@ use base64::prelude::BASE64_STANDARD;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use super::family::Family;
 use super::files::{self, DocumentNames};
 use crate::canonical::{Content, Document, Json, Part, Role, Source, Turn};
 use crate::dialects::signature_envelope::is_anthropic_signature;
 use crate::dialects::writer::long_string;
 use crate::dialects::{refuse, tool_input};
 use crate::error::Untranslatable;
+use crate::model_rules::CachePoints;
 use crate::scan;
 
 /// The `system` and `messages` fields of a request.
@@ -110,7 +110,10 @@ impl CachePoint {
 }
 
 /// Moves all system turns to the system prompt and merges consecutive turns of the same role.
-pub(super) fn conversation(turns: &[Turn], family: Family) -> Result<Conversation<'_>, Untranslatable> {
+pub(super) fn conversation(
+    turns: &[Turn],
+    cache_points: CachePoints,
+) -> Result<Conversation<'_>, Untranslatable> {
     let mut system = Vec::new();
     let mut messages: Vec<(&'static str, Vec<&Part>)> = Vec::with_capacity(turns.len());
     for turn in turns {
@@ -131,7 +134,7 @@ pub(super) fn conversation(turns: &[Turn], family: Family) -> Result<Conversatio
         return Err(refuse(part, "a system prompt must be text only."));
     }
 
-    let mut encoder = BlockEncoder { family, names: DocumentNames::default() };
+    let mut encoder = BlockEncoder { cache_points, names: DocumentNames::default() };
     let mut wire_messages = Vec::new();
     for (role, mut parts) in messages {
         // Tool results must come first in a user message. The sort is stable.
@@ -158,7 +161,7 @@ fn introduce_documents(content: &mut Vec<Block<'_>>) {
 
 /// Encodes the parts of one request, and gives each of its documents a unique name.
 struct BlockEncoder {
-    family: Family,
+    cache_points: CachePoints,
     names: DocumentNames,
 }
 
@@ -168,9 +171,9 @@ impl BlockEncoder {
         for part in parts {
             let Some(block) = self.block(part)? else { continue };
             blocks.push(block);
-            // Only some families of models accept cache points. For the others the marker is dropped.
+            // Only some models accept cache points. For the others the marker is dropped.
             if let Some(marker) = part.cache_marker()
-                && self.family.accepts_cache_points()
+                && self.cache_points != CachePoints::Nowhere
             {
                 blocks.push(Block::CachePoint(CachePoint::of(marker)));
             }

@@ -15,12 +15,13 @@ use crate::canonical::{
     ToolChoice,
 };
 use crate::dialects::anthropic_messages::{
-    self, Budget, JSON_OBJECT_INSTRUCTION, OutputLimits, SamplingSupport, WireChoice, WireThinking,
+    self, Budget, JSON_OBJECT_INSTRUCTION, OutputLimits, WireChoice, WireThinking,
 };
 use crate::dialects::{
     EncodeTarget, image_output, logprobs, max_output, rare_features, schema, to_sized_json,
 };
 use crate::error::Untranslatable;
+use crate::model_rules::{CachePoints, ModelRules, Samplers};
 use crate::wire::Wire;
 
 #[derive(Serialize)]
@@ -180,10 +181,11 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     rare_features::refuse_unsupported(request, Wire::Converse)?;
     image_output::refuse(request)?;
     logprobs::refuse(request)?;
-    let family = Family::of(target.model);
-    let conversation = encode_message::conversation(&request.turns, family)?;
+    let family = Family::of(&target.rules, target.model);
+    let cache_points = family.cache_points(&target.rules);
+    let conversation = encode_message::conversation(&request.turns, cache_points)?;
     let (budget, sampling) = budget_and_sampling(request, target, family)?;
-    let (tool_config, vendor_tool_choice) = tools(request, family)?;
+    let (tool_config, vendor_tool_choice) = tools(request, family, cache_points)?;
     // `maxTokens` is optional in Converse, so it is normally sent only if the client or the gateway set a limit. It is
     // always sent with a thinking budget, which requires it, and for Claude, which then behaves as on Anthropic's API.
     let has_thinking_budget = matches!(budget.mode, Some(ReasoningMode::Budget(_)));
@@ -209,7 +211,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         additional_model_request_fields: Additional {
             thinking: anthropic_messages::encode_thinking(&budget, &request.reasoning),
             tool_choice: vendor_tool_choice,
-            ..additional(request, sampling.top_k, family)
+            ..additional(request, sampling.top_k, family, &target.rules)
         },
         service_tier: request.tier.and_then(|tier| match tier {
             Tier::Auto => None,
@@ -236,7 +238,7 @@ fn budget_and_sampling(
     let mode = if sends_thinking { request.reasoning.mode } else { None };
     let limits = OutputLimits::of(request, target);
     let budget = anthropic_messages::fit(&Reasoning { mode, ..Reasoning::default() }, limits);
-    let sampling = anthropic_messages::sampling(&request.sampling, &budget, SamplingSupport::All);
+    let sampling = anthropic_messages::sampling(&request.sampling, &budget, Samplers::All);
     Ok((budget, sampling))
 }
 
@@ -247,11 +249,12 @@ fn budget_and_sampling(
 fn tools(
     request: &Request,
     family: Family,
+    cache_points: CachePoints,
 ) -> Result<(Option<ToolConfig<'_>>, Option<WireChoice<'_>>), Untranslatable> {
     if request.tools.is_empty() {
         return Ok((None, None));
     }
-    let tools = request.tools.iter().flat_map(|tool| tool_blocks(tool, family)).collect();
+    let tools = request.tools.iter().flat_map(|tool| tool_blocks(tool, cache_points)).collect();
     let needs_vendor_choice =
         request.parallel_tool_calls == Some(false) || request.tool_choice == Some(ToolChoice::None);
     if needs_vendor_choice && family.accepts_anthropic_fields() {
@@ -274,7 +277,7 @@ fn tools(
 }
 
 /// The tool's specification, followed by a cache point if the client asked to cache the prompt up to this tool.
-fn tool_blocks(tool: &Tool, family: Family) -> impl Iterator<Item = WireTool<'_>> {
+fn tool_blocks(tool: &Tool, cache_points: CachePoints) -> impl Iterator<Item = WireTool<'_>> {
     let Tool { name, description, schema: _, strict, streams_input: _, cache } = tool;
     let spec = WireTool::ToolSpec {
         name,
@@ -282,30 +285,28 @@ fn tool_blocks(tool: &Tool, family: Family) -> impl Iterator<Item = WireTool<'_>
         input_schema: InputSchema { json: schema::of_tool(tool) },
         strict: *strict,
     };
-    let marker = cache.as_ref().filter(|_| family.caches_tools());
+    let marker = cache.as_ref().filter(|_| cache_points == CachePoints::MessagesAndTools);
     std::iter::once(spec).chain(marker.map(|marker| WireTool::CachePoint(CachePoint::of(marker))))
 }
 
 /// The vendor-specific fields for reasoning effort and `top_k`. Both are hints, so they are dropped if the model has no
 /// such field.
-fn additional(request: &Request, top_k: Option<u64>, family: Family) -> Additional<'static> {
-    let effort = effort(&request.reasoning);
+fn additional(
+    request: &Request,
+    top_k: Option<u64>,
+    family: Family,
+    rules: &ModelRules,
+) -> Additional<'static> {
+    let effort = effort(&request.reasoning).and_then(|effort| rules.nearest_effort(effort));
     match family {
         // `Unknown` is a model ID that names no vendor. It may be Claude, so it gets Anthropic's fields.
         Family::Claude | Family::Unknown => Additional { top_k, ..Additional::default() },
-        Family::Nova | Family::Nova2 => Additional {
-            reasoning_config: if family == Family::Nova2 { effort.and_then(reasoning_config) } else { None },
+        Family::Nova => Additional {
+            reasoning_config: effort.and_then(reasoning_config),
             inference_config: top_k.map(|top_k| NovaInference { top_k }),
             ..Additional::default()
         },
-        Family::GptOss => {
-            let reasoning_effort = effort.map(|effort| match effort {
-                Effort::None | Effort::Minimal | Effort::Low => "low",
-                Effort::Medium => "medium",
-                Effort::High | Effort::Xhigh | Effort::Max => "high",
-            });
-            Additional { reasoning_effort, ..Additional::default() }
-        }
+        Family::OpenAi => Additional { reasoning_effort: effort.map(Effort::name), ..Additional::default() },
         // The ID names a vendor other than those above.
         Family::Other => Additional::default(),
     }
@@ -321,15 +322,10 @@ fn effort(reasoning: &Reasoning) -> Option<Effort> {
     reasoning.effort.or(implied)
 }
 
-/// Nova's reasoning settings, capped at `medium`. With `high`, Nova rejects an output token limit, and Tollgate's
-/// budgets need that limit.
+/// Nova's reasoning settings.
 fn reasoning_config(effort: Effort) -> Option<ReasoningConfig> {
-    let max_effort = match effort {
-        Effort::None => return None,
-        Effort::Minimal | Effort::Low => "low",
-        Effort::Medium | Effort::High | Effort::Xhigh | Effort::Max => "medium",
-    };
-    Some(ReasoningConfig { r#type: "enabled", max_reasoning_effort: max_effort })
+    (effort != Effort::None)
+        .then(|| ReasoningConfig { r#type: "enabled", max_reasoning_effort: effort.name() })
 }
 
 fn format(format: &OutputFormat) -> Option<TextFormat<'_>> {

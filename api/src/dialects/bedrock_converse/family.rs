@@ -1,17 +1,16 @@
-//! Derives the model family from a Bedrock model ID. The family determines which vendor-specific fields the model
-//! accepts.
+//! What a model's rules mean for Converse, whose vendor-specific fields depend on the model's family.
+
+use crate::model_rules::{self, CachePoints, ModelRules};
 
 /// A group of models that accept the same request fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Family {
     /// Anthropic models.
     Claude,
-    /// Amazon models that support reasoning.
-    Nova2,
-    /// Other Amazon Nova models.
+    /// Amazon models.
     Nova,
-    /// OpenAI's open-weight models.
-    GptOss,
+    /// OpenAI models.
+    OpenAi,
     /// Models of any other vendor.
     Other,
     /// An application inference profile or an imported model, whose ID does not name the vendor. Anthropic fields are
@@ -21,20 +20,13 @@ pub(super) enum Family {
 
 impl Family {
     /// An ID is `vendor.model-version` with an optional region prefix, or an ARN that ends in such an ID.
-    pub(super) fn of(model: &str) -> Self {
-        let model = model.to_ascii_lowercase();
-        if model.contains("claude") || model.contains("anthropic.") {
-            Self::Claude
-        } else if model.contains("amazon.nova-2") {
-            Self::Nova2
-        } else if model.contains("amazon.nova") {
-            Self::Nova
-        } else if model.contains("openai.") {
-            Self::GptOss
-        } else if model.contains('.') {
-            Self::Other
-        } else {
-            Self::Unknown
+    pub(super) fn of(rules: &ModelRules, model: &str) -> Self {
+        match rules.family {
+            Some(model_rules::Family::Claude) => Self::Claude,
+            Some(model_rules::Family::Nova) => Self::Nova,
+            Some(model_rules::Family::OpenAi | model_rules::Family::GptOss) => Self::OpenAi,
+            None if !model.contains('.') => Self::Unknown,
+            Some(model_rules::Family::Gemini | model_rules::Family::Other) | None => Self::Other,
         }
     }
 
@@ -42,48 +34,44 @@ impl Family {
     pub(super) const fn accepts_anthropic_fields(self) -> bool {
         match self {
             Self::Claude | Self::Unknown => true,
-            Self::Nova2 | Self::Nova | Self::GptOss | Self::Other => false,
+            Self::Nova | Self::OpenAi | Self::Other => false,
         }
     }
 
-    /// Whether the models accept cache points. Other models reject them.
-    pub(super) const fn accepts_cache_points(self) -> bool {
-        match self {
-            Self::Claude | Self::Nova2 | Self::Nova | Self::Unknown => true,
-            Self::GptOss | Self::Other => false,
-        }
-    }
-
-    /// Whether the models also accept a cache point among the tools. Nova responds with "extraneous key \[cachePoint\] is
-    /// not permitted".
-    pub(super) const fn caches_tools(self) -> bool {
-        match self {
-            Self::Claude | Self::Unknown => true,
-            Self::Nova2 | Self::Nova | Self::GptOss | Self::Other => false,
-        }
+    /// Where a model of this family accepts cache points.
+    pub(super) fn cache_points(self, rules: &ModelRules) -> CachePoints {
+        let default = if self.accepts_anthropic_fields() {
+            CachePoints::MessagesAndTools
+        } else {
+            CachePoints::Nowhere
+        };
+        rules.cache_points.unwrap_or(default)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Family::{self, Claude, GptOss, Nova, Nova2, Other, Unknown};
+    use super::Family::{self, Claude, Nova, OpenAi, Other, Unknown};
+    use crate::endpoint::Schema;
+    use crate::model_rules::ModelRules;
 
     #[test]
     fn detects_family_from_model_id() {
         #[rustfmt::skip]
         let cases = [
-            ("anthropic.claude-3-haiku-20240307-v1:0",                                                  Claude),
-            ("us.anthropic.claude-sonnet-4-5-20250929-v1:0",                                            Claude), // across regions
-            ("arn:aws:bedrock:us-east-1:1:inference-profile/eu.anthropic.claude-opus-4-8",              Claude),
-            ("amazon.nova-pro-v1:0",                                                                    Nova),
-            ("global.amazon.nova-2-lite-v1:0",                                                          Nova2),
-            ("openai.gpt-oss-120b-1:0",                                                                 GptOss),
-            ("meta.llama3-3-70b-instruct-v1:0",                                                         Other),
-            ("arn:aws:bedrock:us-east-1:1:application-inference-profile/a1b2c3",                        Unknown),
-            ("arn:aws:bedrock:us-east-1:1:imported-model/a1b2c3",                                       Unknown),
+            ("anthropic.claude-3-haiku-20240307-v1:0",                           Claude),
+            ("amazon.nova-pro-v1:0",                                             Nova),
+            ("openai.gpt-oss-120b-1:0",                                          OpenAi),
+            ("meta.llama3-3-70b-instruct-v1:0",                                  Other),
+            ("arn:aws:bedrock:us-east-1:1:application-inference-profile/a1b2c3", Unknown),
+            ("arn:aws:bedrock:us-east-1:1:imported-model/a1b2c3",                Unknown),
         ];
         for (model, family) in cases {
-            assert_eq!(Family::of(model), family, "{model}");
+            assert_eq!(
+                Family::of(&ModelRules::built_in(Schema::AwsBedrock, model), model),
+                family,
+                "{model}"
+            );
         }
     }
 }

@@ -19,10 +19,11 @@ pub(crate) use wire::UsageRead;
 use super::Codec;
 use crate::canonical::StopReason;
 use crate::error::ApiError;
+use crate::model_rules::ModelRules;
 
 /// Whether the model accepts a tool choice of `none`, which Converse itself cannot express.
-pub(crate) fn accepts_tool_choice_none(model: &str) -> bool {
-    family::Family::of(model).accepts_anthropic_fields()
+pub(crate) fn accepts_tool_choice_none(rules: &ModelRules, model: &str) -> bool {
+    family::Family::of(rules, model).accepts_anthropic_fields()
 }
 
 /// The Bedrock Converse codec.
@@ -62,6 +63,6 @@ pub(crate) fn stop_reason(name: &str) -> Result<StopReason, ApiError> {
 }
 
 /// Only Claude and Nova accept an image inside a tool result (`ToolResultContentBlock` in Bedrock's API reference).
-pub(crate) fn accepts_result_images(model: &str) -> bool {
-    !matches!(family::Family::of(model), family::Family::GptOss | family::Family::Other)
+pub(crate) fn accepts_result_images(rules: &ModelRules, model: &str) -> bool {
+    !matches!(family::Family::of(rules, model), family::Family::OpenAi | family::Family::Other)
 }

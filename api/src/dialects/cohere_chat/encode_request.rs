@@ -10,6 +10,7 @@ use crate::dialects::anthropic_messages::budget_for_effort;
 use crate::dialects::openai_chat::{Function, WireTool};
 use crate::dialects::{EncodeTarget, image_output, max_output, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
+use crate::model_rules;
 use crate::wire::Wire;
 
 /// Cohere's ranges for sampling parameters. They only tune the output, so values outside a range are clamped.
@@ -17,17 +18,6 @@ const MAX_TEMPERATURE: f64 = 1.0;
 const MAX_K: u64 = 500;
 const MIN_P: f64 = 0.01;
 const MAX_P: f64 = 0.99;
-
-/// Name prefixes of models that do not accept `thinking`: <https://docs.cohere.com/docs/models>.
-const NON_THINKING_MODELS: [&str; 7] = [
-    "command-r",
-    "command-a-03-2025",
-    "command-a-translate",
-    "command-a-vision",
-    "command-light",
-    "aya-",
-    "c4ai-aya-",
-];
 
 #[derive(Serialize)]
 struct Body<'a> {
@@ -109,7 +99,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         strict_tools: !tools.is_empty() && tools.iter().all(|tool| tool.strict == Some(true)),
         tools: tools.into_iter().map(tool).collect(),
         tool_choice,
-        thinking: thinking(&request.reasoning, limit).filter(|_| supports_thinking(target.model)),
+        thinking: thinking(&request.reasoning, limit)
+            .filter(|_| target.rules.thinking != Some(model_rules::Thinking::Never)),
         response_format: request.format.as_ref().map(format),
         logprobs: request.logprobs.is_some(),
     };
@@ -140,11 +131,6 @@ fn tool(tool: &Tool) -> WireTool<'_> {
         strict: None,
     };
     WireTool { r#type: "function", function }
-}
-
-fn supports_thinking(model: &str) -> bool {
-    !matches!(model, "command" | "command-a")
-        && !NON_THINKING_MODELS.iter().any(|name| model.starts_with(name))
 }
 
 /// Encodes `thinking`, which is unlimited by default. Thinking counts towards the output limit. An effort below `high`

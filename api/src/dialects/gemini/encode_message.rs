@@ -23,6 +23,7 @@ use super::wire::{
 use crate::canonical::{Audio, Content, Document, Part, Role, Source, Turn};
 use crate::dialects::{normalize_media_type, refuse};
 use crate::error::Untranslatable;
+use crate::model_rules::ModelRules;
 
 /// Google's placeholder that skips validation, used when a signature is missing.
 pub(in crate::dialects) const SKIP_SIGNATURE_VALIDATION: &str = "skip_thought_signature_validator";
@@ -35,8 +36,11 @@ pub(super) struct Conversation<'a> {
     pub(super) contents: Vec<ContentWritten<'a>>,
 }
 
-pub(super) fn conversation<'a>(turns: &'a [Turn], model: &str) -> Result<Conversation<'a>, Untranslatable> {
-    let signatures = models::signature_policy(model);
+pub(super) fn conversation<'a>(
+    turns: &'a [Turn],
+    rules: &ModelRules,
+) -> Result<Conversation<'a>, Untranslatable> {
+    let signatures = models::signature_policy(rules);
     let mut builder = ContentsBuilder {
         function_names: function_names(turns),
         contents: Vec::with_capacity(turns.len()),
@@ -60,7 +64,7 @@ pub(super) fn conversation<'a>(turns: &'a [Turn], model: &str) -> Result<Convers
             }
         }
     }
-    if !models::accepts_part_resolution(model) {
+    if rules.accepts_image_detail != Some(true) {
         for part in builder.contents.iter_mut().flat_map(|content| &mut content.parts) {
             part.media_resolution = None;
         }

@@ -4,7 +4,6 @@
 use serde::Serialize;
 
 use super::encode_message;
-use super::models;
 use super::thinking::{self, ThinkingConfig};
 use super::wire::ContentWritten;
 use crate::canonical::{Json, OutputFormat, Request, TextRule, Tool, ToolChoice};
@@ -103,10 +102,10 @@ struct ImageConfig {
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     rare_features::refuse_unsupported(request, Wire::GenerateContent)?;
-    if !models::generates_images(target.model) {
+    if target.rules.generates_images != Some(true) {
         image_output::refuse(request)?;
     }
-    let conversation = encode_message::conversation(&request.turns, target.model)?;
+    let conversation = encode_message::conversation(&request.turns, &target.rules)?;
     let has_tools = !request.tools.is_empty();
     let functions = || request.tools.iter().map(function).collect();
     let system_instruction = if conversation.system.is_empty() {
@@ -141,7 +140,6 @@ fn tool_config(choice: &ToolChoice) -> ToolConfig<'_> {
 
 fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> GenerationConfig<'a> {
     let sampling = &request.sampling;
-    let accepts_penalties = models::accepts_penalties(target.model);
     // The lower of the client's limit and the gateway's cap.
     let max_output_tokens = max_output(request.max_output, target.output_cap);
     let logprobs = request.logprobs.as_ref();
@@ -157,8 +155,8 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
         max_output_tokens,
         stop_sequences: &request.stop,
         seed: sampling.seed.map(seed),
-        frequency_penalty: sampling.frequency_penalty.filter(|_| accepts_penalties),
-        presence_penalty: sampling.presence_penalty.filter(|_| accepts_penalties),
+        frequency_penalty: sampling.frequency_penalty,
+        presence_penalty: sampling.presence_penalty,
         response_mime_type: constrained_type.or(request.format.as_ref().map(|_| "application/json")),
         response_schema,
         candidate_count: request.choices,
@@ -166,7 +164,7 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
             Some(OutputFormat::JsonSchema(schema)) => Some(&schema.schema),
             Some(OutputFormat::JsonObject) | None => None,
         },
-        thinking_config: thinking::config(&request.reasoning, target.model, max_output_tokens),
+        thinking_config: thinking::config(&request.reasoning, &target.rules, max_output_tokens),
         response_logprobs: logprobs.map(|_| true),
         logprobs: logprobs.map(|requested| requested.top_count).filter(|top_count| *top_count > 0),
         response_modalities: image_output.map(|_| ["TEXT", "IMAGE"]),

@@ -51,7 +51,7 @@ fn matches_camel_case(name: &str, camel: &str) -> bool {
 }
 
 /// `name` in camel case.
-pub(in crate::dialects) fn camel_name(name: &str) -> Cow<'_, str> {
+pub(crate) fn camel_name(name: &str) -> Cow<'_, str> {
     camel_case(name).map_or(Cow::Borrowed(name), Cow::Owned)
 }
 

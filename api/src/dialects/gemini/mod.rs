@@ -8,7 +8,6 @@ mod decode_request;
 mod encode_message;
 mod encode_request;
 mod field_names;
-pub(crate) mod fit;
 mod logprobs;
 mod models;
 mod openapi;
@@ -21,9 +20,7 @@ mod usage;
 mod wire;
 
 pub(super) use encode_message::{SKIP_SIGNATURE_VALIDATION, single_content};
-pub(super) use field_names::camel_name;
-pub(crate) use models::bills_searches_per_request;
-pub(super) use models::requires_signatures;
+pub(crate) use field_names::camel_name;
 pub(super) use signature::{as_google, from_google};
 pub(crate) use usage::{UsageRead, UsageWritten};
 pub(crate) use wire::{CandidateWritten, ResponseWritten};

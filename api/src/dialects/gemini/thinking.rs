@@ -2,13 +2,16 @@
 
 use serde::Serialize;
 
-use super::models::{self, BudgetRange, MediumLevel, ThinkingSupport};
 use crate::canonical::{Effort, Reasoning, ReasoningMode};
 use crate::dialects::fields::Fields;
 use crate::error::Untranslatable;
+use crate::model_rules::{BudgetRange, ModelRules, Thinking};
 
 /// The `thinkingBudget` that lets the model decide.
 const DYNAMIC: i64 = -1;
+
+/// The budgets of a model whose rules state no range.
+const ANY_BUDGET: BudgetRange = BudgetRange { min: 1, max: u32::MAX, off: 0 };
 
 /// Anthropic's `display` value that hides thinking summaries.
 const OMITTED: &str = "omitted";
@@ -24,33 +27,36 @@ pub(super) struct ThinkingConfig {
     thinking_level: Option<&'static str>,
 }
 
-/// The `thinkingConfig` for `model`, or `None` if the request has no reasoning settings or the model does not think.
+/// The `thinkingConfig` for a model, or `None` if the request has no reasoning settings or the model does not think.
 /// Thinking counts towards `max_output`. It gets at most half of `max_output`, unless the client set a thinking budget.
-pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>) -> Option<ThinkingConfig> {
+pub(super) fn config(
+    reasoning: &Reasoning,
+    rules: &ModelRules,
+    max_output: Option<u64>,
+) -> Option<ThinkingConfig> {
     let Reasoning { mode, effort, display } = reasoning;
     if mode.is_none() && effort.is_none() {
         return None;
     }
-    let (thinking_budget, thinking_level) = match models::thinking_support(model) {
-        ThinkingSupport::Never => return None,
-        ThinkingSupport::Budget(range) => (Some(budget(*mode, *effort, range, max_output)), None),
+    let (thinking_budget, thinking_level) = match rules.thinking {
+        Some(Thinking::Never) => return None,
+        Some(Thinking::Budget) => {
+            let range = rules.thinking_budget.unwrap_or(ANY_BUDGET);
+            (Some(budget(*mode, *effort, range, max_output)), None)
+        }
         // Models with levels cannot disable thinking. Without a level, the model's default applies.
-        ThinkingSupport::Level { medium } => {
-            (None, reasoning.effort_level().map(|effort| level_name(effort, medium)))
+        Some(Thinking::Level) => {
+            (None, reasoning.effort_level().and_then(|effort| rules.nearest_effort(effort)).map(level_name))
         }
-        ThinkingSupport::MinimalOrHigh => {
-            let level = |effort| if effort < Effort::Medium { "MINIMAL" } else { "HIGH" };
-            (None, reasoning.effort_level().map(level))
-        }
-        // The model thinks, but has no setting for it.
-        ThinkingSupport::Fixed => (None, None),
         // The model is unknown, so the client's settings are passed on in the form in which they came.
-        ThinkingSupport::Any => match (mode, effort) {
-            (Some(ReasoningMode::Off), _) => (Some(0), None),
-            (Some(ReasoningMode::Budget(tokens)), _) => (Some(to_i64(*tokens)), None),
-            (_, Some(effort)) => (None, Some(level_name(*effort, MediumLevel::Supported))),
-            (Some(ReasoningMode::Adaptive) | None, None) => (Some(DYNAMIC), None),
-        },
+        Some(Thinking::BudgetOrAdaptive | Thinking::Adaptive | Thinking::Always) | None => {
+            match (mode, effort) {
+                (Some(ReasoningMode::Off), _) => (Some(0), None),
+                (Some(ReasoningMode::Budget(tokens)), _) => (Some(to_i64(*tokens)), None),
+                (_, Some(effort)) => (None, Some(level_name(Effort::Low.max(*effort)))),
+                (Some(ReasoningMode::Adaptive) | None, None) => (Some(DYNAMIC), None),
+            }
+        }
     };
     let thinks = *mode != Some(ReasoningMode::Off);
     let include_thoughts = thinks && display.as_deref() != Some(OMITTED);
@@ -65,7 +71,7 @@ fn budget(
     max_output: Option<u64>,
 ) -> i64 {
     let tokens = match (mode, effort) {
-        (Some(ReasoningMode::Off), _) | (None, Some(Effort::None)) => return to_i64(range.off),
+        (Some(ReasoningMode::Off), _) | (None, Some(Effort::None)) => return range.off.into(),
         (Some(ReasoningMode::Budget(tokens)), _) => tokens,
         (Some(ReasoningMode::Adaptive) | None, Some(effort)) => {
             let half = max_output.map_or(u64::MAX, |limit| limit / 2);
@@ -73,17 +79,16 @@ fn budget(
         }
         (Some(ReasoningMode::Adaptive) | None, None) => return DYNAMIC,
     };
-    to_i64(tokens.clamp(range.min, range.max))
+    to_i64(tokens.min(range.max.into()).max(range.min.into()))
 }
 
-/// The `thinkingLevel` for an effort. `MINIMAL` is not used, because newer models reject it.
-const fn level_name(effort: Effort, medium: MediumLevel) -> &'static str {
-    match (effort, medium) {
-        (Effort::None | Effort::Minimal | Effort::Low, _) => "LOW",
-        (Effort::Medium, MediumLevel::Supported) => "MEDIUM",
-        (Effort::Medium, MediumLevel::Unsupported) | (Effort::High | Effort::Xhigh | Effort::Max, _) => {
-            "HIGH"
-        }
+/// The `thinkingLevel` for an effort.
+const fn level_name(effort: Effort) -> &'static str {
+    match effort {
+        Effort::None | Effort::Minimal => "MINIMAL",
+        Effort::Low => "LOW",
+        Effort::Medium => "MEDIUM",
+        Effort::High | Effort::Xhigh | Effort::Max => "HIGH",
     }
 }
 
@@ -135,6 +140,9 @@ mod tests {
         const PRO: &str = "gemini-2.5-pro";
         const THREE: &str = "gemini-3-pro-preview";
         const FOUR: &str = "gemini-4-argon";
+        let config = |reasoning: &Reasoning, model: &str, max_output| {
+            config(reasoning, &ModelRules::built_in(crate::endpoint::Schema::GcpVertexAi, model), max_output)
+        };
         let budget = |tokens| (Some(tokens), None);
         let level = |word| (None, Some(word));
         #[rustfmt::skip]

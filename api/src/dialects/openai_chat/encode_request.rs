@@ -9,6 +9,7 @@ use super::{MaxTokensField, models};
 use crate::canonical::{Effort, Json, JsonSchema, OutputFormat, Request, Sampling, Tier, Tool, ToolChoice};
 use crate::dialects::{EncodeTarget, image_output, max_output, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
+use crate::model_rules::ModelRules;
 use crate::wire::Wire;
 
 /// OpenAI rejects a longer `user`. The field is a hint, so a longer value is dropped.
@@ -123,18 +124,10 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     rare_features::refuse_unsupported(request, Wire::ChatCompletions)?;
     image_output::refuse(request)?;
     let has_tools = !request.tools.is_empty();
-    let needs = EffortNeeds {
-        requested: request.reasoning.effort_level(),
-        has_tools,
-        has_stop: !request.stop.is_empty(),
-    };
-    let effort = effort(needs, target.model);
-    let is_reasoning = models::is_reasoning(target.model, effort);
-    if is_reasoning && !request.stop.is_empty() {
-        return Err(Untranslatable::unsupported("stop", "stop sequences are not supported with reasoning."));
-    }
-    // A model that is reasoning also rejects sampling parameters.
-    let sampling = if is_reasoning { &Sampling::default() } else { &request.sampling };
+    let effort =
+        effort(EffortNeeds { requested: request.reasoning.effort_level(), has_tools }, &target.rules);
+    let rejects_samplers = models::rejects_samplers(&target.rules, effort);
+    let sampling = if rejects_samplers { &Sampling::default() } else { &request.sampling };
     let limit = max_output(request.max_output, target.output_cap);
     // The limit goes into only the one of the two fields that this server accepts.
     let limit_in = |field| if target.fields.max_tokens_field == Some(field) { limit } else { None };
@@ -184,22 +177,16 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
 pub(super) struct EffortNeeds {
     pub(super) requested: Option<Effort>,
     pub(super) has_tools: bool,
-    pub(super) has_stop: bool,
 }
 
-/// The reasoning effort to send. Reasoning is disabled if the model would otherwise reject the tools or stop sequences.
-pub(super) fn effort(needs: EffortNeeds, model: &str) -> Option<Effort> {
-    if needs.has_tools && models::tools_exclude_reasoning(model) && models::can_disable_reasoning(model) {
+/// The reasoning effort to send. Reasoning is disabled if the model would otherwise reject the tools.
+pub(super) fn effort(needs: EffortNeeds, rules: &ModelRules) -> Option<Effort> {
+    if needs.has_tools && models::tools_exclude_reasoning(rules) && models::can_disable_reasoning(rules) {
         return Some(Effort::None);
     }
-    let effort = models::closest_effort(model, needs.requested);
+    let effort = models::closest_effort(rules, needs.requested);
     // Only the Responses API accepts `max`, so chat completions gets the next lower effort.
-    if effort == Some(Effort::Max) && models::has_max_effort(model) {
-        return Some(Effort::Xhigh);
-    }
-    // Stop sequences need reasoning to be off. It is turned off only if no effort would be sent anyway.
-    let disable_for_stop = needs.has_stop && effort.is_none() && models::can_disable_reasoning(model);
-    if disable_for_stop { Some(Effort::None) } else { effort }
+    if effort == Some(Effort::Max) && models::has_max_effort(rules) { Some(Effort::Xhigh) } else { effort }
 }
 
 fn tool(tool: &Tool) -> WireTool<'_> {

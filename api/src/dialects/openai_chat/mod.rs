@@ -28,7 +28,7 @@ mod stream_decoder;
 mod stream_encoder;
 mod wire;
 
-pub(crate) use api_choice::{deployed_model, may_need_responses, needs_responses};
+pub(crate) use api_choice::{may_need_responses, needs_responses};
 pub(super) use decode_message::{
     arguments_object, content, image_or_pdf, image_source, is_http_url, pdf_source,
     tool_call as decode_request_call, turns,
@@ -36,7 +36,7 @@ pub(super) use decode_message::{
 pub(super) use decode_request::{function, json_schema, output_format, tier, tool_choice, user};
 pub(super) use encode_message::{Message, MessageContent, Url, WireText, messages, url};
 pub(super) use encode_request::{Function, MAX_USER_BYTES, NamedSchema, WireTool};
-pub(super) use models::{closest_effort, is_reasoning, never_reasons};
+pub(super) use models::{closest_effort, never_reasons, rejects_samplers};
 pub(super) use reply::tool_call as decode_response_call;
 pub(crate) use signatures::{SignatureReplay, add_placeholders};
 pub(super) use wire::{CallRead, CallWritten, ContentRead, InputDetailsWritten, OutputDetailsWritten};
@@ -44,6 +44,7 @@ pub(super) use wire::{CallRead, CallWritten, ContentRead, InputDetailsWritten, O
 use super::Codec;
 use crate::canonical::{StopReason, ToolsCalled};
 use crate::error::ApiError;
+pub(crate) use crate::model_rules::ReasoningReplay;
 
 /// OpenAI's audio format names and their media types.
 const AUDIO_FORMATS: [(&str, &str); 3] = [("wav", "audio/wav"), ("mp3", "audio/mp3"), ("mp3", "audio/mpeg")];
@@ -79,33 +80,6 @@ pub(crate) struct ChatFields {
     pub(crate) signatures: SignatureReplay,
     /// Whether text parts keep their `cache_control`, which OpenRouter and other proxies pass on to Claude.
     pub(crate) has_cache_markers: bool,
-}
-
-/// Whether a model expects its earlier thinking in the `reasoning_content` of assistant messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReasoningReplay {
-    /// OpenAI, Groq and Mistral reject the field.
-    Never,
-    /// Sent if the turn has thinking.
-    IfPresent,
-    /// Sent in every assistant message, even if empty. The model rejects the request otherwise.
-    Always,
-}
-
-impl ReasoningReplay {
-    /// Derived from the model name. DeepSeek's thinking mode guide and Kimi's API require the field. The chat templates
-    /// of the other listed models use it.
-    pub(crate) fn of(model: &str) -> Self {
-        let model = model.to_ascii_lowercase();
-        let is = |names: &[&str]| names.iter().any(|name| model.contains(name));
-        if is(&["deepseek", "kimi"]) {
-            Self::Always
-        } else if is(&["glm-", "qwen", "minimax", "mimo"]) {
-            Self::IfPresent
-        } else {
-            Self::Never
-        }
-    }
 }
 
 impl ChatFields {

@@ -16,8 +16,8 @@ use serde_json::{Map, Value, json};
 use crate::canonical::{Content, Part};
 use crate::dialects::gemini::{self, SKIP_SIGNATURE_VALIDATION};
 use crate::edit::{Draft, Splice, json_list};
+use crate::model_rules::{Family, ModelRules};
 use crate::scan;
-use crate::tokenizer::is_openai_model;
 
 const DETAILS_PREFIX: &str = "details:";
 
@@ -41,14 +41,14 @@ impl SignatureReplay {
     /// Keeps every signature. `details` is not needed, because `thinking_blocks` carries those signatures too.
     pub(super) const ALL: Self = Self { blocks: true, google: true, ..Self::NONE };
 
-    /// The forms that a model expects, judging by its name. All models get `reasoning_details`, except OpenAI's when
-    /// they are called directly. A slash, as in `openai/gpt-5`, shows that the model is called through OpenRouter.
-    pub(crate) fn of(model: &str) -> Self {
+    /// The forms that a model expects. All models get `reasoning_details`, except OpenAI's when they are called
+    /// directly.
+    pub(crate) fn of(rules: &ModelRules) -> Self {
         Self {
             blocks: false,
-            details: model.contains('/') || !is_openai_model(model),
-            google: model.contains("gemini"),
-            placeholder: gemini::requires_signatures(model),
+            details: !rules.is(Family::OpenAi),
+            google: rules.is(Family::Gemini),
+            placeholder: rules.needs_signatures == Some(true),
         }
     }
 
@@ -124,8 +124,8 @@ fn decode_details(signature: &str) -> Option<Box<RawValue>> {
 
 /// Adds Google's placeholder to the first tool call of each unsigned message in a passthrough request. A message is
 /// unsigned if the client dropped the signature, or another model wrote it. Returns whether `draft` was changed.
-pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> bool {
-    if !gemini::requires_signatures(model) || memmem::find(body, b"\"tool_calls\"").is_none() {
+pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], rules: &ModelRules) -> bool {
+    if rules.needs_signatures != Some(true) || memmem::find(body, b"\"tool_calls\"").is_none() {
         return false;
     }
     let messages = draft.value("messages").unwrap_or_default();

@@ -10,6 +10,7 @@ use crate::canonical::{Effort, Json, OutputFormat, Reasoning, Request, Sampling,
 use crate::dialects::openai_chat::{self, MAX_USER_BYTES, NamedSchema};
 use crate::dialects::{EncodeTarget, max_output, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
+use crate::model_rules::{ModelRules, WebSearchRule};
 use crate::wire::Wire;
 
 /// Requests encrypted reasoning. The next turn needs it, because nothing is stored.
@@ -98,16 +99,15 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     if !request.stop.is_empty() {
         return Err(Untranslatable::unsupported("stop", "the model's API has no stop sequences."));
     }
-    let effort = openai_chat::closest_effort(target.model, request.reasoning.effort_level());
-    // A model that is reasoning rejects sampling parameters.
-    let is_reasoning = openai_chat::is_reasoning(target.model, effort);
-    let sampling = if is_reasoning { &Sampling::default() } else { &request.sampling };
+    let effort = openai_chat::closest_effort(&target.rules, request.reasoning.effort_level());
+    let rejects_samplers = openai_chat::rejects_samplers(&target.rules, effort);
+    let sampling = if rejects_samplers { &Sampling::default() } else { &request.sampling };
     let has_tools = !request.tools.is_empty();
     let logprobs = request.logprobs.as_ref();
 
     let mut include = Vec::new();
     // Non-reasoning models return "Encrypted content is not supported with this model".
-    if !openai_chat::never_reasons(target.model) {
+    if !openai_chat::never_reasons(&target.rules) {
         include.push(ENCRYPTED_REASONING);
     }
     if logprobs.is_some() {
@@ -126,9 +126,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         // The other sampling parameters are dropped: the API has no such fields, and they are only hints.
         temperature: sampling.temperature,
         top_p: sampling.top_p,
-        tools: tools(request, target.model),
-        // Required by this model (OpenAI's computer use guide).
-        truncation: target.model.starts_with("computer-use").then_some("auto"),
+        tools: tools(request, &target.rules),
+        truncation: (target.rules.needs_truncation == Some(true)).then_some("auto"),
         tool_choice: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_choice),
         parallel_tool_calls: request.parallel_tool_calls.filter(|_| has_tools),
         reasoning: reasoning(&request.reasoning, effort),
@@ -145,12 +144,12 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
 
 /// Encodes the tools. Deep research models get web search, because they reject a request without a data source
 /// (OpenAI's deep research guide), and no other dialect can specify a data source.
-fn tools<'a>(request: &'a Request, model: &str) -> Vec<AnyTool<'a>> {
+fn tools<'a>(request: &'a Request, rules: &ModelRules) -> Vec<AnyTool<'a>> {
     let mut tools: Vec<_> = request.tools.iter().map(tool).map(AnyTool::Function).collect();
     if request.image_output.is_some() {
         tools.push(AnyTool::Hosted { r#type: "image_generation" });
     }
-    if model.contains("-deep-research") {
+    if rules.web_search == Some(WebSearchRule::Required) {
         tools.push(AnyTool::Hosted { r#type: "web_search_preview" });
     }
     tools

@@ -181,6 +181,7 @@ impl Adapter {
             edits: &BodyEdits::default(),
             output_cap: None,
             model_max_output: None,
+            rules: None,
             api_support: ApiSupport::ChatOnly,
             rejected_fields: super::Additions::default(),
             gathers: false,

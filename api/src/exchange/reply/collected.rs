@@ -9,6 +9,7 @@ use crate::canonical::{Block, Usage};
 use crate::dialects::{self, embeddings};
 use crate::error::Malformed;
 use crate::exchange::counting::envelope;
+use crate::exchange::stop_sequences;
 use crate::exchange::unquote::Unquoter;
 use crate::passthrough::unstreamed;
 use crate::stats::ResponseStats;
@@ -37,7 +38,7 @@ impl ResponseContext {
             return Ok(Bytes::new()); // The client gets `stats.failure` instead.
         }
         let mut reply = (from.decode_reply)(body)?;
-        if self.client == self.upstream {
+        if self.is_forwarded() {
             return Ok(Bytes::copy_from_slice(body)); // It only had to be validated.
         }
 
@@ -64,13 +65,14 @@ impl ResponseContext {
                 Unquoter::default().decode(text);
             }
         }
+        stop_sequences::apply(&self.retained.stop_sequences, &mut reply);
         Ok(Bytes::from((to.encode_reply)(&reply, &self.retained)))
     }
 
     /// Converts a response that was aggregated from the upstream's stream to the client's format.
     pub(super) fn translate_gathered(&self, body: Bytes) -> Result<Bytes, Malformed> {
         // The stream has already been metered, so these stats are discarded.
-        if self.client == self.upstream || body.is_empty() {
+        if self.is_forwarded() || body.is_empty() {
             Ok(body)
         } else {
             self.translate(&body, &mut ResponseStats::default())

@@ -19,6 +19,7 @@ mod overrides;
 mod prices;
 mod quota_policies;
 mod reach;
+mod rules;
 mod selectors;
 mod targets;
 mod traffic;

@@ -16,7 +16,7 @@ use tollgate_ratelimit::money::parse_usd;
 use tollgate_ratelimit::price::{Factor, NANO_USD, PerMillion, Prices, Rates, Tier};
 use tollgate_ratelimit::searches::SearchPrices;
 
-use super::{built_in, covers};
+use super::{built_in, covers, rules};
 use crate::compile::backends::api_schema;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
@@ -135,6 +135,7 @@ pub(super) fn read(
     let price = price.map(Arc::new);
     let change = change.map(Arc::new);
     let facts = facts(entry, layer);
+    let rules = rules::read(entry)?.map(Arc::new);
     let row = |model: &Pattern| PriceRow {
         model: if layer == PriceLayer::Catalog { model.to_ascii_lowercase() } else { model.to_string() },
         scope: scope.clone(),
@@ -143,6 +144,7 @@ pub(super) fn read(
         price: price.clone(),
         change: change.clone(),
         facts,
+        rules: rules.clone(),
     };
     Ok(models.iter().map(row).collect())
 }
@@ -170,6 +172,8 @@ fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
         hidden_reasoning: _,
         on_disconnect: _,
         image_tokens: _,
+        rules: _,
+        rules_of: _,
     } = entry;
     // A patch may omit the input price.
     let read_rates = if *inherit == Some(true) { partial_rates } else { rates };

@@ -121,7 +121,7 @@ impl Display for PriceScope {
 
 impl Display for PriceRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { model, scope, from_day, until_day, price, change, facts } = self;
+        let Self { model, scope, from_day, until_day, price, change, facts, rules } = self;
         write!(f, "price {model}{scope}")?;
         if let Some(day) = from_day {
             write!(f, " from day {day}")?;
@@ -131,6 +131,9 @@ impl Display for PriceRow {
         }
         if *facts != ModelFacts::default() {
             write!(f, " with {facts:?}")?;
+        }
+        if let Some(rules) = rules {
+            write!(f, " with {rules:?}")?;
         }
         // A row has a discount, replaces some of another row's prices, has a price of its own, or has no price.
         let price = match (change.as_deref(), price) {

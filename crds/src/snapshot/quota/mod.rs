@@ -21,6 +21,7 @@ mod price_change;
 mod prices;
 mod rank;
 mod request;
+mod rules;
 mod unmetered;
 mod vendors;
 
@@ -41,6 +42,7 @@ pub(crate) use condition::{Condition, PathMatch};
 pub(crate) use price::{OffPeak, PriceOverride};
 pub(crate) use price_change::{Discount, Patch, PriceChange};
 pub(crate) use prices::{PriceRow, PriceRows, PriceScope};
+pub(crate) use rules::EntryRules;
 
 /// The tables for admission and pricing.
 #[derive(Clone, Debug, Default)]

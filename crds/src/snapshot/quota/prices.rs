@@ -20,6 +20,7 @@ use super::model::ModelFacts;
 use super::patterns::PatternIndex;
 use super::price::Price;
 use super::price_change::PriceChange;
+use super::rules::EntryRules;
 use super::vendors;
 use crate::catalog::Vendor;
 use crate::snapshot::{Backend, ResourceName};
@@ -61,6 +62,7 @@ pub(crate) struct PriceRow {
     /// A discount or a patch, which changes the price of another row. A row has this or `price`, never both.
     pub(crate) change: Option<Arc<PriceChange>>,
     pub(crate) facts: ModelFacts,
+    pub(crate) rules: Option<Arc<EntryRules>>,
 }
 
 /// A price, and the model name that it was found by.
@@ -135,10 +137,7 @@ impl PriceTable {
     pub fn facts(&self, backend: &Backend, model: &str, day: u32) -> ModelFacts {
         let query = Query { backend, vendors: vendors::of(backend), model, day: Some(day) };
         let merge = |facts: ModelFacts, row: &PriceRow| facts.or(row.facts);
-        // `own` are the rows for this backend, as opposed to those of the model's maker below.
-        let own =
-            self.overrides.matching(query.own_vendor()).chain(self.in_catalog(query).map(|(row, _)| row));
-        let facts = own.chain(self.fallback.matching(query.own_vendor())).fold(ModelFacts::default(), merge);
+        let facts = self.rows_for(backend, model, day).fold(ModelFacts::default(), merge);
 
         // Fill the remaining gaps from the catalog of the model's maker.
         let name = vendors::makers_name(model);
@@ -154,6 +153,21 @@ impl PriceTable {
             on_disconnect: backend.on_disconnect,
             ..at_maker.fold(ModelFacts::default(), merge)
         })
+    }
+
+    /// The rows of all layers that apply to a model at `backend`, most specific first.
+    pub(super) fn rows_for(
+        &self,
+        backend: &Backend,
+        model: &str,
+        day: u32,
+    ) -> impl Iterator<Item = &PriceRow> {
+        let query = Query { backend, vendors: vendors::of(backend), model, day: Some(day) };
+        let in_catalog = self.in_catalog(query).map(|(row, _)| row);
+        self.overrides
+            .matching(query.own_vendor())
+            .chain(in_catalog)
+            .chain(self.fallback.matching(query.own_vendor()))
     }
 
     /// The models that `backend` may have: those of the vendors whose prices apply to it, and those that PriceLists

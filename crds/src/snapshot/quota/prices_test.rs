@@ -34,6 +34,7 @@ fn backend(name: &str, schema: Schema) -> Backend {
         beta_filters: Vec::new(),
         is_chat_only: false,
         cache_markers: crate::CacheMarkers::Auto,
+        preset: None,
         on_disconnect: None,
     }
 }
@@ -48,6 +49,7 @@ fn row(version: &str, model: &str, of: PriceScope) -> PriceRow {
         price: Some(Arc::new(Price { version: version.to_owned(), prices, ..Price::default() })),
         change: None,
         facts: ModelFacts::default(),
+        rules: None,
     }
 }
 
@@ -400,5 +402,32 @@ fn a_prefix_or_a_variant_says_more_than_the_served_name() {
         (Schema::AzureOpenAi, "team.gpt-5", "gpt-5", false),
     ] {
         assert_eq!(vendors::is_more_exact(&backend("a", schema), requested, served), expected, "{requested}");
+    }
+}
+
+#[test]
+fn an_operators_rules_precede_the_built_in_ones() {
+    use tollgate_api_types::model_rules::{ModelRules, Samplers, Thinking};
+    let with_rules = |model, own, rules_of: Option<&str>| PriceRow {
+        price: None,
+        rules: Some(Arc::new(EntryRules { own, rules_of: rules_of.map(str::to_owned) })),
+        ..row("", model, PriceScope::Any)
+    };
+    let all_samplers = ModelRules { samplers: Some(Samplers::All), ..ModelRules::default() };
+    let rows = vec![
+        with_rules("comet-*", ModelRules::default(), Some("claude-opus-4-8")),
+        with_rules("comet-2", all_samplers, None),
+    ];
+    let table = PriceTable { overrides: PriceRows::new(rows), ..PriceTable::default() };
+    #[rustfmt::skip]
+    let cases = [
+        ("comet-1",           Some(Thinking::Adaptive), Some(Samplers::None)),
+        ("comet-2",           Some(Thinking::Adaptive), Some(Samplers::All)),
+        ("claude-sonnet-4-5", Some(Thinking::Budget),   Some(Samplers::TemperatureOrTopP)),
+        ("other",             None,                     None),
+    ];
+    for (model, thinking, samplers) in cases {
+        let rules = table.rules(&backend("a", Schema::Anthropic), model, 0);
+        assert_eq!((rules.thinking, rules.samplers), (thinking, samplers), "{model}");
     }
 }

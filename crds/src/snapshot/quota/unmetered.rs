@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tollgate_ratelimit::unit::Unit;
 
 use crate::catalog::Vendor;
-use crate::providers::{Api, PROVIDERS};
+use crate::providers::{PROVIDERS, Provider};
 use crate::snapshot::{Endpoint, Snapshot};
 
 impl Snapshot {
@@ -53,9 +53,7 @@ fn is_provider(host: &str) -> bool {
     let is_at =
         |domain: &str| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     let mut vendor_domains = Vendor::ALL.into_iter().flat_map(|(_, _, domains)| domains);
-    let hosted = PROVIDERS.iter().filter(|provider| provider.api != Api::Local);
-    // The host follows the two slashes of the scheme.
-    let mut preset_hosts = hosted.filter_map(|provider| provider.default_url?.split('/').nth(2));
+    let mut preset_hosts = PROVIDERS.iter().filter_map(Provider::public_host);
     vendor_domains.any(|domain| is_at(domain))
         || preset_hosts.any(is_at)
         || host.starts_with("bedrock-runtime.")

@@ -1,5 +1,9 @@
 //! The output that a reservation allows, and the *cap* that the gateway sends upstream to keep a response within it.
 
+use std::sync::Arc;
+
+use tollgate_api::model_rules::ModelRules;
+
 use super::Admission;
 use crate::call::upstream_request::RequestOptions;
 
@@ -36,6 +40,11 @@ impl Admission {
             force_stream: must_stream,
             ..RequestOptions::default()
         }
+    }
+
+    /// What the reserved model accepts in a request.
+    pub(crate) fn model_rules(&self) -> Option<Arc<ModelRules>> {
+        self.active.as_ref().map(|active| Arc::clone(&active.account.rules))
     }
 
     /// Lowers the gateway's cap, if it sends one, to what fits the provider's rate limit.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use tollgate_api::model_rules::ModelRules;
 use tollgate_api::terms::BillingTerms;
+use tollgate_cluster::wallet::clock;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Access, BudgetRequest, Candidate, MatchedHttpRule, Rule};
 
@@ -83,6 +85,13 @@ pub(crate) struct Routed<'a> {
 }
 
 impl<'a> Routed<'a> {
+    /// Looks up what a candidate's model accepts. A reservation's account has the result cached.
+    pub(crate) fn model_rules(self, candidate: usize) -> ModelRules {
+        let candidate = &self.plan.rule.candidates[candidate];
+        let model = candidate.model(&self.call.peek.model);
+        self.plan.config.snapshot.quota.prices.rules(&candidate.backend, &model, clock::stamp().day())
+    }
+
     /// The request as budgets and Capacities match it.
     pub(crate) fn budget_request(self, candidate: usize) -> BudgetRequest<'a> {
         let Self { plan, call, .. } = self;

@@ -4,6 +4,7 @@ use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use tollgate_api::edit::Segments;
 use tollgate_api::exchange::{Additions, ApiSupport, Project, ResponseContext, Target};
+use tollgate_api::model_rules::ModelRules;
 use tollgate_crds::{CacheMarkers, Candidate};
 
 use super::plan::Routed;
@@ -63,7 +64,12 @@ pub(crate) struct RequestOptions {
 }
 
 /// Collects the properties of `candidate` that affect translation.
-pub(crate) fn target<'a>(candidate: &'a Candidate, model: &'a str, options: RequestOptions) -> Target<'a> {
+pub(crate) fn target<'a>(
+    candidate: &'a Candidate,
+    model: &'a str,
+    rules: &'a ModelRules,
+    options: RequestOptions,
+) -> Target<'a> {
     let backend = &candidate.backend;
     let google = backend.google.as_ref();
     let switched_off =
@@ -74,6 +80,7 @@ pub(crate) fn target<'a>(candidate: &'a Candidate, model: &'a str, options: Requ
         prefix: backend.prefix.as_deref(),
         project: google.map(|google| Project { name: &google.project, region: &google.region }),
         model,
+        rules: Some(rules),
         edits: &candidate.body,
         output_cap: options.output_cap,
         model_max_output: options.model_max_output,

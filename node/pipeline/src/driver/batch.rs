@@ -87,8 +87,9 @@ impl Authorized {
         let output_cap = admit::add_to_job(&mut cost.0, routed, candidate).await?;
         let options = RequestOptions { output_cap, ..RequestOptions::default() };
         let source = ClientRequest { call, endpoint, body: &call.body };
+        let rules = routed.model_rules(candidate);
         let prepared =
-            translate::prepare(source, &plan.rule, &plan.rule.candidates[candidate], options).await?;
+            translate::prepare(source, &plan.rule, &plan.rule.candidates[candidate], &rules, options).await?;
         if prepared.is_translated {
             let message = "the backend needs this request translated, and batches are not translated";
             return Err(Refusal::Malformed(Malformed::new(message)));

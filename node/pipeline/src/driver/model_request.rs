@@ -4,18 +4,22 @@
 //! Some OpenAI-compatible servers have only Chat Completions. If the path of the requested API is unknown to a server,
 //! the request is translated to that API instead.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use tollgate_api::exchange::ApiSupport;
+use tollgate_api::exchange::{ApiSupport, Target};
+use tollgate_api::model_rules::{Hint, ModelRules};
 use tollgate_upstream::Upstream;
+use tollgate_upstream::rejected_hints::RequestKind;
 
 use super::attempts::{self, Exchange};
+use crate::billing::Admission;
 use crate::call::plan::Routed;
 use crate::call::response::ModelResponse;
-use crate::call::upstream_request::{PreparedRequest, RequestOptions};
+use crate::call::upstream_request::{self, PreparedRequest, RequestOptions};
 use crate::refusal::Refusal;
-use crate::steps::retry::{Cause, Next};
+use crate::steps::retry::{Cause, Next, Remedy};
 use crate::steps::send::error::AttemptError;
 use crate::steps::send::failover::Failover;
 use crate::steps::send::{Addressed, Attempt, Tracking};
@@ -26,6 +30,7 @@ pub(super) struct ModelRequest<'a> {
     routed: Routed<'a>,
     candidate: usize,
     body: &'a Bytes,
+    rules: Arc<ModelRules>,
     options: RequestOptions,
     /// The translated request, kept for the backend's next address after one has failed.
     unsent: Option<Box<Addressed<'a>>>,
@@ -40,17 +45,30 @@ struct Part<'a> {
 }
 
 impl<'a> ModelRequest<'a> {
-    pub(super) const fn new(
-        routed: Routed<'a>,
-        candidate: usize,
-        body: &'a Bytes,
-        options: RequestOptions,
-    ) -> Self {
-        Self { routed, candidate, body, options, unsent: None, unknown_path: None }
+    /// A request without a reservation of its own.
+    fn new(routed: Routed<'a>, candidate: usize, body: &'a Bytes) -> Self {
+        let rules = Arc::new(routed.model_rules(candidate));
+        Self {
+            routed,
+            candidate,
+            body,
+            rules,
+            options: RequestOptions::default(),
+            unsent: None,
+            unknown_path: None,
+        }
     }
 
-    pub(super) const fn options(&self) -> RequestOptions {
-        self.options
+    /// The call's own request, within the reservation that `admission` has for the candidate.
+    pub(super) fn reserved(routed: Routed<'a>, candidate: usize, admission: &Admission) -> Self {
+        let body = &routed.call.body;
+        let Some(rules) = admission.model_rules() else { return Self::new(routed, candidate, body) };
+        let options = admission.request_options();
+        Self { routed, candidate, body, rules, options, unsent: None, unknown_path: None }
+    }
+
+    pub(super) fn target<'t>(&'t self, attempt: &'t Attempt<'_>) -> Target<'t> {
+        upstream_request::target(attempt.candidate(), &attempt.model, &self.rules, self.options)
     }
 
     /// Translates the request, unless it is kept in `unsent`, and sends it. Returns when the response has started.
@@ -67,6 +85,7 @@ impl<'a> ModelRequest<'a> {
                 if self.unknown_path.is_some() {
                     upstream.mark_chat_only(attempt.gateway.elapsed_ms());
                 }
+                self.remember_rejected_hints(attempt, upstream);
                 Ok(response)
             }
             // If Chat Completions is unknown too, the client gets the error for the API that it requested.
@@ -80,12 +99,12 @@ impl<'a> ModelRequest<'a> {
     pub(super) fn amend(&mut self, next: Next, error: AttemptError, tracking: &Tracking) {
         if let Next::Cap(cap) = next {
             self.options.output_cap = Some(cap);
-        } else if next == Next::FewerFields {
+        } else if let (Next::FewerFields, Some(Remedy::FewerFields(rejected))) = (next, error.remedy) {
             // Only a request reveals which fields a server rejects, so remember them for later calls too.
             if let Some(upstream) = self.upstream() {
-                upstream.capabilities.record_rejected(error.rejected_fields);
+                upstream.capabilities.record_rejected(rejected);
             }
-            self.options.rejected_fields = self.options.rejected_fields.union(error.rejected_fields);
+            self.options.rejected_fields = self.options.rejected_fields.union(rejected);
         } else if next == Next::ChatApi {
             // `remedy` is the change that an error suggests. It is cleared, so that Chat Completions is not tried again
             // if this error is returned later.
@@ -104,11 +123,16 @@ impl<'a> ModelRequest<'a> {
             Some(_) => ApiSupport::ChatOnly,
             None => upstream.api_support(attempt.gateway.elapsed_ms()),
         };
-        let rejected_fields = self.options.rejected_fields.union(upstream.capabilities.rejected_additions());
+        let mut rejected_fields =
+            self.options.rejected_fields.union(upstream.capabilities.rejected_additions());
+        let learned =
+            upstream.capabilities.rejected_hints.of(attempt.request_kind(), attempt.gateway.elapsed_ms());
+        rejected_fields.hints = rejected_fields.hints.union(learned);
         let options = RequestOptions { api_support, rejected_fields, ..self.options };
         let source = ClientRequest { call: attempt.call, endpoint: attempt.endpoint, body: self.body };
-        translate::prepare(source, &attempt.plan.rule, attempt.candidate(), options).await.map_err(
-            |refusal| {
+        translate::prepare(source, &attempt.plan.rule, attempt.candidate(), &self.rules, options)
+            .await
+            .map_err(|refusal| {
                 // Another backend may support the feature that this one lacks.
                 let cause = if matches!(refusal, Refusal::Untranslatable(_)) {
                     Cause::Backend
@@ -116,8 +140,26 @@ impl<'a> ModelRequest<'a> {
                     Cause::Request
                 };
                 self.first_error_or(AttemptError::new(refusal, cause))
-            },
-        )
+            })
+    }
+
+    /// Records the optional fields without which the request has succeeded, so that later ones need no retry.
+    fn remember_rejected_hints(&self, attempt: &Attempt<'_>, upstream: &Upstream) {
+        let hints = self.options.rejected_fields.hints;
+        if hints.is_empty() {
+            return;
+        }
+        upstream.capabilities.rejected_hints.record(
+            attempt.request_kind(),
+            hints,
+            attempt.gateway.elapsed_ms(),
+        );
+        tracing::info!(
+            backend = %attempt.candidate().backend.name,
+            model = &*attempt.model,
+            fields = hints.iter().map(Hint::name).collect::<Vec<_>>().join(", "),
+            "the backend does not support these fields; list them in `rules.rejectedFields` of a PriceList to save the retry"
+        );
     }
 
     /// The error for the requested API if Chat Completions was tried in its place, and otherwise `error`.
@@ -135,13 +177,20 @@ impl<'a> ModelRequest<'a> {
 }
 
 impl Attempt<'_> {
+    /// The requests for which the backend would reject the same optional fields.
+    fn request_kind(&self) -> RequestKind<'_> {
+        RequestKind {
+            consumer: self.plan.caller.consumer.name(),
+            model: &self.model,
+            endpoint: self.endpoint,
+            reasoning: self.call.peek.reasoning,
+        }
+    }
+
     /// Sends `body` to this attempt's backend, with its other keys and addresses if needed.
     pub(super) async fn send_part(&self, body: &Bytes) -> Result<ModelResponse, AttemptError> {
         let Failover { routed, index, .. } = *self.failover;
-        let mut part = Part {
-            attempt: self,
-            request: ModelRequest::new(routed, index, body, RequestOptions::default()),
-        };
+        let mut part = Part { attempt: self, request: ModelRequest::new(routed, index, body) };
         attempts::run(&mut part, self.failover.for_part()).await.map_err(AttemptError::of_part)
     }
 }

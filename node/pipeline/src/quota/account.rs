@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use tollgate_api::model_rules::ModelRules;
 use tollgate_crds::{Backend, BudgetRequest, ModelFacts, Price, PriceOrigin, PriceTable};
 use tollgate_identity::consumer::{ANONYMOUS, key_name};
 use tollgate_ratelimit::RowKey;
@@ -42,6 +43,8 @@ pub(crate) struct Account {
     pub price: Option<Arc<Price>>,
     /// What the model catalog knows about the model, apart from its price.
     pub facts: ModelFacts,
+    /// What the model accepts in a request.
+    pub(crate) rules: Arc<ModelRules>,
     /// The ledger row of a request that gets no response.
     pub key: Arc<RowKey>,
     /// A cache of the prices and ledger rows that this account's responses were billed with. Responses that are billed
@@ -113,6 +116,7 @@ impl Account {
             buckets: charged(&covering, price.as_deref()),
             covering,
             facts: prices.facts(backend, &model, day),
+            rules: Arc::new(prices.rules(backend, &model, day)),
             key: Arc::new(key),
             billings: Arc::default(),
             usage_stats: usage_stats.get(consumer, &model),
@@ -138,6 +142,7 @@ impl Account {
             buckets: Arc::default(),
             covering: Arc::default(),
             facts: prices.facts(backend, model, key.hour / 24),
+            rules: Arc::new(prices.rules(backend, model, key.hour / 24)),
             key: Arc::new(key),
             billings: Arc::default(),
             usage_stats: usage_stats.get("", model),

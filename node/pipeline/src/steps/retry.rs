@@ -12,10 +12,13 @@
 //! For example, without a policy: a primary fails with a transient error, so its retry is deferred and a fallback is
 //! tried. If the fallback fails too, the call returns to the primary after a backoff, and then to the fallback.
 
+use tollgate_api::exchange::Additions;
+
 /// The max number of API keys that are tried at one backend when keys are rejected or rate limited.
 const MAX_KEYS: u32 = 8;
-/// The max number of retries after a backend rejects fields that the gateway added.
-const MAX_FIELD_RETRIES: u32 = 3;
+/// The max number of retries after a backend rejects fields that the gateway added or may leave out. OpenAI names one field
+/// in each error.
+const MAX_FIELD_RETRIES: u32 = 8;
 /// If a backend rejects the max output length that the gateway has set (its *cap*), the cap is halved. A cap at or
 /// below this is not halved again.
 const MIN_CAP: u64 = 1_024;
@@ -60,8 +63,8 @@ pub(crate) enum Remedy {
     SmallerCap(u64),
     /// The gateway's output cap does not fit the provider's rate limit, but this one does.
     FittingCap(u64),
-    /// The backend rejected fields that the gateway added.
-    FewerFields,
+    /// The backend rejected these fields, which the gateway added or may leave out.
+    FewerFields(Additions),
 }
 
 /// A candidate's place in its rule.
@@ -279,8 +282,8 @@ impl Retries {
                 return Next::Cap((cap / 2).min(MAX_CAP));
             }
             Some(Remedy::FittingCap(cap)) => return Next::Cap(cap),
-            Some(Remedy::FewerFields) if self.fields < MAX_FIELD_RETRIES => return Next::FewerFields,
-            Some(Remedy::Address | Remedy::SmallerCap(_) | Remedy::FewerFields) | None => {}
+            Some(Remedy::FewerFields(_)) if self.fields < MAX_FIELD_RETRIES => return Next::FewerFields,
+            Some(Remedy::Address | Remedy::SmallerCap(_) | Remedy::FewerFields(_)) | None => {}
         }
         if cause == Cause::Key && alternatives.may_change_key && self.keys + 1 < MAX_KEYS {
             return Next::Key;

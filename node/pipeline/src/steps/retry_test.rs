@@ -38,7 +38,7 @@ fn the_first_failure() {
         (Request,         cap(8_192),                TWO,        Next::Cap(4_096),       "the cap was the gateway's"),
         (Request,         cap(1_000_000),            TWO,        Next::Cap(65_536),      "no model writes more"),
         (Request,         cap(1_024),                TWO,        Next::End,              "every model writes that much"),
-        (Request,         Some(Remedy::FewerFields), NO_RETRIES, Next::FewerFields,      "the gateway's own fields are no retry"),
+        (Request,         Some(Remedy::FewerFields(Additions::NONE)), NO_RETRIES, Next::FewerFields,      "the gateway's own fields are no retry"),
         (Backend,         Some(Remedy::ChatApi),     TWO,        Next::ChatApi,          "another API comes before another backend"),
         (Transient,       Some(Remedy::Address),     TWO,        Next::Address,          "so does another address"),
         (Backend,         Some(Remedy::Address),     TWO,        Next::Backend(1),       "but not after a timeout"),
@@ -154,7 +154,7 @@ fn a_repeated_failure_ends() {
         (KeyInResponse,   None,                      ALONE,      2,     "one retry with another key"),
         (Key,             None,                      ALONE,      8,     "eight keys"),
         (Key,             None,                      TWO,        32,    "eight keys at each of four backends"),
-        (Request,         Some(Remedy::FewerFields), TWO,        4,     "three sets of fields"),
+        (Request,         Some(Remedy::FewerFields(Additions::NONE)), TWO,        9,     "eight sets of fields"),
         (ContextOverflow, None,                      LARGER,     5,     "the fallbacks have retries of their own"),
     ];
     for (cause, remedy, alternatives, sends, why) in rows {

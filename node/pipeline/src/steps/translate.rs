@@ -5,6 +5,7 @@ use bytes::Bytes;
 use http::HeaderValue;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{self, Target};
+use tollgate_api::model_rules::ModelRules;
 use tollgate_crds::{Candidate, Rule};
 use tollgate_runtime::compute::Effort;
 use tollgate_upstream::credentials;
@@ -29,10 +30,11 @@ pub(crate) async fn prepare(
     request @ ClientRequest { call, endpoint, body }: ClientRequest<'_>,
     rule: &Rule,
     candidate: &Candidate,
+    model_rules: &ModelRules,
     options: RequestOptions,
 ) -> Result<PreparedRequest, Refusal> {
     let model = candidate.model(&call.peek.model);
-    let target = target(candidate, &model, options);
+    let target = target(candidate, &model, model_rules, options);
     // A translation parses the whole body, which counts toward the node's memory limit.
     let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
     let memory = if is_decoded { Some(call.memory_to_parse(body).await?) } else { None };

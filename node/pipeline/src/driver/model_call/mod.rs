@@ -29,7 +29,6 @@ use crate::call::checked::Checked;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::response::{ClientLink, ModelResponse};
-use crate::call::upstream_request;
 use crate::jobs::background::Poller;
 use crate::quota::Delivery;
 use crate::refusal::Refusal;
@@ -238,14 +237,13 @@ impl<'a> ModelCall<'a> {
             was_sent: Arc::clone(&self.admission.was_sent),
             ..Tracking::default()
         };
-        Ok((ModelRequest::new(self.routed, index, &call.body, self.admission.request_options()), tracking))
+        Ok((ModelRequest::reserved(self.routed, index, self.admission), tracking))
     }
 
     /// Sends one request of the current attempt. For a stream, waits for the first output.
     async fn request(&mut self, failover: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
         let (request, tracking) = self.attempt.as_mut().expect("the attempt has begun");
         let attempt = Attempt::new(failover, self.endpoint, self.context.request_id(), tracking);
-        let target = upstream_request::target(attempt.candidate(), &attempt.model, request.options());
 
         // Splitting the inputs of an embeddings request copies them, so the copies need memory too.
         let _parts_memory = if self.endpoint == Endpoint::Embeddings {
@@ -257,7 +255,7 @@ impl<'a> ModelCall<'a> {
         // A request that only counts tokens has its own path. A request with too many inputs for the backend is sent in
         // parts.
         let body = &attempt.call.body;
-        let split = || exchange::parts(self.endpoint, body, &target);
+        let split = || exchange::parts(self.endpoint, body, &request.target(&attempt));
         let parsed_bytes = if self.endpoint == Endpoint::Embeddings { body.len() } else { 0 };
         let mut response =
             match attempt.call.memory.owner().run_sized(Effort::Parse, parsed_bytes, split).await {

@@ -169,7 +169,7 @@ impl<'a> CostEstimate<'a> {
 
     pub(super) fn target(&self) -> Target<'_> {
         let candidate = &self.routed.plan.rule.candidates[self.candidate];
-        upstream_request::target(candidate, &self.model, RequestOptions::default())
+        upstream_request::target(candidate, &self.model, &self.account.rules, RequestOptions::default())
     }
 
     /// The endpoint of a model call that produces output tokens.

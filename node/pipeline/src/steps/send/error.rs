@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use tollgate_api::exchange::Additions;
 use tollgate_ratelimit::Usage;
 
 use crate::billing::AttemptState;
@@ -16,8 +15,6 @@ pub(crate) struct AttemptError {
     /// The usage to charge despite the failure, if some parts of a split batch succeeded.
     pub(crate) spent: Option<Box<Usage>>,
     pub(crate) progress: AttemptProgress,
-    /// The fields that the gateway added and the backend rejected.
-    pub(crate) rejected_fields: Additions,
     /// What the failure is attributed to, which decides whether and where the call is retried.
     pub(crate) cause: Cause,
     /// A change that may help at the same backend, such as a smaller output cap.
@@ -51,14 +48,7 @@ impl AttemptError {
     }
 
     pub(crate) const fn new(refusal: Refusal, cause: Cause) -> Self {
-        Self {
-            refusal,
-            spent: None,
-            progress: AttemptProgress::NotSent,
-            rejected_fields: Additions::NONE,
-            cause,
-            remedy: None,
-        }
+        Self { refusal, spent: None, progress: AttemptProgress::NotSent, cause, remedy: None }
     }
 
     /// Marks the attempt as started if the request was sent.

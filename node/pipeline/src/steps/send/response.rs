@@ -17,7 +17,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Frame};
 use tollgate_api::dropped;
 use tollgate_api::error::ApiError;
-use tollgate_api::exchange::{self, Mode, ResponseContext};
+use tollgate_api::exchange::{self, Additions, Mode, ResponseContext};
 use tollgate_routing::health::Outcome;
 use tollgate_runtime::clock;
 use tollgate_runtime::compute::Effort;
@@ -250,7 +250,8 @@ impl Attempt<'_> {
         let lower_cap = request.output_cap.zip(rate_limited);
         let lower_cap = lower_cap
             .and_then(|(cap, rate_limited)| rate_limits::cap_remedy(cap, rate_limited, &head.headers));
-        let rejected_fields = request.added_fields.named_in(status, &body);
+        let mut rejected_fields = request.added_fields.named_in(status, &body);
+        rejected_fields.hints = exchange::hints_in(self.endpoint, &self.call.body, rejected_fields.hints);
         let cause = if is_account_limit {
             // The account at the provider has no credit, or has reached a spend limit.
             self.record_account_limit(call.observation, call.credential.key())
@@ -278,12 +279,8 @@ impl Attempt<'_> {
         }
         let refusal =
             self.client_refusal(call, Statuses { status, effective_status }, ErrorContent { headers, body });
-        let error = AttemptError {
-            progress: AttemptProgress::Rejected,
-            rejected_fields,
-            ..AttemptError::new(refusal, cause)
-        };
-        let remedy = lower_cap.or_else(|| remedy_for(&error, request, rejected_cap));
+        let error = AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) };
+        let remedy = lower_cap.or_else(|| remedy_for(&error, request, rejected_cap, rejected_fields));
         let is_denied = status == 403 || (status == 404 && error.is_unknown_path());
         // Unless the error has counted as a failure, it only shows that the server can be reached.
         let is_shown = is_denied && remedy.is_none() && self.is_configured_model();
@@ -294,14 +291,19 @@ impl Attempt<'_> {
 
 /// What a retry should change, if the gateway has caused the error itself. `rejected_cap` is the output cap that the
 /// gateway has set, if the backend says that it is too large.
-fn remedy_for(error: &AttemptError, request: &PreparedRequest, rejected_cap: Option<u64>) -> Option<Remedy> {
+fn remedy_for(
+    error: &AttemptError,
+    request: &PreparedRequest,
+    rejected_cap: Option<u64>,
+    rejected_fields: Additions,
+) -> Option<Remedy> {
     if request.may_fall_back_to_chat && error.is_unknown_path() {
         // A backend that does not know the path may still serve the request as a chat completion.
         Some(Remedy::ChatApi)
     } else if let Some(cap) = rejected_cap {
         Some(Remedy::SmallerCap(cap))
-    } else if error.rejected_fields.is_any() {
-        Some(Remedy::FewerFields)
+    } else if rejected_fields.is_any() {
+        Some(Remedy::FewerFields(rejected_fields))
     } else {
         None
     }

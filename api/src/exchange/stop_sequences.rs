@@ -1,0 +1,171 @@
+//! Applies a client's stop sequences to the response of a model that does not take them.
+//!
+//! The model keeps generating after a match. The gateway hides that output but reads it to the end, because only then
+//! does the provider report what it bills.
+
+use crate::canonical::{Block, Event, Reply, Stop, StopReason};
+use crate::error::Untranslatable;
+use crate::model_rules::{Family, Hint, Hints, ModelRules};
+use crate::wire::Wire;
+
+/// These limits keep the work for each piece of text small.
+const MAX_SEQUENCES: usize = 32;
+const MAX_SEQUENCE_BYTES: usize = 256;
+
+/// Leaves in `stop` the sequences that the model takes. If that is not all of them, returns those that the gateway must
+/// apply. `rejected` are the hints that the model rejects.
+pub(super) fn take(
+    stop: &mut Vec<String>,
+    wire: Wire,
+    rules: &ModelRules,
+    rejected: Hints,
+) -> Result<Vec<String>, Untranslatable> {
+    let has_field = wire != Wire::Responses && !rejected.contains(Hint::Stop);
+    let max = if has_field { rules.max_stop_sequences.map_or(usize::MAX, usize::from) } else { 0 };
+    // Claude rejects a sequence that is only whitespace.
+    let is_claude = wire == Wire::Messages || (wire == Wire::Converse && rules.is(Family::Claude));
+    let is_accepted = |sequence: &String| !is_claude || !sequence.trim().is_empty();
+    if stop.len() <= max && stop.iter().all(is_accepted) {
+        return Ok(Vec::new());
+    }
+
+    if stop.len() > MAX_SEQUENCES || stop.iter().any(|sequence| sequence.len() > MAX_SEQUENCE_BYTES) {
+        let reason = format!(
+            "the model does not take these stop sequences, and the gateway applies at most {MAX_SEQUENCES} of \
+             {MAX_SEQUENCE_BYTES} bytes each."
+        );
+        return Err(Untranslatable::unsupported("stop", &reason));
+    }
+    let applied = stop.iter().filter(|sequence| !sequence.is_empty()).cloned().collect();
+    stop.retain(is_accepted);
+    stop.truncate(max);
+    Ok(applied)
+}
+
+/// Ends each choice of a complete response before its first stop sequence.
+pub(super) fn apply(sequences: &[String], reply: &mut Reply) {
+    for choice in &mut reply.other_choices {
+        apply(sequences, choice);
+    }
+    let found = reply.blocks.iter_mut().enumerate().find_map(|(index, block)| {
+        let Block::Text(text) = block else { return None };
+        let (start, sequence) = first_match(sequences, text)?;
+        let removed_bytes = text.len() - start;
+        text.truncate(start);
+        Some((index, sequence, removed_bytes))
+    });
+    let Some((index, sequence, mut removed_bytes)) = found else { return };
+    reply.blocks.truncate(index + 1);
+    reply.stop = stopped_by(sequence);
+    while removed_bytes > 0
+        && let Some(last) = reply.logprobs.pop()
+    {
+        removed_bytes = removed_bytes.saturating_sub(last.token.text.len());
+    }
+}
+
+/// Ends a stream before its first stop sequence.
+#[derive(Default)]
+pub(super) struct StopFilter {
+    /// The end of the text so far, which may be the start of a sequence.
+    held: String,
+    /// The sequence that has ended the output.
+    matched: Option<String>,
+}
+
+impl StopFilter {
+    /// Calls `emit` with the events that the client gets in place of `event`.
+    pub(super) fn push(&mut self, sequences: &[String], event: Event, emit: &mut impl FnMut(&Event)) {
+        let is_output =
+            !matches!(event, Event::Usage(_) | Event::Stopped(_) | Event::Ended | Event::Failed(_));
+        if let Some(sequence) = &self.matched {
+            if let Event::Stopped(_) = event {
+                emit(&Event::Stopped(stopped_by(sequence)));
+            } else if !is_output {
+                emit(&event);
+            }
+        } else if let Event::Text(text) = event {
+            self.push_text(sequences, &text, emit);
+        } else {
+            // Usage and logprobs can arrive between two pieces of one text.
+            if !matches!(event, Event::Usage(_) | Event::Logprobs(_)) {
+                self.release(self.held.len(), emit);
+            }
+            emit(&event);
+        }
+    }
+
+    fn push_text(&mut self, sequences: &[String], text: &str, emit: &mut impl FnMut(&Event)) {
+        self.held.push_str(text);
+        if let Some((start, sequence)) = first_match(sequences, &self.held) {
+            self.matched = Some(sequence.to_owned());
+            self.held.truncate(start);
+            return self.release(start, emit);
+        }
+        let earliest = self.held.len().saturating_sub(MAX_SEQUENCE_BYTES);
+        let may_begin = |start: &usize| {
+            let rest = self.held.get(*start..);
+            rest.is_some_and(|rest| sequences.iter().any(|sequence| sequence.starts_with(rest)))
+        };
+        let safe_bytes = (earliest..self.held.len()).find(may_begin).unwrap_or(self.held.len());
+        self.release(safe_bytes, emit);
+    }
+
+    /// Emits the first `bytes` of the held text.
+    fn release(&mut self, bytes: usize, emit: &mut impl FnMut(&Event)) {
+        if bytes > 0 {
+            emit(&Event::Text(self.held.drain(..bytes).collect()));
+        }
+    }
+}
+
+/// The sequence that is complete first in `text`, and the offset at which it starts.
+fn first_match<'a>(sequences: &'a [String], text: &str) -> Option<(usize, &'a str)> {
+    let matches = sequences.iter().filter_map(|sequence| Some((text.find(sequence)?, sequence.as_str())));
+    matches.min_by_key(|(start, sequence)| (start + sequence.len(), *start))
+}
+
+fn stopped_by(sequence: &str) -> Stop {
+    Stop { reason: StopReason::StopSequence, sequence: Some(sequence.to_owned()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_ends_at_the_same_place_however_it_is_split() {
+        let sequences = ["</end>", "aab", "é!"].map(str::to_owned);
+        #[rustfmt::skip]
+        let rows = [
+            ("ok</end> and more", "ok",         Some("</end>")),
+            ("aaaab</end>",       "aa",         Some("aab")),
+            ("café!",             "caf",        Some("é!")),
+            ("a </en é </e",      "a </en é </e", None), // held text is released at the end
+        ];
+        for (text, expected, sequence) in rows {
+            let mut reply = Reply { blocks: vec![Block::Text(text.to_owned())], ..Reply::default() };
+            apply(&sequences, &mut reply);
+            assert_eq!(reply.blocks, [Block::Text(expected.to_owned())]);
+            assert_eq!(reply.stop.sequence.as_deref(), sequence);
+
+            let chars: Vec<char> = text.chars().collect();
+            for size in 1..=chars.len() {
+                let pieces = chars.chunks(size).map(|piece| Event::Text(piece.iter().collect()));
+                let mut filter = StopFilter::default();
+                let mut streamed = String::new();
+                let mut stop = None;
+                for event in pieces.chain([Event::Stopped(Stop::default())]) {
+                    filter.push(&sequences, event, &mut |event| {
+                        if let Event::Text(text) = event {
+                            streamed.push_str(text);
+                        } else if let Event::Stopped(stopped) = event {
+                            stop = Some(stopped.clone());
+                        }
+                    });
+                }
+                assert_eq!((&*streamed, stop.as_ref()), (expected, Some(&reply.stop)), "{text} by {size}");
+            }
+        }
+    }
+}
