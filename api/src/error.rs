@@ -142,12 +142,17 @@ pub struct ApiError {
     pub code: Option<String>,
     /// The path of the request field that caused the error.
     pub param: Option<String>,
+    /// Further members of the provider's error object, which the client gets unchanged.
+    pub details: Option<Box<Details>>,
 }
+
+/// Members of an error object.
+pub type Details = serde_json::Map<String, serde_json::Value>;
 
 impl ApiError {
     /// An error with the kind's default status and code.
     pub(crate) fn from_kind(kind: ErrorKind, message: String) -> Self {
-        Self { status: kind.status(), kind, message, code: None, param: None }
+        Self { status: kind.status(), kind, message, code: None, param: None, details: None }
     }
 
     /// Records which request field was refused.
@@ -180,6 +185,7 @@ impl ApiError {
                     code: self.status.as_u16(),
                     message: &self.message,
                     status: google_status(self.kind),
+                    details: self.details.as_deref(),
                 },
             }),
         };
@@ -205,6 +211,8 @@ pub(crate) struct OpenAiError<'a> {
     r#type: &'static str,
     param: Option<&'a str>,
     pub(crate) code: Option<&'a str>,
+    #[serde(flatten)]
+    details: Option<&'a Details>,
 }
 
 impl<'a> OpenAiError<'a> {
@@ -215,6 +223,7 @@ impl<'a> OpenAiError<'a> {
             r#type,
             param: error.param.as_deref(),
             code: error.code.as_deref().or(code),
+            details: error.details.as_deref(),
         }
     }
 }
@@ -233,6 +242,8 @@ pub(crate) struct AnthropicError<'a> {
     message: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     details: Option<AnthropicDetails<'a>>,
+    #[serde(flatten)]
+    others: Option<&'a Details>,
 }
 
 #[derive(Serialize)]
@@ -245,7 +256,12 @@ impl<'a> AnthropicError<'a> {
         // Anthropic's format has no general error code, so only this one is passed on.
         let code = error.code.as_deref().filter(|code| *code == THREAD_UNSUPPORTED);
         let details = code.map(|error_code| AnthropicDetails { error_code });
-        Self { r#type: anthropic_type(error.kind), message: &error.message, details }
+        Self {
+            r#type: anthropic_type(error.kind),
+            message: &error.message,
+            details,
+            others: error.details.as_deref(),
+        }
     }
 }
 
@@ -259,6 +275,8 @@ struct GoogleError<'a> {
     code: u16,
     message: &'a str,
     status: &'static str,
+    #[serde(flatten)]
+    details: Option<&'a Details>,
 }
 
 /// The `google.rpc.Code` name for a kind.
@@ -339,6 +357,7 @@ mod tests {
                 message: message.to_owned(),
                 code: None,
                 param: Some("model".to_owned()),
+                details: None,
             };
             let rendered = |error: &ApiError, dialect| {
                 serde_json::from_slice::<Value>(&error.render(dialect, "req-1")).unwrap()

@@ -9,10 +9,13 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::endpoint::Dialect;
-use crate::error::{ApiError, ErrorKind, Malformed};
+use crate::error::{ApiError, Details, ErrorKind, Malformed};
 
 /// The code of a failure that only a finish reason reports.
 const GENERATION_FAILED: &str = "generation_failed";
+
+/// Azure's names for the details of an error, in its several API versions.
+const KEPT_DETAILS: [&str; 3] = ["innererror", "inner_error", "content_filters"];
 
 /// OpenAI's error code for an account that has no credit or has reached its spend limit.
 const ACCOUNT_LIMIT: &str = "insufficient_quota";
@@ -135,8 +138,22 @@ impl ApiError {
 
         let code = code.map(str::to_owned);
         let param = error["param"].as_str().map(str::to_owned);
-        Self { status: status.unwrap_or(kind.status()), kind, message, code, param }
+        Self {
+            status: status.unwrap_or(kind.status()),
+            kind,
+            message,
+            code,
+            param,
+            details: kept_details(error),
+        }
     }
+}
+
+/// The members of an error object that say which of Azure's content filters has matched.
+fn kept_details(error: &Value) -> Option<Box<Details>> {
+    let members = KEPT_DETAILS.iter().filter_map(|name| Some(((*name).to_owned(), error.get(name)?.clone())));
+    let details: Details = members.collect();
+    (!details.is_empty()).then(|| Box::new(details))
 }
 
 impl From<ApiError> for Malformed {

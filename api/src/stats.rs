@@ -44,6 +44,8 @@ pub struct ResponseStats {
     pub complete: bool,
     /// The upstream reported an error in the response body.
     pub failed: bool,
+    /// Whether a finish reason of the client's own API is passed on, even if it means that generation failed.
+    pub passes_failed_stops: bool,
     /// The first error that the upstream reported.
     pub failure: Option<Box<ApiError>>,
 }
@@ -75,6 +77,13 @@ impl ResponseStats {
     pub(crate) fn record_stop(&mut self, reason: Result<StopReason, ApiError>) {
         if let Err(error) = reason {
             self.fail(|| error);
+        }
+    }
+
+    /// Like `record_stop`, for a finish reason that the upstream's API defines, so that its clients handle it.
+    pub(crate) fn record_defined_stop(&mut self, reason: Result<StopReason, ApiError>) {
+        if !self.passes_failed_stops {
+            self.record_stop(reason);
         }
     }
 

@@ -81,7 +81,7 @@ pub fn of_response(endpoint: Option<Endpoint>, body: &[u8]) -> Message {
             Block::Text(content) => Some(Part::Text { content }),
             Block::Image(_) => Some(text("[image]")),
             Block::Thinking { text, .. } => Some(Part::Reasoning { content: text }),
-            Block::RedactedThinking { .. } => None,
+            Block::RedactedThinking { .. } | Block::Search(_) => None,
             Block::ToolCall { id, name, arguments } => Some(Part::ToolCall { id, name, arguments }),
         }));
     } else {

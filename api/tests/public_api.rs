@@ -69,6 +69,7 @@ fn stream_is_metered_when_the_client_did_not_request_usage() {
         message: "the upstream returned 502 Bad Gateway: oops".to_owned(),
         code: None,
         param: None,
+        details: None,
     };
     assert_eq!(refused, same.render(Endpoint::ChatCompletions.dialect(), "req-1"));
 }

@@ -1,13 +1,13 @@
 //! The canonical events of a streamed response.
 //!
 //! ```text
-//! Started (Text | Image | Thinking* Signature | RedactedThinking | ToolCallStarted ToolCallArguments*)* Stopped Usage* Ended
+//! Started (Text | Image | Search | Citation | Thinking* Signature | RedactedThinking | ToolCallStarted ToolCallArguments*)* Stopped Usage* Ended
 //! ```
 //!
 //! `Usage` can occur at any time and is cumulative, so the last one applies. `Failed` can replace any event after
 //! `Started` and ends the stream. Encoders must handle a stream that lacks `Started` or `Stopped`.
 
-use super::{ChosenToken, Extras, Image, Stop, Usage};
+use super::{ChosenToken, Citation, Extras, Image, Search, Stop, Usage};
 use crate::error::ApiError;
 
 /// One event of a streamed response.
@@ -21,6 +21,9 @@ pub(crate) enum Event {
     },
     Text(String),
     Image(Image),
+    Search(Search),
+    /// Follows the text that it refers to.
+    Citation(Citation),
     /// Logprobs for the tokens of the preceding text.
     Logprobs(Vec<ChosenToken>),
     Thinking(String),

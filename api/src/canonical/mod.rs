@@ -10,6 +10,7 @@ mod logprobs;
 mod reply;
 mod request;
 mod retained;
+mod search;
 
 pub(crate) use event::Event;
 pub(crate) use extension::{ExtensionKind, Vendor, VendorExtension};
@@ -22,5 +23,6 @@ pub(crate) use request::{
     Role, Sampling, Source, TextConstraint, TextRule, Tier, Tool, ToolChoice, Turn,
 };
 pub(crate) use retained::{ClientTool, Retained, ToolKind};
+pub(crate) use search::{Citation, Location, Page, Search, WebSearch};
 pub(crate) use tollgate_api_types::canonical::Effort;
 pub use tollgate_api_types::canonical::{Usage, usage};

@@ -1,6 +1,6 @@
 //! The canonical form of a complete response.
 
-use super::{ChosenToken, Image, Json, Usage};
+use super::{ChosenToken, Citation, Image, Json, Search, Usage};
 
 /// A complete response, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -15,9 +15,25 @@ pub(crate) struct Reply {
     pub(crate) usage: Option<Usage>,
     /// Logprobs of the text's tokens in order, if the client requested them.
     pub(crate) logprobs: Vec<ChosenToken>,
+    pub(crate) citations: Vec<Citation>,
     pub(crate) extras: Extras,
     /// The choices after the first. Only their blocks, stop, logprobs and extras are set.
     pub(crate) other_choices: Vec<Reply>,
+}
+
+impl Reply {
+    /// The text of each text block.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.blocks
+            .iter()
+            .filter_map(|block| if let Block::Text(text) = block { Some(&**text) } else { None })
+    }
+
+    pub(crate) fn searches(&self) -> impl Iterator<Item = &Search> {
+        self.blocks
+            .iter()
+            .filter_map(|block| if let Block::Search(search) = block { Some(search) } else { None })
+    }
 }
 
 /// Vendor-specific response fields. Chat clients get them under the names that Envoy AI Gateway uses.
@@ -35,6 +51,7 @@ pub(crate) struct Extras {
 pub(crate) enum Block {
     Text(String),
     Image(Image),
+    Search(Search),
     Thinking {
         text: String,
         signature: Option<String>,

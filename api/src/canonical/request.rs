@@ -4,7 +4,7 @@
 //! so encoders never have to guess. Vendor-specific fields sent by a client of another dialect are kept unparsed in
 //! `extensions`.
 
-use super::{Effort, ImageOutput, Json, JsonPath, LogprobsRequest, Retained, VendorExtension};
+use super::{Effort, ImageOutput, Json, JsonPath, LogprobsRequest, Retained, VendorExtension, WebSearch};
 
 /// A request, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,6 +21,7 @@ pub(crate) struct Request {
     pub(crate) stop: Vec<String>,
     pub(crate) tools: Vec<Tool>,
     pub(crate) tool_choice: Option<ToolChoice>,
+    pub(crate) search: Option<WebSearch>,
     /// Whether the model may call several tools in one turn. The default is true in every API.
     pub(crate) parallel_tool_calls: Option<bool>,
     pub(crate) reasoning: Reasoning,

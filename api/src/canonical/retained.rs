@@ -13,6 +13,7 @@ use crate::dropped::Dropped;
 ///
 /// Three steps fill it in turn: the client's decoder, the translation for the upstream, and the `ResponseContext`.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Retained {
     // Set by the decoder of the client's request.
     /// The request settings that a response of the Responses API repeats, keyed by member name.
@@ -21,6 +22,10 @@ pub(crate) struct Retained {
     pub(crate) tools: BTreeMap<String, ClientTool>,
     /// The request fields that did not reach the upstream. Later steps add to them.
     pub(crate) dropped: Dropped,
+    /// The model is asked for a summary of the conversation, which the client gets as a compaction item.
+    pub(crate) is_compaction: bool,
+    /// The system messages that a compacted conversation keeps.
+    pub(crate) system_texts: Vec<String>,
 
     // Set by the translation for the upstream.
     /// Estimated input tokens, for dialects that report usage in the first event.
@@ -31,6 +36,8 @@ pub(crate) struct Retained {
     pub(crate) is_text_quoted: bool,
     /// The gateway has written cache markers that the request works without.
     pub(crate) has_added_markers: bool,
+    /// The request's web search was translated, so its searches and citations are too.
+    pub(crate) has_search: bool,
     /// The stop sequences that the gateway applies, because the model does not take them all.
     pub(crate) stop_sequences: Vec<String>,
 

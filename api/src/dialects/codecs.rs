@@ -18,12 +18,13 @@ pub(crate) fn codec(wire: Wire) -> Option<&'static Codec> {
         Messages => Some(&anthropic_messages::CODEC),
         GenerateContent => Some(&gemini::CODEC),
         Responses => Some(&openai_responses::CODEC),
+        Compact => Some(&openai_responses::COMPACT_CODEC),
         Converse => Some(&bedrock_converse::CODEC),
         CohereChat => Some(&cohere_chat::CODEC),
         Completions | Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
         | CountContents | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings
         | CohereEmbeddings | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-        | SystemOne | Compact | Moderations | CreateCache => None,
+        | SystemOne | Moderations | CreateCache => None,
     }
 }
 

@@ -205,13 +205,13 @@ pub(super) static REQUESTS: [Probe; 34] = [
         "",
         "",
     ], |r| r.tools.len() == 1),
-    probe("server-side tools", [
+    probe("web search", [
         r#""web_search_options":{}"#,
         r#""tools":[{"type":"web_search"}]"#,
         r#""tools":[{"type":"web_search_20250305","name":"web_search"}]"#,
         r#""tools":[{"googleSearch":{}}]"#,
         "",
-    ], |_| true),
+    ], |r| r.search.is_some()),
     probe("JSON schema output", [
         r#""response_format":{"type":"json_schema","json_schema":{"name":"n","schema":{"type":"object","properties":{},"required":[],"additionalProperties":false}}}"#,
         r#""text":{"format":{"type":"json_schema","name":"n","schema":{"type":"object","properties":{},"required":[],"additionalProperties":false}}}"#,

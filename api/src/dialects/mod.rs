@@ -19,6 +19,8 @@
 //! In the tables below, "the same" means that the feature is passed on in the upstream's equivalent field. Some rows
 //! list several cases, separated by semicolons, in the same order in both cells.
 //!
+//! Web search is in [`web_search`]. "Server-side tools" below are all others.
+//!
 //! # Chat client, Anthropic upstream
 //!
 //! | client sends | upstream receives |
@@ -59,7 +61,7 @@
 //! | cache markers, `context_management`, `diagnostics`, tool hints | dropped: only Anthropic's servers use them |
 //! | `metadata.user_id` | `user`, unless it exceeds OpenAI's limit of 64 bytes |
 //! | `top_k`, an empty `mcp_servers` | dropped: a sampling hint, and a no-op |
-//! | `container`, other `mcp_servers`, server-side tools, `speed: fast` | refused, with the field's path |
+//! | `container`, other `mcp_servers`, server-side tools other than web search, `speed: fast` | refused, with the field's path |
 //!
 //! # Chat or Messages client, Gemini upstream
 //!
@@ -87,7 +89,7 @@
 //! | `thinkingBudget`, `thinkingLevel` | a budget (0 is off, -1 is adaptive), an effort |
 //! | `inlineData` with images, PDFs, plain text, or audio where supported; `fileData` with an http(s) URL | the same; other types, `gs://` and files stored at Google are refused |
 //! | `safetySettings`, `labels`, `mediaResolution` | dropped: they configure Google's filters, billing and models |
-//! | `cachedContent`, server-side tools, `candidateCount` above 1, other modalities | refused, with the field's path |
+//! | `cachedContent`, server-side tools other than web search, `candidateCount` above 1, other modalities | refused, with the field's path |
 //!
 //! The client receives other vendors' signatures wrapped in a `thoughtSignature`. They are unwrapped when it sends them
 //! back.
@@ -180,6 +182,7 @@ mod schema;
 mod signature_envelope;
 mod thinking;
 mod tool_input;
+pub(crate) mod web_search;
 mod writer;
 
 pub(crate) mod anthropic_messages;
@@ -258,6 +261,9 @@ pub(crate) struct EncoderOptions {
 pub(crate) trait EventDecoder {
     /// Decodes one server-sent event from its optional name and its data.
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed>;
+
+    /// Makes the decoder report web searches and citations. To locate those, it must keep the text.
+    fn read_searches(&mut self) {}
 }
 
 /// Encodes a client's stream.

@@ -155,6 +155,7 @@ pub(super) fn request(rng: &mut SeededRng, wire_format: WireFormat) -> Request {
         logprobs: logprobs(rng, wire_format),
         extensions: Vec::new(),
         image_output: None,
+        search: None,
         retained: Retained::default(),
     }
 }

@@ -1,7 +1,7 @@
-//! Request features that only one upstream format takes. Every encoder refuses those that its format lacks.
+//! Request features that few upstream formats take. Every encoder refuses those that its format lacks.
 
 use crate::canonical::{Content, Part, Request, Source, Tier};
-use crate::dialects::refuse;
+use crate::dialects::{refuse, web_search};
 use crate::error::Untranslatable;
 use crate::wire::Wire;
 
@@ -14,6 +14,12 @@ pub(super) fn refuse_unsupported(request: &Request, wire: Wire) -> Result<(), Un
         && wire != Wire::Converse
     {
         return Err(unsupported_tier(name));
+    }
+
+    if let Some(search) = &request.search
+        && !matches!(wire, Wire::Responses | Wire::Messages | Wire::GenerateContent)
+    {
+        return Err(web_search::unsupported(search, "its API has no web search"));
     }
 
     // Only Gemini has the remaining features.

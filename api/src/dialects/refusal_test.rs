@@ -56,7 +56,7 @@ fn a_chat_client_and_an_anthropic_upstream() {
         (r#""modalities":["text","audio"]"#,                     "modalities",        "only text"),
         (r#""modalities":["text"]"#,                             "-",                 ""),
         (r#""audio":{"voice":"alloy","format":"wav"}"#,          "audio",             "no such field"),
-        (r#""web_search_options":{}"#,                           "web_search_options","no such field"),
+        (r#""web_search_options":{}"#,                           "-", ""),
         (r#""moderation":{"model":"m"}"#,                        "moderation",        "no such field"),
         (r#""functions":[{"name":"f"}]"#,                        "functions",         "tools"),
         (r#""response_format":{"type":"json_object"}"#,          "-",                 ""),           // becomes an instruction
@@ -120,7 +120,7 @@ fn a_messages_client_and_a_chat_upstream() {
         (r#""output_config":{"task_budget":{}}"#,                       "output_config.task_budget", "no such field"),
         (r#""output_config":{"format":{"type":"regex"}}"#,              "output_config.format.type", "regex"),
         (r#""output_format":{"type":"json_schema","schema":{}}"#,       "-",                  ""),               // the beta's spelling
-        (r#""tools":[{"type":"web_search_20250305","name":"web_search"}]"#, "tools[0].type",  "web_search"),
+        (r#""tools":[{"type":"web_search_20250305","name":"web_search"}]"#, "tools[0].type", "no web search"),
         (r#""tools":[{"name":"f","input_schema":{},"defer_loading":true},{"type":"tool_search_tool_regex_20251119","name":"s"}]"#, "-", ""), // all are given at once
         (r#""tool_choice":{"type":"some"}"#,                            "tool_choice.type",   "some"),
         (r#""system":[{"type":"image","source":{"type":"file","file_id":"f"}}]"#, "system[0].source.type", "file"),
@@ -177,7 +177,7 @@ fn a_gemini_client() {
         // member                                                                       path                                     reason
         (r#""cachedContent":"projects/p/cachedContents/c""#,                            "cachedContent",                         "Google"),
         (r#""safety_settings":[],"labels":{},"model":"models/m""#,                      "-",                                     ""),
-        (r#""tools":[{"googleSearch":{}}]"#,                                            "tools[0].googleSearch",                 "no such field"),
+        (r#""tools":[{"googleSearch":{}}]"#,                                            "tools[0].googleSearch", "no web search"),
         (r#""tools":[{"function_declarations":[{"name":"f","behavior":"NON_BLOCKING"}]}]"#, "tools[0].function_declarations[0].behavior", "only blocking"),
         (r#""toolConfig":{"functionCallingConfig":{"allowedFunctionNames":["f","g"]}}"#, "toolConfig.functionCallingConfig.allowedFunctionNames", "ANY or VALIDATED"),
         (r#""toolConfig":{"functionCallingConfig":{"mode":"SOMETIMES"}}"#,              "toolConfig.functionCallingConfig.mode", "SOMETIMES"),
@@ -320,13 +320,13 @@ fn a_responses_client() {
         (r#""reasoning":{"effort":"huge"}"#,                                    "reasoning.effort",        "huge"),
         (r#""reasoning":{"mode":"pro"}"#,                                       "reasoning.mode",          "standard reasoning mode"),
         (r#""text":{"format":{"type":"grammar"}}"#,                             "text.format.type",        "grammar"),
-        (r#""tools":[{"type":"web_search"}]"#,                                  "tools[0].type",           "web_search"),
+        (r#""tools":[{"type":"web_search"}]"#,                                  "-",                       ""),
         (r#""tools":[{"type":"web_search","external_web_access":false},{"type":"tool_search"}]"#, "-",     ""), // as Codex sends it
         (r#""tools":[{"type":"function","name":"f"},{"type":"code_interpreter","container":{}}]"#, "tools[1].type", "code_interpreter"),
         (r#""tools":[{"type":"namespace","name":"n","tools":[{"type":"mcp"}]}]"#, "tools[0].tools[0].type", "mcp"),
         (r#""tools":[{"type":"function","name":"f","allowed_callers":["programmatic"]}]"#, "tools[0].allowed_callers", "only direct"),
         (r#""tools":[{"type":"function","name":"n__f"},{"type":"namespace","name":"n","tools":[{"type":"function","name":"f"}]}]"#, "tools[1].tools[0].name", "another tool"),
-        (r#""tool_choice":{"type":"web_search"}"#,                              "tool_choice.type",        "web_search"),
+        (r#""tool_choice":{"type":"file_search"}"#,                             "tool_choice.type",        "file_search"),
         (r#""input":[{"type":"item_reference","id":"msg_1"}]"#,                 "input[0].type",           "does not store"),
         (r#""input":[{"type":"computer_call","id":"c"}]"#,                      "input[0].type",           "computer_call"),
         (r#""input":[{"role":"robot","content":"x"}]"#,                         "input[0].role",           "robot"),

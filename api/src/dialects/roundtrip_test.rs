@@ -165,6 +165,7 @@ fn events(reply: &Reply, rng: &mut SeededRng) -> Vec<Event> {
                 events.extend(signature.clone().map(Event::Signature));
             }
             Block::Image(image) => events.push(Event::Image(image.clone())),
+            Block::Search(search) => events.push(Event::Search(search.clone())),
             Block::RedactedThinking { data } => {
                 events.push(Event::RedactedThinking { data: data.clone() });
             }
@@ -257,6 +258,8 @@ pub(super) fn collected(events: &[Event]) -> Reply {
             Event::Logprobs(chosen) => reply.logprobs.extend(chosen.iter().cloned()),
             Event::Usage(usage) => reply.usage = Some(*usage),
             Event::Stopped(stop) => reply.stop = stop.clone(),
+            Event::Search(search) => reply.blocks.push(Block::Search(search.clone())),
+            Event::Citation(citation) => reply.citations.push(citation.clone()),
             Event::Extras(_) | Event::Ended => {}
             Event::Failed(error) => panic!("{error}"),
         }

@@ -13,6 +13,7 @@
 //! | some features of output schemas and strict tool schemas | Claude |
 //! | strict tools whose schema is not closed (see `is_closed`) | OpenAI |
 //! | JSON output that the prompt does not mention | none, but Cohere's models may never stop generating |
+//! | two thinking blocks in a row, where a web search was between them | Claude |
 //! | tool calls and results in a request without tools | Bedrock's Converse |
 //!
 //! The client's tool names are restored in the response.
@@ -98,6 +99,9 @@ pub(super) fn adapt(
 
     if wire == Wire::Converse {
         adapt_tools_to_converse(request, rules, model);
+    }
+    if wire == Wire::Messages && request.search.is_some() {
+        separate_thinking(&mut request.turns);
     }
     // A prefill is a final assistant message, which the model is meant to continue.
     if matches!(wire, Wire::Messages | Wire::Converse) && rules.accepts_prefill == Some(false) {
@@ -234,6 +238,20 @@ fn add_json_instruction(turns: &mut Vec<Turn>) {
     if !opening.flat_map(|turn| &turn.parts).any(mentions_json) {
         let first = turns.iter().take_while(|turn| turn.role == Role::System).count();
         turns.insert(first, Turn::from_text(Role::System, JSON_OBJECT_INSTRUCTION.to_owned()));
+    }
+}
+
+/// Puts a note between adjacent thinking blocks. No other API can carry the search that Claude ran between them, and
+/// Claude takes blocks that have moved together for modified ones.
+fn separate_thinking(turns: &mut [Turn]) {
+    let is_thinking = |part: &Part| matches!(part.content, Content::Thinking { signature: Some(_), .. });
+    for turn in turns.iter_mut().filter(|turn| turn.role == Role::Assistant) {
+        for part in std::mem::take(&mut turn.parts) {
+            if is_thinking(&part) && turn.parts.last().is_some_and(is_thinking) {
+                turn.parts.push(Part::new(Content::Text("[web search]".to_owned()), part.path.clone()));
+            }
+            turn.parts.push(part);
+        }
     }
 }
 

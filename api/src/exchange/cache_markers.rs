@@ -55,8 +55,10 @@ pub(super) fn place(request: &mut Request, client: Wire, wire: Wire, body: &[u8]
                 request.retained.dropped.forget(|name| name == "cache_control");
             }
         } else if own == 0 {
-            let caches_unasked =
-                matches!(client, Wire::ChatCompletions | Wire::Responses | Wire::GenerateContent);
+            let caches_unasked = matches!(
+                client,
+                Wire::ChatCompletions | Wire::Responses | Wire::Compact | Wire::GenerateContent
+            );
             let is_automatic = caches_unasked && !settings.is_explicit && body.len() >= MIN_CACHEABLE_BYTES;
             convert_breakpoints(request, MAX_MARKERS - usize::from(is_automatic));
             move_stranded_markers(&mut request.turns, wire);

@@ -102,6 +102,7 @@ fn gateway_ends_streams_with_cohere_events() {
         message: "gone".to_owned(),
         code: None,
         param: None,
+        details: None,
     };
     let end = |delta: Value| ("message-end".to_owned(), json!({"type": "message-end", "delta": delta}));
     let failed = ended(Wire::CohereChat, CALL, |reply, out| reply.fail(&error, "req-1", out));

@@ -36,7 +36,7 @@ const SETTINGS: [&str; 6] =
     ["additionalmodelrequestfields", "generationconfig", "inferenceconfig", "metadata", "outputconfig", "toolchoice"];
 
 #[rustfmt::skip]
-static HINTS: [Hint; 14] = {
+static HINTS: [Hint; 17] = {
     use Sign::{Member, Text};
     [
         Hint { name: "temperature",         is_set: |request| request.sampling.temperature.is_some(),       sign: Member(&["temperature"]) },
@@ -49,6 +49,9 @@ static HINTS: [Hint; 14] = {
         Hint { name: "service_tier",        is_set: |request| request.tier.is_some(),                       sign: Member(&["servicetier"]) },
         Hint { name: "parallel_tool_calls", is_set: |request| request.parallel_tool_calls == Some(false),   sign: Member(&["paralleltoolcalls", "disableparalleltooluse"]) },
         Hint { name: "reasoning_effort",    is_set: asks_for_reasoning,                                     sign: Member(&["effort", "reasoning", "reasoningconfig", "reasoningeffort", "thinking", "thinkingconfig"]) },
+        Hint { name: "web_search.user_location", is_set: |request| request.search.as_ref().is_some_and(|search| search.location.is_some()), sign: Text(&[r#""user_location":"#]) },
+        Hint { name: "web_search.max_uses", is_set: |request| request.search.as_ref().is_some_and(|search| search.max_uses.is_some()), sign: Text(&[r#""max_uses":"#, r#""max_tool_calls":"#]) },
+        Hint { name: "tool_choice",         is_set: |request| request.search.as_ref().is_some_and(|search| search.is_forced), sign: Member(&["toolchoice"]) },
         Hint { name: "tools[].strict",      is_set: has_strict_tool,                                        sign: Text(&[r#""strict":true"#, r#""strict_tools":true"#]) },
         Hint { name: "cache_control",       is_set: has_cache_marker,                                       sign: Text(&[r#""cache_control":"#, r#""cachePoint":"#]) },
         Hint { name: "tools[].function.eager_input_streaming", is_set: streams_tool_input,                  sign: Text(&[r#""eager_input_streaming":"#]) },

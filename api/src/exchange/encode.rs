@@ -8,7 +8,7 @@ use super::estimate::rough_input_tokens;
 use super::{Target, cache_markers, counting, dropped_hints, hints, stop_sequences};
 use crate::canonical::{Request, Retained};
 use crate::dialects::embeddings::{self, Encoding};
-use crate::dialects::{self, ChatFields, EncodeTarget, extensions};
+use crate::dialects::{self, ChatFields, EncodeTarget, extensions, web_search};
 use crate::error::Untranslatable;
 use crate::model_rules::{Hints, ModelRules};
 use crate::peek::Peek;
@@ -115,5 +115,5 @@ pub(crate) fn apply_rules(
 ) -> Result<(), Untranslatable> {
     hints::remove_from_request(request, rejected);
     request.retained.stop_sequences = stop_sequences::take(&mut request.stop, wire, rules, rejected)?;
-    Ok(())
+    web_search::apply_rules(request, rules)
 }

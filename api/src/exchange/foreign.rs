@@ -1,6 +1,6 @@
 //! Repairs a Messages conversation that includes turns from other vendors' models. Claude rejects thinking blocks that
-//! it did not sign, and tool call IDs with unsupported characters. All other bytes are preserved, because the prompt
-//! cache depends on them.
+//! it did not sign, searches and citations that it did not encrypt, and tool call IDs with unsupported characters.
+//! All other bytes are preserved, because the prompt cache depends on them.
 //!
 //! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 //! A `Splice` edits parts of a JSON text, and keeps all other bytes.
@@ -9,6 +9,7 @@ use bytes::Bytes;
 use memchr::memmem;
 
 use super::adapt::plain_id;
+use crate::dialects::anthropic_messages::{FOREIGN_CITATION_INDEX, FOREIGN_SEARCH_PREFIX};
 use crate::edit::{Draft, Splice};
 use crate::scan::{self, after, skip_space, string_end};
 
@@ -41,7 +42,14 @@ fn may_need_repair(body: &[u8]) -> bool {
         });
         values.any(is_foreign)
     };
-    is_any(SIGNATURE, is_foreign_signature) || is_any(CALL_ID, |id| renamed(id).is_some())
+    // Another provider's citations follow its searches, whose results have a `tool_use_id`.
+    is_any(SIGNATURE, is_foreign_signature)
+        || is_any(CALL_ID, |id| renamed(id).is_some() || is_foreign_search(id))
+}
+
+/// Whether a quoted ID is that of another provider's search.
+fn is_foreign_search(id: &[u8]) -> bool {
+    id.get(1..).is_some_and(|id| id.starts_with(FOREIGN_SEARCH_PREFIX.as_bytes()))
 }
 
 /// Whether a quoted signature is empty or another vendor's. The gateway gives those a prefix such as `google:`, and
@@ -81,17 +89,20 @@ fn repair(text: &Bytes) -> Option<Repaired> {
         }
         has_results = has(|block| matches!(block, Block::ToolResult(_)));
         // Claude rejects a message with empty content.
-        if has_foreign && !has(|block| block != Block::ForeignThinking) {
+        if has(|block| block.is_removed()) && !has(|block| !block.is_removed()) {
             return false;
         }
-        splice.retain(scan::elements(content), |splice, block| {
-            let block = Block::read(block);
+        splice.retain(scan::elements(content), |splice, json| {
+            let block = Block::read(json);
+            if block == Block::ForeignCitations {
+                splice.retain(scan::members(json), |_, member| !member.is("citations"));
+            }
             if let Block::ToolCall(Some(id)) | Block::ToolResult(Some(id)) = block
                 && let Some(plain) = renamed(id)
             {
                 splice.replace(id, plain.into());
             }
-            block != Block::ForeignThinking
+            !block.is_removed()
         });
         true
     });
@@ -104,6 +115,10 @@ enum Block<'a> {
     Unchanged,
     /// A thinking block that is unsigned or signed by another vendor.
     ForeignThinking,
+    /// The call or the result of another provider's search.
+    ForeignSearch,
+    /// A text that cites the results of such a search.
+    ForeignCitations,
     /// A tool call with its quoted ID.
     ToolCall(Option<&'a [u8]>),
     /// A tool result with the quoted ID of its call.
@@ -111,11 +126,30 @@ enum Block<'a> {
 }
 
 impl<'a> Block<'a> {
+    const fn is_removed(self) -> bool {
+        matches!(self, Self::ForeignThinking | Self::ForeignSearch)
+    }
+
     fn read(text: &'a [u8]) -> Self {
         let member = |name| scan::member(text, name);
+        let is_foreign_citation = |citation| {
+            scan::member(citation, "encrypted_index")
+                .and_then(scan::text)
+                .is_some_and(|index| index == FOREIGN_CITATION_INDEX)
+        };
         match member("type") {
             Some(b"\"thinking\"") if member("signature").is_none_or(is_foreign_signature) => {
                 Self::ForeignThinking
+            }
+            Some(b"\"server_tool_use\"" | b"\"web_search_tool_result\"")
+                if member("id").or_else(|| member("tool_use_id")).is_some_and(is_foreign_search) =>
+            {
+                Self::ForeignSearch
+            }
+            Some(b"\"text\"")
+                if member("citations").is_some_and(|list| scan::elements(list).any(is_foreign_citation)) =>
+            {
+                Self::ForeignCitations
             }
             Some(b"\"tool_use\"") => Self::ToolCall(member("id")),
             Some(b"\"tool_result\"") => Self::ToolResult(member("tool_use_id")),

@@ -58,6 +58,8 @@ mod cache_markers_test;
 #[cfg(test)]
 mod cohere_test;
 #[cfg(test)]
+mod compaction_test;
+#[cfg(test)]
 mod counting_test;
 #[cfg(test)]
 mod embeddings_test;
@@ -72,6 +74,8 @@ mod images_test;
 #[cfg(test)]
 mod model_rules_test;
 #[cfg(test)]
+mod native_answer_test;
+#[cfg(test)]
 mod own_test;
 #[cfg(test)]
 mod pairs_test;
@@ -83,6 +87,8 @@ mod prepare_test;
 mod prompt_cache_test;
 #[cfg(test)]
 mod responses_test;
+#[cfg(test)]
+mod search_test;
 #[cfg(test)]
 mod streams_test;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use serde_json::{Value, json};
 
-use super::{Additions, ApiSupport, Project, Target, UpstreamRequest, prepare};
+use super::{Additions, ApiSupport, Project, ResponseStats, Target, UpstreamRequest, prepare};
 use crate::edit::BodyEdits;
 use crate::endpoint::Endpoint::{self, ChatCompletions, CohereChat, GenerateContent, Messages, Responses};
 use crate::endpoint::Schema;
@@ -83,8 +83,26 @@ impl Backend {
     }
 }
 
+/// The events of a stream as a provider sends them.
+pub(super) fn stream_of(events: &[Value]) -> String {
+    events.iter().map(|event| format!("data: {event}\n\n")).collect::<Vec<_>>().concat()
+}
+
+/// What the client gets for an upstream's response, which may be a stream: the body, or the data of each event.
+pub(super) fn received(request: &UpstreamRequest, response: &str) -> (Vec<Value>, ResponseStats) {
+    let is_stream = response.starts_with("data:");
+    let processor = request.response_context.begin(is_stream);
+    let (text, stats, ended) = super::streams_test::pass(processor, &[response.as_bytes()]);
+    ended.unwrap();
+    if !is_stream {
+        return (vec![serde_json::from_str(&text).unwrap()], stats);
+    }
+    let data = text.lines().filter_map(|line| line.strip_prefix("data: "));
+    (data.filter_map(|data| serde_json::from_str(data).ok()).collect(), stats)
+}
+
 pub(super) fn history_field(client: Endpoint) -> &'static str {
-    let others = [(Responses, "input"), (GenerateContent, "contents")];
+    let others = [(Responses, "input"), (Endpoint::Compact, "input"), (GenerateContent, "contents")];
     others.iter().find(|(endpoint, _)| *endpoint == client).map_or("messages", |(_, field)| field)
 }
 

@@ -224,7 +224,7 @@ pub fn prepare(
         body: draft.finish(),
         translated,
         response_context,
-        may_fall_back_to_chat: wire == Wire::Responses,
+        may_fall_back_to_chat: matches!(wire, Wire::Responses | Wire::Compact),
         added,
         output_cap: default_cap.or(target.output_cap),
     })

@@ -111,7 +111,7 @@ fn from_non_json(status: StatusCode, body: &[u8]) -> ApiError {
         Some((end, _)) => format!("the upstream returned {status}: {}…", &text[..end]),
         None => format!("the upstream returned {status}: {text}"),
     };
-    ApiError { status, kind: ErrorKind::from_status(status), message, code: None, param: None }
+    ApiError { status, kind: ErrorKind::from_status(status), message, code: None, param: None, details: None }
 }
 
 #[cfg(test)]

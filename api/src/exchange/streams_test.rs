@@ -306,6 +306,7 @@ fn fail_sends_the_dialects_error_event() {
             message: "gone".to_owned(),
             code: None,
             param: None,
+            details: None,
         };
         reply.fail(&error, "req-1", out);
     };

@@ -42,12 +42,16 @@ pub(super) struct TranslatedStream {
 impl TranslatedStream {
     /// Returns `None` if either format has no codec.
     pub(super) fn new(upstream: Wire, client: Wire, options: &EncoderOptions) -> Option<Self> {
+        let mut decoder = (dialects::codec(upstream)?.decoder)();
+        if options.retained.has_search {
+            decoder.read_searches();
+        }
         Some(Self {
             upstream,
             client,
             splitter: Splitter::new(),
             stopped: false,
-            decoder: (dialects::codec(upstream)?.decoder)(),
+            decoder,
             encoder: (dialects::codec(client)?.encoder)(options),
             events: Vec::new(),
             id: String::new(),
@@ -208,10 +212,11 @@ fn record_event(event: &Event, stats: &mut ResponseStats) {
         Event::Ended => stats.complete = true,
         Event::Failed(error) => stats.fail(|| error.clone()),
         // Base64 is not text: the tokens of an image are in the usage.
-        Event::Image(_) => stats.has_other_output = true,
+        Event::Image(_) | Event::Search(_) => stats.has_other_output = true,
         Event::Signature(_)
         | Event::RedactedThinking { .. }
         | Event::Logprobs(_)
+        | Event::Citation(_)
         | Event::Extras(_)
         | Event::ToolCallStarted { .. } => {}
     }

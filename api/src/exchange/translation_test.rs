@@ -119,6 +119,7 @@ fn gateway_can_fail_or_truncate_streams() {
         message: "gone".to_owned(),
         code: None,
         param: None,
+        details: None,
     };
     let begun: String = CHAT.split_inclusive("\n\n").take(2).collect();
     #[rustfmt::skip]

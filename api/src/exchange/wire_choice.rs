@@ -6,6 +6,7 @@
 use super::{ApiSupport, Target, counting};
 use crate::dialects::openai_chat;
 use crate::endpoint::Endpoint;
+use crate::objects::summary;
 use crate::peek::Peek;
 use crate::providers;
 use crate::wire::Wire;
@@ -19,10 +20,12 @@ pub fn needs_translation(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -
         return false;
     }
 
-    // Besides a different format, three cases can decode the body: Gemini's token count, which is wrapped anew, a chat
-    // request that was converted from Converse, and a chat request that may need the Responses API.
+    // Besides a different format, four cases can decode the body: Gemini's token count, which is wrapped anew, a
+    // compaction at a server that cannot compact, a chat request that was converted from Converse, and a chat
+    // request that may need the Responses API.
     wire != Wire::of(endpoint)
         || wire == Wire::CountContents
+        || is_stateless(wire, target)
         || (wire == Wire::ChatCompletions && peek.is_adapted)
         || (has_both_apis(wire, target)
             && openai_chat::may_need_responses(&target.rules(), || peek.has_modalities))
@@ -45,8 +48,12 @@ pub(super) fn upstream_wire(
     };
     let rules = target.rules();
     let needs_responses = has_both_apis(wire, target)
-        && openai_chat::may_need_responses(&rules, has_modalities)
+        && (openai_chat::may_need_responses(&rules, has_modalities)
+            || openai_chat::may_search(&rules, client, body))
         && openai_chat::needs_responses(&rules, client, body);
+    if is_stateless(wire, target) && summary::is_requested(body) {
+        return Some(Wire::ChatCompletions);
+    }
     Some(if needs_responses { Wire::Responses } else { wire })
 }
 
@@ -57,7 +64,9 @@ fn default_wire(endpoint: Endpoint, target: &Target<'_>) -> Option<Wire> {
     // Completions if the upstream has only that.
     Some(if endpoint.only_counts() && wire != Wire::of(endpoint) {
         counting::openai_wire(wire, target.model)
-    } else if target.api_support == ApiSupport::ChatOnly && wire == Wire::Responses {
+    } else if (target.api_support == ApiSupport::ChatOnly && matches!(wire, Wire::Responses | Wire::Compact))
+        || (wire == Wire::Compact && target.rules().stores_responses == Some(false))
+    {
         Wire::ChatCompletions
     } else {
         wire
@@ -69,4 +78,9 @@ fn has_both_apis(wire: Wire, target: &Target<'_>) -> bool {
     wire == Wire::ChatCompletions
         && target.api_support == ApiSupport::Responses
         && (providers::provider(target.schema).wire)(Endpoint::Responses) == Some(Wire::Responses)
+}
+
+/// Whether `wire` is the Responses API of a server that neither stores nor compacts conversations.
+fn is_stateless(wire: Wire, target: &Target<'_>) -> bool {
+    wire == Wire::Responses && target.rules().stores_responses == Some(false)
 }

@@ -147,8 +147,8 @@ pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
         if !is_wrapped && id.as_deref().and_then(node_of).is_none() {
             return true;
         }
-        // Reasoning is removed entirely. Any other item only loses its ID.
-        if kind.is_some_and(|kind| kind == "reasoning") {
+        // Reasoning and searches are removed entirely. Any other item only loses its ID.
+        if kind.is_some_and(|kind| kind == "reasoning" || kind == "web_search_call") {
             return false;
         }
         splice.retain(scan::members(item), |_, member| !member.is("id"));
@@ -158,7 +158,7 @@ pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
 
 /// Lets `keep` edit each input item, and removes those for which it returns false. `keep` makes its edits through the
 /// `Splice`, which records changes to the text of `input`.
-fn edit_input(draft: &mut Draft, keep: impl FnMut(&mut Splice<'_>, &[u8]) -> bool) {
+pub(super) fn edit_input(draft: &mut Draft, keep: impl FnMut(&mut Splice<'_>, &[u8]) -> bool) {
     let input = draft.value("input").unwrap_or_default();
     let mut splice = Splice::new(&input);
     splice.retain(scan::elements(&input), keep);

@@ -21,7 +21,7 @@ const MAX_DEPTH: u8 = 6;
 /// request that is not a chat, or that is short and names no conversation.
 pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]) -> Option<u32> {
     // A compaction request carries a conversation too.
-    if !endpoint.is_chat() && endpoint != Endpoint::Compact {
+    if !endpoint.takes_conversation() {
         return None;
     }
     let mut hasher = Hasher::new();

@@ -107,7 +107,7 @@ impl EndEvent<'_> {
         stats.stopped = true;
         stats.usage = self.delta.usage.map(Usage::from).or(stats.usage);
         // This sets `stats.failed` if the finish reason reports an error.
-        stats.record_stop(self.delta.stop_reason());
+        stats.record_defined_stop(self.delta.stop_reason());
         stats.complete = !stats.failed;
     }
 }
@@ -149,6 +149,6 @@ impl ChatResponse<'_> {
         let argument_bytes: u64 = tool_calls.iter().flatten().map(|call| call.function.arguments.bytes).sum();
         stats.record_output(tool_plan.bytes + content_bytes + argument_bytes);
         stats.usage = self.usage.map(Usage::from);
-        stats.record_stop(dialects::cohere_chat::stop_reason(&self.finish_reason));
+        stats.record_defined_stop(dialects::cohere_chat::stop_reason(&self.finish_reason));
     }
 }

@@ -193,7 +193,7 @@ impl Chunk<'_> {
         } else if let Some([only]) = self.candidates.as_deref()
             && let Some(reason) = &only.finish_reason
         {
-            stats.record_stop(dialects::gemini::stop_reason(reason));
+            stats.record_defined_stop(dialects::gemini::stop_reason(reason));
         }
         stats.record_model(&self.model_version);
         stats.record_output(self.candidates.iter().flatten().map(Candidate::output_bytes).sum());

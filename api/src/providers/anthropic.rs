@@ -43,7 +43,7 @@ const VERSION: HeaderName = HeaderName::from_static("anthropic-version");
 const DEFAULT_VERSION: HeaderValue = HeaderValue::from_static("2023-06-01");
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
-    if endpoint.is_chat() {
+    if endpoint.takes_conversation() {
         Some(Wire::Messages)
     } else {
         endpoint.only_counts().then_some(Wire::CountTokens)

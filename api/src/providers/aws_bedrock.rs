@@ -26,7 +26,7 @@ pub(super) const PROVIDER: Provider = Provider {
 };
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
-    if endpoint.is_chat() {
+    if endpoint.takes_conversation() {
         Some(Wire::Converse)
     } else if endpoint.only_counts() {
         Some(Wire::CountConverse)

@@ -14,7 +14,7 @@ pub(super) const PROVIDER: Provider = Provider {
 };
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
-    if endpoint.is_chat() {
+    if endpoint.takes_conversation() {
         Some(Wire::CohereChat)
     } else if endpoint == Endpoint::Rerank {
         Some(Wire::Rerank)

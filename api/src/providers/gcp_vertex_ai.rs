@@ -23,7 +23,7 @@ pub(super) const PROVIDER: Provider = Provider {
 
 /// The format in which Google serves a client's endpoint, or `None` if it does not.
 fn wire(endpoint: Endpoint) -> Option<Wire> {
-    if endpoint.is_chat() {
+    if endpoint.takes_conversation() {
         Some(Wire::GenerateContent)
     } else if endpoint.only_counts() {
         Some(Wire::CountContents)

@@ -14,6 +14,7 @@ use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 
 use super::inline_file::{self, Encoding, InlineFile};
 use super::{Replacement, Span, Visited, Visitor, escaped, splice};
+use crate::objects::summary;
 use crate::scan::{self, unescape};
 
 /// The max nesting depth of a body, which bounds the recursion.
@@ -267,7 +268,9 @@ impl<'w, 'v> Walker<'w, 'v> {
             }
             Some(b'"') => {
                 let (start, text) = self.string()?;
-                if place.is_free_form || place.is_foreign || !OPAQUE.contains(&place.name) {
+                // The gateway's own compaction items hold a summary in plain text.
+                let is_opaque = OPAQUE.contains(&place.name) && !text.starts_with(summary::PREFIX);
+                if place.is_free_form || place.is_foreign || !is_opaque {
                     let replacements = self.read(&text, place);
                     self.add_escaped(start, replacements);
                 }

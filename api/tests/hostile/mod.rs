@@ -207,6 +207,7 @@ fn read(replies: &ResponseContext, content_type: &str, chunks: impl IntoIterator
             message: message.clone(),
             code: None,
             param: None,
+            details: None,
         };
         reply.fail(&error, "id", &mut out);
     }

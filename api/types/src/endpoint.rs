@@ -172,9 +172,9 @@ impl Endpoint {
         }
     }
 
-    /// Whether the endpoint is a chat API. These are translated into one another.
-    pub const fn is_chat(self) -> bool {
-        matches!(self, ChatCompletions | Responses | Messages | GenerateContent | CohereChat)
+    /// Whether the endpoint sends a conversation to a model. Any chat API can serve these.
+    pub const fn takes_conversation(self) -> bool {
+        matches!(self, ChatCompletions | Responses | Compact | Messages | GenerateContent | CohereChat)
     }
 
     /// Whether the endpoint only counts tokens, which costs nothing.

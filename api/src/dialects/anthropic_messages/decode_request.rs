@@ -6,10 +6,10 @@
 
 use std::borrow::Cow;
 
-use super::decode_message;
+use super::{decode_message, search};
 use crate::canonical::{Effort, OutputFormat, Request, Role, Sampling, Tier, Tool, ToolChoice, Turn};
 use crate::dialects::fields::Fields;
-use crate::dialects::{schema, thinking};
+use crate::dialects::{schema, thinking, web_search};
 use crate::error::Untranslatable;
 
 /// Caching and context management that only Anthropic's servers do. Dropping these fields does not change the response.
@@ -44,10 +44,6 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
             ..Sampling::default()
         },
         stop: fields.optional("stop_sequences")?.unwrap_or_default(),
-        tools: fields
-            .objects("tools")?
-            .filter_map(|fields| fields.and_then(tool).transpose())
-            .collect::<Result<_, _>>()?,
         tool_choice,
         parallel_tool_calls,
         reasoning,
@@ -56,6 +52,10 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         tier: tier(&mut fields)?,
         ..Request::default()
     };
+    for entry in fields.objects("tools")? {
+        tool(entry?, &mut request)?;
+    }
+    web_search::settle_choice(&mut request);
     fields.drop_hints(HINTS);
     request.retained.dropped = fields.finish_body()?;
     Ok(request)
@@ -74,11 +74,15 @@ fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
     Ok(turns)
 }
 
-/// Decodes a tool. Returns `None` for the tool search, which is dropped.
-fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
+/// Adds an entry of `tools` to `request`. The tool search is dropped.
+fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     let kind: Option<Cow<'_, str>> = fields.optional("type")?;
     if kind.as_ref().is_some_and(|kind| kind.starts_with(TOOL_SEARCH_PREFIX)) {
-        return Ok(None);
+        return Ok(());
+    }
+    if kind.as_ref().is_some_and(|kind| kind.starts_with(search::TYPE_PREFIX)) {
+        request.search = Some(search::decode_tool(fields)?);
+        return Ok(());
     }
     if let Some(kind) = kind.filter(|kind| kind != "custom") {
         let reason = format!("tools of type `{kind}` are supported only by Anthropic.");
@@ -95,7 +99,8 @@ fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
     };
     fields.drop_hints(TOOL_HINTS);
     fields.finish()?;
-    Ok(Some(tool))
+    request.tools.push(tool);
+    Ok(())
 }
 
 /// Decodes the tool choice and whether parallel tool calls are allowed. Anthropic puts both in one object.

@@ -9,10 +9,13 @@ use serde::Serialize;
 use super::budget::{self, Budget, OutputLimits};
 use super::encode_message::{self, Block, Conversation, Message};
 use super::models::{self, ThinkingSupport};
+use super::search;
 use crate::canonical::{
     Json, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tier, Tool, ToolChoice,
 };
-use crate::dialects::{EncodeTarget, image_output, logprobs, rare_features, schema, to_sized_json};
+use crate::dialects::{
+    EncodeTarget, image_output, logprobs, rare_features, schema, to_sized_json, web_search,
+};
 use crate::error::Untranslatable;
 use crate::model_rules::{ModelRules, Samplers};
 use crate::wire::Wire;
@@ -47,7 +50,7 @@ struct Body<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stop_sequences: Vec<&'a str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    tools: Vec<WireTool<'a>>,
+    tools: Vec<AnyTool<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tool_choice: Option<WireChoice<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,6 +61,13 @@ struct Body<'a> {
     metadata: Option<Metadata<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     service_tier: Option<&'static str>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum AnyTool<'a> {
+    Function(WireTool<'a>),
+    Search(search::ToolWritten<'a>),
 }
 
 #[derive(Serialize)]
@@ -135,6 +145,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let stop = request.stop.iter().map(String::as_str).filter(|stop| !stop.trim().is_empty());
     // Anthropic forbids personal data here and rejects values that look like an email address.
     let user_id = request.user.as_deref().filter(|user| !user.contains('@'));
+    let search_tool = request.search.as_ref().map(search::ToolWritten::of).map(AnyTool::Search);
     let body = Body {
         model: target.model,
         max_tokens: budget.max_tokens,
@@ -145,7 +156,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         top_p: sampling.top_p,
         top_k: sampling.top_k,
         stop_sequences: stop.collect(),
-        tools: request.tools.iter().map(tool).collect(),
+        tools: request.tools.iter().map(tool).map(AnyTool::Function).chain(search_tool).collect(),
         tool_choice: tool_choice(request),
         thinking: thinking(&budget, &request.reasoning),
         output_config: OutputConfig {
@@ -193,8 +204,9 @@ fn reasoning(request: &Request, conversation: &Conversation<'_>, rules: &ModelRu
     if request.reasoning.mode.is_some() {
         return request.reasoning.clone();
     }
-    let forced = !request.tools.is_empty()
+    let forces_function = !request.tools.is_empty()
         && matches!(request.tool_choice, Some(ToolChoice::Required | ToolChoice::Named(_)));
+    let forced = forces_function || forces_search(request);
     // A model thinks within a token budget (`Budget`), as much as it chooses (`Adaptive`), or either way (`Any`).
     // `Always` is adaptive thinking that cannot be disabled. `Reasoning::default()` sends no thinking settings.
     match models::thinking_support(rules) {
@@ -233,6 +245,10 @@ pub(in crate::dialects) fn sampling(requested: &Sampling, budget: &Budget, suppo
     Sampling { temperature, top_p, top_k: *top_k, ..Sampling::default() }
 }
 
+fn forces_search(request: &Request) -> bool {
+    request.search.as_ref().is_some_and(|search| search.is_forced)
+}
+
 fn tool(tool: &Tool) -> WireTool<'_> {
     let Tool { name, description, schema: parameters, strict, streams_input, cache } = tool;
     WireTool {
@@ -251,6 +267,13 @@ fn tool(tool: &Tool) -> WireTool<'_> {
 /// Encodes the tool choice. `disable_parallel_tool_use` is a field of `tool_choice`, so disabling parallel calls
 /// requires a tool choice. A request without tools cannot have a tool choice.
 pub(in crate::dialects) fn tool_choice(request: &Request) -> Option<WireChoice<'_>> {
+    if forces_search(request) {
+        return Some(WireChoice {
+            r#type: "tool",
+            name: Some(web_search::NAME),
+            disable_parallel_tool_use: false,
+        });
+    }
     if request.tools.is_empty() {
         return None;
     }

@@ -12,6 +12,7 @@ pub(crate) mod fit;
 mod models;
 mod reply;
 mod schema_rules;
+mod search;
 mod stream_decoder;
 mod stream_encoder;
 mod wire;
@@ -25,6 +26,7 @@ pub(super) use encode_request::{
     tool_choice as encode_tool_choice,
 };
 pub(crate) use schema_rules::adapt_schemas;
+pub(crate) use search::{FOREIGN_CITATION_INDEX, FOREIGN_SEARCH_PREFIX};
 
 use super::Codec;
 use crate::canonical::StopReason;

@@ -6,8 +6,8 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::stop_reason;
 use super::wire::{BlockRead, MessageRead};
+use super::{search, stop_reason};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{Event, Stop};
 use crate::dialects::{EventDecoder, non_empty, parse};
@@ -21,6 +21,7 @@ pub(super) struct Decoder {
     started: bool,
     tools_started: usize,
     open_tool: Option<OpenTool>,
+    searches: Option<Box<search::StreamReader>>,
 }
 
 /// A `tool_use` block that has not stopped.
@@ -53,6 +54,7 @@ struct Delta<'a> {
     thinking: Option<Text<'a>>,
     signature: Option<Text<'a>>,
     partial_json: Option<Text<'a>>,
+    citation: Option<&'a RawValue>,
     stop_reason: Option<Text<'a>>,
     stop_sequence: Option<Text<'a>>,
 }
@@ -73,6 +75,10 @@ impl EventDecoder for Decoder {
             _ => {}
         }
         Ok(())
+    }
+
+    fn read_searches(&mut self) {
+        self.searches = Some(Box::default());
     }
 }
 
@@ -97,6 +103,9 @@ impl Decoder {
 
     fn open(&mut self, block: u64, read: Option<BlockRead<'_>>, out: &mut Vec<Event>) {
         let Some(read) = read else { return };
+        if let Some(searches) = &mut self.searches {
+            searches.open(&read, out);
+        }
         match &*read.r#type {
             "text" => out.extend(non_empty(read.text).map(Event::Text)),
             "thinking" => {
@@ -123,6 +132,9 @@ impl Decoder {
 
     fn delta(&mut self, block: u64, delta: Option<Delta<'_>>, out: &mut Vec<Event>) {
         let Some(delta) = delta else { return };
+        if let Some(searches) = &mut self.searches {
+            searches.delta(delta.text.as_deref(), delta.partial_json.as_deref(), delta.citation);
+        }
         out.extend(non_empty(delta.text).map(Event::Text));
         out.extend(non_empty(delta.thinking).map(Event::Thinking));
         out.extend(non_empty(delta.signature).map(Event::Signature));
@@ -139,6 +151,9 @@ impl Decoder {
     /// Ends a block. A tool call that got no delta emits the input of its start event, or `{}`, because chat clients
     /// expect JSON arguments even for a call that has none.
     fn close(&mut self, block: u64, out: &mut Vec<Event>) {
+        if let Some(searches) = &mut self.searches {
+            searches.close(out);
+        }
         let is_open_tool = self.open_tool.as_ref().is_some_and(|tool| tool.block == block);
         if is_open_tool
             && let Some(tool) = self.open_tool.take()

@@ -16,9 +16,10 @@
 
 use serde::Serialize;
 
+use super::search::{self, CitationWritten};
 use super::stop_reason_name;
 use super::wire::{BlockWritten, Caller, MessageWritten, Null, UsageWritten};
-use crate::canonical::{Event, Stop, ToolsCalled, Usage};
+use crate::canonical::{Event, Search, Stop, ToolsCalled, Usage};
 use crate::dialects::EventEncoder;
 use crate::dialects::call_sequencer::CallSequencer;
 use crate::dialects::tool_input::ToolInput;
@@ -28,6 +29,9 @@ use crate::error::AnthropicError;
 #[derive(Default)]
 pub(super) struct Encoder {
     started: bool,
+    /// The message's ID, from which those of its searches are derived.
+    id: String,
+    searches: usize,
     /// The index of the open block, or of the next one.
     index: u32,
     open: OpenBlock,
@@ -85,6 +89,8 @@ enum Delta<'a> {
     Signature { signature: &'a str },
     #[serde(rename = "input_json_delta")]
     InputJson { partial_json: &'a str },
+    #[serde(rename = "citations_delta")]
+    Citation { citation: CitationWritten },
 }
 
 #[derive(Serialize)]
@@ -104,6 +110,8 @@ impl EventEncoder for Encoder {
             }
             Event::Text(_)
             | Event::Image(_)
+            | Event::Search(_)
+            | Event::Citation(_)
             | Event::Thinking(_)
             | Event::Signature(_)
             | Event::RedactedThinking { .. }
@@ -141,6 +149,7 @@ impl Encoder {
             return;
         }
         self.started = true;
+        id.clone_into(&mut self.id);
         let message = MessageWritten {
             id,
             r#type: "message",
@@ -162,11 +171,22 @@ impl Encoder {
         match event {
             Event::Text(text) => {
                 if self.open != OpenBlock::Text {
-                    self.open(OpenBlock::Text, BlockWritten::Text { text: "".into(), citations: [] }, out);
+                    self.open(
+                        OpenBlock::Text,
+                        BlockWritten::Text { text: "".into(), citations: Vec::new() },
+                        out,
+                    );
                 }
                 self.delta(Delta::Text { text }, out);
             }
             Event::Image(image) => self.content(&Event::Text(image.markdown()), out),
+            Event::Search(search) => self.search(search, out),
+            // A closed block cannot get a citation. Its page is still among the results of the search.
+            Event::Citation(citation) => {
+                if self.open == OpenBlock::Text {
+                    self.delta(Delta::Citation { citation: citation.clone().into() }, out);
+                }
+            }
             Event::Thinking(text) => {
                 self.open_thinking(out);
                 self.delta(Delta::Thinking { thinking: text }, out);
@@ -199,6 +219,16 @@ impl Encoder {
             | Event::Ended
             | Event::Failed(_) => {}
         }
+    }
+
+    /// Writes the call and the result of a search. Clients read the query from a delta.
+    fn search(&mut self, search: &Search, out: &mut Vec<u8>) {
+        let [call, result] = search::blocks(search, &self.id, self.searches);
+        self.searches += 1;
+        self.open(OpenBlock::ToolCall, call, out);
+        self.delta(Delta::InputJson { partial_json: &search::input_json(search) }, out);
+        self.open(OpenBlock::ToolCall, result, out);
+        self.close(out);
     }
 
     fn open_thinking(&mut self, out: &mut Vec<u8>) {
@@ -238,7 +268,8 @@ impl Encoder {
             stop_details: Null,
             container: Null,
         };
-        write(&EventWritten::MessageDelta { delta, usage: UsageWritten::from(self.usage) }, out);
+        let usage = UsageWritten::from(self.usage).with_searches(self.searches);
+        write(&EventWritten::MessageDelta { delta, usage }, out);
         write(&EventWritten::MessageStop {}, out);
     }
 }

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::search::{self, CitationWritten, ResultWritten};
 use crate::borrowed::Text;
 use crate::canonical::Usage;
 use crate::dialects::tool_input::ToolInput;
@@ -37,6 +38,9 @@ pub(super) struct BlockRead<'a> {
     pub(super) id: Option<Text<'a>>,
     pub(super) name: Option<Text<'a>>,
     pub(super) input: Option<&'a RawValue>,
+    /// The results of a search.
+    pub(super) content: Option<&'a RawValue>,
+    pub(super) citations: Option<&'a RawValue>,
 }
 
 /// A member that Anthropic's schema requires, but that a translated response has no value for.
@@ -53,7 +57,7 @@ pub(super) struct UsageWritten {
     output_tokens: u64,
     output_tokens_details: Option<OutputDetailsWritten>,
     inference_geo: Null,
-    server_tool_use: Null,
+    server_tool_use: Option<ServerToolUse>,
     service_tier: Null,
     speed: Null,
 }
@@ -67,6 +71,21 @@ struct CacheCreationWritten {
 #[derive(Serialize)]
 struct OutputDetailsWritten {
     thinking_tokens: u64,
+}
+
+#[derive(Serialize)]
+struct ServerToolUse {
+    web_search_requests: usize,
+    web_fetch_requests: usize,
+}
+
+impl UsageWritten {
+    /// Adds the number of web searches, if there were any.
+    pub(super) fn with_searches(self, count: usize) -> Self {
+        let server_tool_use =
+            (count > 0).then_some(ServerToolUse { web_search_requests: count, web_fetch_requests: 0 });
+        Self { server_tool_use, ..self }
+    }
 }
 
 impl From<Usage> for UsageWritten {
@@ -93,7 +112,7 @@ impl From<Usage> for UsageWritten {
             output_tokens_details: (reasoning > 0)
                 .then_some(OutputDetailsWritten { thinking_tokens: reasoning }),
             inference_geo: Null,
-            server_tool_use: Null,
+            server_tool_use: None,
             service_tier: Null,
             speed: Null,
         }
@@ -122,7 +141,7 @@ pub(super) enum BlockWritten<'a> {
     /// `citations` is required, and Vercel's AI SDK rejects `null`.
     Text {
         text: Cow<'a, str>,
-        citations: [Null; 0],
+        citations: Vec<CitationWritten>,
     },
     Thinking {
         thinking: &'a str,
@@ -135,6 +154,17 @@ pub(super) enum BlockWritten<'a> {
         id: &'a str,
         name: &'a str,
         input: ToolInput<'a>,
+        caller: Caller,
+    },
+    ServerToolUse {
+        id: String,
+        name: &'static str,
+        input: search::Input,
+        caller: Caller,
+    },
+    WebSearchToolResult {
+        tool_use_id: String,
+        content: Vec<ResultWritten<'a>>,
         caller: Caller,
     },
 }

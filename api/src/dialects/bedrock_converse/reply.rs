@@ -112,7 +112,7 @@ enum ToolInput<'a> {
 }
 
 pub(super) fn encode(reply: &Reply) -> Vec<u8> {
-    let content = reply.blocks.iter().map(encode_block).collect();
+    let content = reply.blocks.iter().filter_map(encode_block).collect();
     let response = ResponseWritten {
         output: OutputWritten { message: MessageWritten { role: "assistant", content } },
         stop_reason: stop_reason_name(reply.stop.reason),
@@ -122,8 +122,10 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
     writer::to_json(&response)
 }
 
-fn encode_block(block: &Block) -> BlockWritten<'_> {
-    match block {
+fn encode_block(block: &Block) -> Option<BlockWritten<'_>> {
+    Some(match block {
+        // The Converse API has no web search.
+        Block::Search(_) => return None,
         Block::Text(text) => BlockWritten::Text(text.into()),
         Block::Image(image) => BlockWritten::Text(image.markdown().into()),
         Block::Thinking { text, signature } => {
@@ -138,5 +140,5 @@ fn encode_block(block: &Block) -> BlockWritten<'_> {
                 serde_json::from_str(arguments).map_or(ToolInput::Broken(arguments), ToolInput::Given);
             BlockWritten::ToolUse { tool_use_id: id, name, input }
         }
-    }
+    })
 }

@@ -75,7 +75,7 @@ impl EventEncoder for Encoder {
                 }
             }
             // Converse has no logprobs.
-            Event::Logprobs(_) | Event::Extras(_) => {}
+            Event::Logprobs(_) | Event::Search(_) | Event::Citation(_) | Event::Extras(_) => {}
             Event::Usage(usage) => self.usage = *usage,
             Event::Stopped(stop) => self.stop = Some(stop.clone()),
             Event::Ended => self.end(out),

@@ -120,7 +120,7 @@ fn message(blocks: &[Block]) -> MessageWritten<'_> {
                 message.tool_plan.get_or_insert_default().push_str(text);
             }
             Block::Thinking { text, .. } => message.content.push(PartWritten::Thinking { thinking: text }),
-            Block::RedactedThinking { .. } => {}
+            Block::RedactedThinking { .. } | Block::Search(_) => {}
             Block::ToolCall { id, name, arguments } => {
                 message.tool_calls.push(CallWritten::new(id, name, arguments));
             }

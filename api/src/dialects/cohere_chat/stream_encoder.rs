@@ -88,6 +88,8 @@ impl EventEncoder for Encoder {
             | Event::Signature(_)
             | Event::RedactedThinking { .. }
             | Event::Logprobs(_)
+            | Event::Search(_)
+            | Event::Citation(_)
             | Event::Extras(_)
             | Event::ToolCallStarted { .. }
             | Event::ToolCallArguments { .. } => {
@@ -161,6 +163,8 @@ impl Encoder {
             | Event::Usage(_)
             | Event::Stopped(_)
             | Event::Ended
+            | Event::Search(_)
+            | Event::Citation(_)
             | Event::Extras(_)
             | Event::Failed(_) => {}
         }

@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 
 use super::decode_message::ContentDecoder;
 use super::field_names::{either_case, object, objects};
-use super::{openapi, thinking};
-use crate::canonical::{LogprobsRequest, OutputFormat, Request, Role, Sampling, Tool, ToolChoice, Turn};
+use super::{openapi, search, thinking};
+use crate::canonical::{
+    LogprobsRequest, OutputFormat, Request, Role, Sampling, Tool, ToolChoice, Turn, WebSearch,
+};
 use crate::dialects::fields::Fields;
-use crate::dialects::{image_output, schema};
+use crate::dialects::{image_output, schema, web_search};
 use crate::error::Untranslatable;
 
 /// Fields for Google's safety filters and billing.
@@ -24,14 +26,15 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = either_case(Fields::of_body(body)?);
     let config = object(&mut fields, "generationConfig")?;
     let turns = turns(&mut fields)?;
-    let mut tools = tools(&mut fields)?;
+    let (mut tools, search) = tools(&mut fields)?;
     let choice = object(&mut fields, "toolConfig")?.map_or(Ok((None, Vec::new())), tool_choice)?;
     let (tool_choice, allowed) = choice;
     if !allowed.is_empty() {
         let allowed: BTreeSet<_> = allowed.into_iter().collect();
         tools.retain(|tool| allowed.contains(&tool.name));
     }
-    let mut request = Request { turns, tools, tool_choice, ..Request::default() };
+    let mut request = Request { turns, tools, tool_choice, search, ..Request::default() };
+    web_search::settle_choice(&mut request);
     if let Some(config) = config {
         read_config(config, &mut request)?;
     }
@@ -60,17 +63,20 @@ fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
     Ok(turns)
 }
 
-fn tools(fields: &mut Fields<'_>) -> Result<Vec<Tool>, Untranslatable> {
+/// Decodes the functions and the web search.
+fn tools(fields: &mut Fields<'_>) -> Result<(Vec<Tool>, Option<WebSearch>), Untranslatable> {
     let mut tools = Vec::new();
+    let mut search = None;
     for entry in objects(fields, "tools")? {
         let mut entry = entry?;
         for function in objects(&mut entry, "functionDeclarations")? {
             tools.push(tool(function?)?);
         }
-        // Refuses server-side tools, such as search and code execution.
+        search = search::decode_tool(&mut entry)?.or(search);
+        // Refuses the other server-side tools, such as code execution.
         entry.finish_strictly()?;
     }
-    Ok(tools)
+    Ok((tools, search))
 }
 
 fn tool(mut function: Fields<'_>) -> Result<Tool, Untranslatable> {
@@ -95,6 +101,7 @@ fn tool(mut function: Fields<'_>) -> Result<Tool, Untranslatable> {
 /// caller removes the other functions.
 fn tool_choice(mut config: Fields<'_>) -> Result<(Option<ToolChoice>, Vec<String>), Untranslatable> {
     let calling = object(&mut config, "functionCallingConfig")?;
+    config.ignore(&["includeServerSideToolInvocations"]);
     config.finish()?;
     let Some(mut calling) = calling else { return Ok((None, Vec::new())) };
     let mode: Option<String> = calling.optional("mode")?;

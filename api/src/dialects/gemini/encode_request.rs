@@ -3,9 +3,9 @@
 
 use serde::Serialize;
 
-use super::encode_message;
 use super::thinking::{self, ThinkingConfig};
 use super::wire::ContentWritten;
+use super::{encode_message, search};
 use crate::canonical::{Json, OutputFormat, Request, TextRule, Tool, ToolChoice};
 use crate::dialects::{EncodeTarget, image_output, max_output, rare_features, to_sized_json};
 use crate::error::Untranslatable;
@@ -17,8 +17,8 @@ struct Body<'a> {
     contents: Vec<ContentWritten<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     system_instruction: Option<ContentWritten<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    tools: Option<[Tools<'a>; 1]>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tools: Vec<Tools<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tool_config: Option<ToolConfig<'a>>,
     generation_config: GenerationConfig<'a>,
@@ -26,8 +26,9 @@ struct Body<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Tools<'a> {
-    function_declarations: Vec<Function<'a>>,
+enum Tools<'a> {
+    FunctionDeclarations(Vec<Function<'a>>),
+    GoogleSearch {},
 }
 
 #[derive(Serialize)]
@@ -44,7 +45,10 @@ struct Function<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ToolConfig<'a> {
-    function_calling_config: FunctionCallingConfig<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    function_calling_config: Option<FunctionCallingConfig<'a>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    include_server_side_tool_invocations: bool,
 }
 
 #[derive(Serialize)]
@@ -106,8 +110,14 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         image_output::refuse(request)?;
     }
     let conversation = encode_message::conversation(&request.turns, &target.rules)?;
-    let has_tools = !request.tools.is_empty();
-    let functions = || request.tools.iter().map(function).collect();
+    let mut tools = Vec::new();
+    if !request.tools.is_empty() {
+        tools.push(Tools::FunctionDeclarations(request.tools.iter().map(function).collect()));
+    }
+    if let Some(search) = &request.search {
+        search::check(search)?;
+        tools.push(Tools::GoogleSearch {});
+    }
     let system_instruction = if conversation.system.is_empty() {
         None
     } else {
@@ -116,8 +126,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let body = Body {
         contents: conversation.contents,
         system_instruction,
-        tools: has_tools.then(|| [Tools { function_declarations: functions() }]),
-        tool_config: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_config),
+        tools,
+        tool_config: tool_config(request),
         generation_config: generation_config(request, target),
     };
     Ok(to_sized_json(&body, target.capacity))
@@ -128,14 +138,28 @@ fn function(tool: &Tool) -> Function<'_> {
     Function { name, description: description.as_deref(), parameters_json_schema: schema.as_ref() }
 }
 
-fn tool_config(choice: &ToolChoice) -> ToolConfig<'_> {
+/// Functions and a search can be combined only with `includeServerSideToolInvocations`, which has no mode `AUTO` (Google's
+/// guide to tool combinations).
+fn tool_config(request: &Request) -> Option<ToolConfig<'_>> {
+    let is_combined = request.search.is_some();
+    let choice = request.tool_choice.as_ref().filter(|choice| !is_combined || **choice != ToolChoice::Auto);
+    if request.tools.is_empty() || (choice.is_none() && !is_combined) {
+        return None;
+    }
+    Some(ToolConfig {
+        function_calling_config: choice.map(function_calling_config),
+        include_server_side_tool_invocations: is_combined,
+    })
+}
+
+fn function_calling_config(choice: &ToolChoice) -> FunctionCallingConfig<'_> {
     let (mode, allowed_function_names) = match choice {
         ToolChoice::Auto => ("AUTO", None),
         ToolChoice::None => ("NONE", None),
         ToolChoice::Required => ("ANY", None),
         ToolChoice::Named(name) => ("ANY", Some([name.as_str()])),
     };
-    ToolConfig { function_calling_config: FunctionCallingConfig { mode, allowed_function_names } }
+    FunctionCallingConfig { mode, allowed_function_names }
 }
 
 fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> GenerationConfig<'a> {

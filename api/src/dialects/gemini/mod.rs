@@ -12,6 +12,7 @@ mod logprobs;
 mod models;
 mod openapi;
 mod reply;
+mod search;
 mod signature;
 mod stream_decoder;
 mod stream_encoder;

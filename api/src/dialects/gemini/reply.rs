@@ -5,6 +5,7 @@
 use serde_json::value::RawValue;
 
 use super::logprobs::{LogprobsRead, LogprobsWritten};
+use super::search::Grounding;
 use super::usage::UsageWritten;
 use super::wire::{
     Candidate, CandidateWritten, ContentWritten, Part, PartWritten, ResponseRead, ResponseWritten,
@@ -13,6 +14,7 @@ use super::{finish_reason, signature, stop_reason};
 use crate::canonical::{Block, Extras, Json, Reply, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::signature_envelope::{self, SignatureData};
+use crate::dialects::web_search::CitedText;
 use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
 
@@ -47,13 +49,13 @@ fn decode_candidate(candidate: Candidate<'_>, ids: &mut CallIds) -> Result<Reply
     let parts = candidate.content.and_then(|content| content.parts).unwrap_or_default();
     let mut blocks = Vec::new();
     let mut pending_thinking = None;
-    for part in parts {
+    for part in parts.into_iter().filter(|part| !part.is_server_side()) {
         decode_part(part, &mut blocks, &mut pending_thinking, ids);
     }
     blocks.extend(pending_thinking.map(|text| Block::Thinking { text, signature: None }));
     let tool_use = ToolsCalled::of(&blocks);
     let name = non_empty(candidate.finish_reason).unwrap_or_default();
-    Ok(Reply {
+    let mut reply = Reply {
         blocks,
         stop: Stop { reason: stop_reason(&name)?.or_tool_use(tool_use), sequence: None },
         logprobs: candidate.logprobs_result.map(LogprobsRead::into_tokens).unwrap_or_default(),
@@ -63,7 +65,20 @@ fn decode_candidate(candidate: Candidate<'_>, ids: &mut CallIds) -> Result<Reply
             service_tier: None,
         },
         ..Reply::default()
-    })
+    };
+    if let Some(json) = candidate.grounding_metadata {
+        add_grounding(&mut reply, &Grounding::read(json.get()));
+    }
+    Ok(reply)
+}
+
+/// Adds the citations, and the searches before the first text.
+fn add_grounding(reply: &mut Reply, grounding: &Grounding) {
+    let mut text = CitedText::default();
+    reply.texts().for_each(|piece| text.push(piece));
+    reply.citations = grounding.citations(&mut text);
+    let first_text = reply.blocks.iter().position(|block| matches!(block, Block::Text(_))).unwrap_or(0);
+    reply.blocks.splice(first_text..first_text, grounding.searches().into_iter().map(Block::Search));
 }
 
 /// Decodes one part. `pending_thinking` is thinking that has no signature yet; the signature is on the part after it.
@@ -113,6 +128,7 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
         finish_reason: Some(finish_reason(reply.stop.reason)),
         index: 0,
         logprobs_result: LogprobsWritten::of(&reply.logprobs),
+        grounding_metadata: Grounding::of(reply.searches(), &reply.citations),
     };
     let response = ResponseWritten {
         candidates: vec![candidate],
@@ -142,6 +158,7 @@ fn encode_block(block: &Block) -> Vec<PartWritten<'_>> {
     match block {
         Block::Text(text) => vec![PartWritten::text(text)],
         Block::Image(image) => vec![PartWritten::image(image)],
+        Block::Search(_) => Vec::new(),
         Block::Thinking { text, signature } => {
             let thought = (!text.is_empty()).then(|| PartWritten::thought(text));
             let signature = signature.as_deref().map(signature::encode).map(PartWritten::signature);

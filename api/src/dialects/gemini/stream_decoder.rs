@@ -6,11 +6,13 @@
 use serde_json::value::RawValue;
 
 use super::logprobs::LogprobsRead;
+use super::search::Grounding;
 use super::wire::{Candidate, Part, ResponseRead};
 use super::{signature, stop_reason};
 use crate::canonical::{Event, Extras, Json, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::signature_envelope::SignatureData;
+use crate::dialects::web_search::CitedText;
 use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ApiError, Malformed};
 
@@ -23,6 +25,8 @@ pub(super) struct Decoder {
     ids: CallIds,
     /// The latest sources of a Google search. They are sent once, at the end, because SDKs cannot merge them.
     grounding_metadata: Option<Json>,
+    /// The text so far, if citations are read.
+    text: Option<CitedText>,
 }
 
 impl EventDecoder for Decoder {
@@ -64,6 +68,10 @@ impl EventDecoder for Decoder {
         out.extend(result.err().map(Event::Failed));
         Ok(())
     }
+
+    fn read_searches(&mut self) {
+        self.text = Some(CitedText::default());
+    }
 }
 
 impl Decoder {
@@ -91,6 +99,14 @@ impl Decoder {
         if !self.stopped {
             self.stopped = true;
             let grounding_metadata = self.grounding_metadata.take();
+            if let (Some(json), Some(text)) = (&grounding_metadata, &mut self.text) {
+                let grounding = Grounding::read(json.get());
+                // A final signature would end the text's block, so the citations go before it.
+                let after_text = out.iter().rposition(|event| !matches!(event, Event::Signature(_)));
+                let at = after_text.map_or(0, |index| index + 1);
+                out.splice(at..at, grounding.citations(text).into_iter().map(Event::Citation));
+                out.extend(grounding.searches().into_iter().map(Event::Search));
+            }
             if grounding_metadata.is_some() {
                 out.push(Event::Extras(Extras { grounding_metadata, ..Extras::default() }));
             }
@@ -99,6 +115,9 @@ impl Decoder {
     }
 
     fn part(&mut self, mut part: Part<'_>, out: &mut Vec<Event>) {
+        if part.is_server_side() {
+            return;
+        }
         let is_thought = part.thought == Some(true);
         let image = part.take_image();
         let text = non_empty(part.text);
@@ -110,6 +129,9 @@ impl Decoder {
             SignatureData::Redacted(data) => Event::RedactedThinking { data },
         }));
         if !is_thought {
+            if let (Some(so_far), Some(text)) = (&mut self.text, &text) {
+                so_far.push(text);
+            }
             out.extend(text.map(Event::Text));
         }
         out.extend(image.map(Event::Image));

@@ -4,10 +4,11 @@
 //! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 
 use super::logprobs::LogprobsWritten;
+use super::search::Grounding;
 use super::usage::UsageWritten;
 use super::wire::{CandidateWritten, PartWritten, ResponseWritten};
 use super::{finish_reason, signature};
-use crate::canonical::{Event, Stop, Usage};
+use crate::canonical::{Citation, Event, Search, Stop, Usage};
 use crate::dialects::{EventEncoder, signature_envelope, writer};
 use crate::endpoint::Dialect;
 
@@ -19,6 +20,9 @@ pub(super) struct Encoder {
     stop: Stop,
     /// Tool calls that are buffered until the end, because more arguments can arrive.
     calls: Vec<PendingCall>,
+    /// The last chunk reports the searches and citations.
+    searches: Vec<Search>,
+    citations: Vec<Citation>,
 }
 
 struct PendingCall {
@@ -38,6 +42,8 @@ impl EventEncoder for Encoder {
             }
             Event::Text(text) => self.part(PartWritten::text(text), out),
             Event::Image(image) => self.part(PartWritten::image(image), out),
+            Event::Search(search) => self.searches.push(search.clone()),
+            Event::Citation(citation) => self.citations.push(citation.clone()),
             Event::Thinking(text) => self.part(PartWritten::thought(text), out),
             Event::Signature(signature_text) => {
                 self.part(PartWritten::signature(signature::encode(signature_text)), out);
@@ -83,7 +89,8 @@ impl Encoder {
             self.part(PartWritten::call(&call.id, &call.name, &call.arguments), out);
         }
         let finish_reason = Some(finish_reason(self.stop.reason));
-        let last = CandidateWritten { finish_reason, ..CandidateWritten::of(Vec::new()) };
+        let grounding_metadata = Grounding::of(self.searches.iter(), &self.citations);
+        let last = CandidateWritten { finish_reason, grounding_metadata, ..CandidateWritten::of(Vec::new()) };
         self.chunk(last, self.usage.map(UsageWritten::from), out);
     }
 

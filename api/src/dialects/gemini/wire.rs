@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::logprobs::{LogprobsRead, LogprobsWritten};
+use super::search::Grounding;
 use super::usage::{UsageRead, UsageWritten};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{Image, ImageDetail};
@@ -50,7 +51,7 @@ pub(super) struct Content<'a> {
     pub(super) parts: Option<Vec<Part<'a>>>,
 }
 
-/// A content part. Other part types come from server-side tools, which translated requests do not use.
+/// A content part. Other part types come from server-side tools, and are skipped.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Part<'a> {
@@ -60,6 +61,8 @@ pub(super) struct Part<'a> {
     pub(super) thought_signature: Option<Text<'a>>,
     pub(super) function_call: Option<FunctionCall<'a>>,
     inline_data: Option<Blob<'a>>,
+    tool_call: Option<&'a RawValue>,
+    tool_response: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
@@ -72,6 +75,11 @@ struct Blob<'a> {
 }
 
 impl Part<'_> {
+    /// Whether the part is a call or a result of a server-side tool. Its signature is valid only together with it.
+    pub(super) const fn is_server_side(&self) -> bool {
+        self.tool_call.is_some() || self.tool_response.is_some()
+    }
+
     /// Takes the generated image. Images in thoughts are only drafts, and are skipped (Google's image generation
     /// guide).
     pub(super) fn take_image(&mut self) -> Option<Image> {
@@ -120,12 +128,14 @@ pub(crate) struct CandidateWritten<'a> {
     pub(crate) index: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) logprobs_result: Option<LogprobsWritten<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) grounding_metadata: Option<Grounding>,
 }
 
 impl<'a> CandidateWritten<'a> {
     pub(crate) const fn of(parts: Vec<PartWritten<'a>>) -> Self {
         let content = ContentWritten::of_model(parts);
-        Self { content, finish_reason: None, index: 0, logprobs_result: None }
+        Self { content, finish_reason: None, index: 0, logprobs_result: None, grounding_metadata: None }
     }
 }
 

@@ -3,7 +3,7 @@
 use super::models::{can_disable_reasoning, has_max_effort, tools_exclude_reasoning};
 use crate::canonical::Effort;
 use crate::dialects::{self, rare_features};
-use crate::model_rules::{ApiRule, Family, ModelRules};
+use crate::model_rules::{ApiRule, Family, ModelRules, WebSearchRule};
 use crate::wire::Wire;
 
 /// Whether the choice depends on the body, so that [`needs_responses`] must decode it.
@@ -12,6 +12,15 @@ pub(crate) fn may_need_responses(rules: &ModelRules, has_modalities: impl FnOnce
     rules.api == Some(ApiRule::Responses)
         || tools_exclude_reasoning(rules)
         || (has_modalities() && rules.is(Family::OpenAi))
+}
+
+/// Whether the model can search the web through the Responses API, and `body` may ask for that. A chat client names a
+/// model that searches through Chat Completions.
+pub(crate) fn may_search(rules: &ModelRules, client: Wire, body: &[u8]) -> bool {
+    let tools: [&[u8]; 3] = [b"\"web_search_20", b"\"googleSearch\"", b"\"google_search\""];
+    client != Wire::ChatCompletions
+        && rules.web_search == Some(WebSearchRule::Supported)
+        && tools.iter().any(|tool| memchr::memmem::find(body, tool).is_some())
 }
 
 /// Whether the request must use the Responses API. A request that cannot be translated stays with chat completions,
@@ -23,7 +32,7 @@ pub(crate) fn needs_responses(rules: &ModelRules, client: Wire, body: &[u8]) -> 
     if rare_features::refuse_unsupported(&request, Wire::Responses).is_err() {
         return false;
     }
-    if rules.api == Some(ApiRule::Responses) || request.image_output.is_some() {
+    if rules.api == Some(ApiRule::Responses) || request.image_output.is_some() || request.search.is_some() {
         return true;
     }
     if !tools_exclude_reasoning(rules) {

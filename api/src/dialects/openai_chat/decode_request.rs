@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::{decode_message, guided};
+use super::{decode_message, guided, search};
 use crate::canonical::{
     Effort, JsonSchema, LogprobsRequest, OutputFormat, Reasoning, ReasoningMode, Request, Retained, Sampling,
     Tier, Tool, ToolChoice,
@@ -53,6 +53,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         stop: stop(&mut fields)?,
         tools: Vec::new(),
         tool_choice: tool_choice(&mut fields, named_tool)?,
+        search: search::decode_options(&mut fields)?,
         parallel_tool_calls: fields.optional("parallel_tool_calls")?,
         reasoning: reasoning(&mut fields)?,
         format: format(&mut fields)?,

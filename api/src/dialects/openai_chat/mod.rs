@@ -23,12 +23,13 @@ mod guided;
 mod images;
 mod models;
 mod reply;
+mod search;
 mod signatures;
 mod stream_decoder;
 mod stream_encoder;
 mod wire;
 
-pub(crate) use api_choice::{may_need_responses, needs_responses};
+pub(crate) use api_choice::{may_need_responses, may_search, needs_responses};
 pub(super) use decode_message::{
     arguments_object, content, image_or_pdf, image_source, is_http_url, pdf_source,
     tool_call as decode_request_call, turns,

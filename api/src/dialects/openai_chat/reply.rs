@@ -5,6 +5,7 @@
 use serde::Serialize;
 
 use super::images::{self, ImageWritten};
+use super::search::AnnotationWritten;
 use super::signatures::{self, ReasoningDetails};
 use super::wire::{
     CallRead, CallWritten, ContentRead, LogprobsRead, LogprobsWritten, MessageRead, ResponseRead,
@@ -129,6 +130,8 @@ struct MessageWritten<'a> {
     tool_calls: Vec<CallWritten<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     images: Vec<ImageWritten<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    annotations: Vec<AnnotationWritten<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     grounding_metadata: Option<&'a Json>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -152,6 +155,7 @@ fn choice((index, reply): (usize, &Reply)) -> ChoiceWritten<'_> {
     ChoiceWritten {
         index,
         message: MessageWritten {
+            annotations: reply.citations.iter().map(Into::into).collect(),
             grounding_metadata: reply.extras.grounding_metadata.as_ref(),
             safety_ratings: reply.extras.safety_ratings.as_ref(),
             ..message(&reply.blocks)
@@ -167,6 +171,7 @@ fn message(blocks: &[Block]) -> MessageWritten<'_> {
         match block {
             Block::Text(text) => message.content.get_or_insert_default().push_str(text),
             Block::Image(image) => message.images.push(ImageWritten::new(message.images.len(), image)),
+            Block::Search(_) => {}
             Block::Thinking { text, signature } => {
                 message.reasoning_content.get_or_insert_default().push_str(text);
                 if let Some(signature) = signature {

@@ -6,8 +6,9 @@ use serde::{Serialize, Serializer};
 
 use super::finish_reason;
 use super::images::ImageWritten;
+use super::search::AnnotationWritten;
 use super::wire::{LogprobsWritten, ThinkingWritten, UsageWritten};
-use crate::canonical::{Event, Extras, Json, Stop, Usage};
+use crate::canonical::{Citation, Event, Extras, Json, Stop, Usage};
 use crate::dialects::{EncoderOptions, EventEncoder, writer};
 use crate::endpoint::Dialect;
 use crate::error::ApiError;
@@ -29,6 +30,8 @@ pub(super) struct Encoder {
     blocks: usize,
     /// How many images were sent.
     images: usize,
+    /// They are sent together before the finish reason, because SDKs cannot merge lists without an index.
+    citations: Vec<Citation>,
 }
 
 #[derive(Serialize)]
@@ -90,6 +93,8 @@ struct Delta<'a> {
     tool_calls: Option<[ToolCallDelta<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     images: Option<[ImageWritten<'a>; 1]>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    annotations: Vec<AnnotationWritten<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     grounding_metadata: Option<&'a Json>,
 }
@@ -155,6 +160,8 @@ impl EventEncoder for Encoder {
                 self.images += 1;
                 self.delta(Delta { images, ..Delta::default() }, out);
             }
+            Event::Search(_) => {}
+            Event::Citation(citation) => self.citations.push(citation.clone()),
             Event::Thinking(text) => {
                 self.thinking.push_str(text);
                 self.delta(Delta { reasoning_content: Some(text), ..Delta::default() }, out);
@@ -185,7 +192,14 @@ impl EventEncoder for Encoder {
                 }
             }
             Event::Usage(usage) => self.usage = Some(*usage),
-            Event::Stopped(stop) => self.stop(stop, out),
+            Event::Stopped(stop) => {
+                let citations = std::mem::take(&mut self.citations);
+                if !citations.is_empty() {
+                    let annotations = citations.iter().map(Into::into).collect();
+                    self.delta(Delta { annotations, ..Delta::default() }, out);
+                }
+                self.stop(stop, out);
+            }
             Event::Ended => self.end(out),
             Event::Failed(error) => fail(error, out),
         }

@@ -92,6 +92,8 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
             tools.add(item.objects("tools")?)?;
             (Role::System, Vec::new())
         }
+        // `decode_request` has seen this item.
+        Some("compaction_trigger") => (Role::User, Vec::new()),
         Some("item_reference") => {
             return Err(item.refuse("type", "this backend does not store the item; send the item itself."));
         }

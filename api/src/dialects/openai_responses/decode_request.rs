@@ -7,15 +7,16 @@
 use std::borrow::Cow;
 
 use super::tools::{ToolSet, function_name};
-use super::{decode_message, settings};
+use super::{compaction, decode_message, search, settings};
 use crate::canonical::{
     Content, Effort, JsonPath, LogprobsRequest, OutputFormat, Part, Reasoning, ReasoningMode, Request,
     Retained, Role, Sampling, ToolChoice, Turn,
 };
 use crate::dialects::fields::{Fields, TextOrParts};
 use crate::dialects::openai_chat::{json_schema, output_format, tier, tool_choice, user};
-use crate::dialects::{extensions, thinking};
+use crate::dialects::{extensions, thinking, web_search};
 use crate::error::Untranslatable;
+use crate::objects::summary;
 
 /// Provider hints, limits on server-side tools, and settings for state stored at OpenAI.
 const HINTS: &[&str] = &[
@@ -64,6 +65,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         stop: Vec::new(),
         tools: tools.tools,
         image_output: tools.image_output,
+        search: tools.web_search,
         tool_choice: tool_choice(&mut fields, named_tool)?,
         parallel_tool_calls: fields.optional("parallel_tool_calls")?,
         reasoning,
@@ -76,6 +78,13 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         extensions,
         retained: Retained { members, tools: tools.client_tools, ..Retained::default() },
     };
+    if let Some(search) = &mut request.search {
+        search.max_uses = fields.optional("max_tool_calls")?;
+    }
+    if summary::is_requested(body) {
+        compaction::ask_for_summary(&mut request);
+    }
+    web_search::settle_choice(&mut request);
     fields.ignore(&["stream_options"]);
     fields.drop_hints(HINTS);
     request.retained.dropped = fields.finish_body()?;
@@ -124,6 +133,9 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
     // An image model generates without a tool call.
     if kind == "image_generation" {
         return choice.finish().map(|()| ToolChoice::Auto);
+    }
+    if search::TYPES.contains(&&*kind) {
+        return choice.finish().map(|()| ToolChoice::Named(web_search::NAME.to_owned()));
     }
     if !matches!(&*kind, "function" | "custom") {
         return Err(choice.refuse("type", &format!("`{kind}` is not a supported tool choice.")));

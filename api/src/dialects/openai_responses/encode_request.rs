@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::decode_request::LOGPROBS;
 use super::encode_message::{self, Item};
+use super::search;
 use crate::canonical::{Effort, Json, OutputFormat, Reasoning, Request, Sampling, Tier, Tool, ToolChoice};
 use crate::dialects::openai_chat::{self, MAX_USER_BYTES, NamedSchema};
 use crate::dialects::{EncodeTarget, max_output, rare_features, schema, to_sized_json};
@@ -37,6 +38,8 @@ struct Body<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     truncation: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    max_tool_calls: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     tool_choice: Option<WireChoice<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     parallel_tool_calls: Option<bool>,
@@ -54,6 +57,7 @@ struct Body<'a> {
 #[serde(untagged)]
 enum AnyTool<'a> {
     Function(WireTool<'a>),
+    Search(search::ToolWritten<'a>),
     Hosted { r#type: &'static str },
 }
 
@@ -113,6 +117,12 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     if logprobs.is_some() {
         include.push(LOGPROBS);
     }
+    let search = request.search.as_ref();
+    if search.is_some() {
+        include.push(search::SOURCES);
+    }
+    let forces_search = !has_tools && search.is_some_and(|search| search.is_forced);
+    let function_choice = request.tool_choice.as_ref().filter(|_| has_tools).map(tool_choice);
 
     let body = Body {
         model: target.model,
@@ -126,9 +136,10 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         // The other sampling parameters are dropped: the API has no such fields, and they are only hints.
         temperature: sampling.temperature,
         top_p: sampling.top_p,
-        tools: tools(request, &target.rules),
+        tools: tools(request, &target.rules)?,
+        max_tool_calls: search.and_then(|search| search.max_uses),
         truncation: (target.rules.needs_truncation == Some(true)).then_some("auto"),
-        tool_choice: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_choice),
+        tool_choice: if forces_search { Some(WireChoice::Word("required")) } else { function_choice },
         parallel_tool_calls: request.parallel_tool_calls.filter(|_| has_tools),
         reasoning: reasoning(&request.reasoning, effort),
         text: request.format.as_ref().map(|requested| Text { format: format(requested) }),
@@ -143,16 +154,18 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
 }
 
 /// Encodes the tools. Deep research models get web search, because they reject a request without a data source
-/// (OpenAI's deep research guide), and no other dialect can specify a data source.
-fn tools<'a>(request: &'a Request, rules: &ModelRules) -> Vec<AnyTool<'a>> {
+/// (OpenAI's deep research guide).
+fn tools<'a>(request: &'a Request, rules: &ModelRules) -> Result<Vec<AnyTool<'a>>, Untranslatable> {
     let mut tools: Vec<_> = request.tools.iter().map(tool).map(AnyTool::Function).collect();
     if request.image_output.is_some() {
         tools.push(AnyTool::Hosted { r#type: "image_generation" });
     }
-    if rules.web_search == Some(WebSearchRule::Required) {
+    if let Some(search) = &request.search {
+        tools.push(AnyTool::Search(search::ToolWritten::of(search)?));
+    } else if rules.web_search == Some(WebSearchRule::Required) {
         tools.push(AnyTool::Hosted { r#type: "web_search_preview" });
     }
-    tools
+    Ok(tools)
 }
 
 /// Always sets `strict`, because it defaults to true in this API and to false in the others.

@@ -7,12 +7,14 @@
 //! are refused. Clients continue a conversation by sending reasoning items back, whose `encrypted_content` holds other
 //! vendors' signatures.
 
+mod compaction;
 mod decode_message;
 mod decode_request;
 mod encode_message;
 mod encode_request;
 mod images;
 mod reply;
+mod search;
 mod settings;
 mod signature;
 mod stream_decoder;
@@ -21,6 +23,7 @@ mod stream_item;
 mod tools;
 mod wire;
 
+pub(crate) use compaction::{COMPACT_CODEC, keep_summary};
 pub(crate) use stream_encoder::ErrorEvent;
 
 use super::Codec;

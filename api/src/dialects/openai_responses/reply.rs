@@ -3,12 +3,13 @@
 //! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 //! `Retained` is what the gateway kept from the request in order to build the response, such as the client's tools.
 
-use super::signature;
-use super::wire::{ItemRead, ItemWritten, ResponseRead, ResponseWritten, Status, item_id};
-use crate::canonical::{Block, ChosenToken, Reply, Retained, Stop, ToolsCalled};
+use super::wire::{ItemRead, ItemWritten, ResponseRead, ResponseWritten, Status, TextDetails, item_id};
+use super::{search, signature};
+use crate::canonical::{Block, ChosenToken, Citation, Reply, Retained, Stop, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::openai_chat::effective_stop_reason;
 use crate::dialects::signature_envelope::SignatureData;
+use crate::dialects::web_search::{self, CitedText};
 use crate::dialects::{non_empty, parse, writer};
 use crate::error::{ApiError, Malformed};
 
@@ -26,6 +27,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     // `ids` generates an ID for each tool call that has none, or a repeated one.
     let mut ids = CallIds::of(&response.id, created_s);
     let refused = output.iter().any(is_refusal);
+    let citations = citations(&output);
     let parts = output.iter_mut().flat_map(|item| item.content.iter_mut().flatten());
     // The generated tokens with their log probabilities, from all parts.
     let chosen =
@@ -40,8 +42,28 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         stop: Stop { reason, sequence: None },
         usage: response.usage.map(|tokens| tokens.usage()),
         logprobs: chosen,
+        citations,
         ..Reply::default()
     })
+}
+
+/// The citations of all messages.
+fn citations(output: &[ItemRead<'_>]) -> Vec<Citation> {
+    let mut citations = Vec::new();
+    let mut text = CitedText::default();
+    let messages = output.iter().filter(|item| &*item.r#type == "message");
+    let parts = messages.flat_map(|item| item.content.iter().flatten());
+    // Most responses cite nothing, and their text need not be copied.
+    if parts.clone().all(|part| part.annotations.is_none_or(|list| list.get() == "[]")) {
+        return citations;
+    }
+    for part in parts {
+        let base = text.len();
+        text.push(&part.text);
+        citations.extend(search::citations(part.annotations, &mut text, base));
+        text.push(&part.refusal);
+    }
+    citations
 }
 
 fn is_refusal(item: &ItemRead<'_>) -> bool {
@@ -49,7 +71,7 @@ fn is_refusal(item: &ItemRead<'_>) -> bool {
 }
 
 /// Decodes an output item. Items from server-side tools are dropped, because the tools have already run and other
-/// dialects cannot represent them. Generated images are kept.
+/// dialects cannot represent them. Generated images and web searches are kept.
 fn blocks(item: ItemRead<'_>, ids: &mut CallIds) -> Vec<Block> {
     match &*item.r#type {
         "message" => {
@@ -58,6 +80,7 @@ fn blocks(item: ItemRead<'_>, ids: &mut CallIds) -> Vec<Block> {
             texts.filter_map(|text| non_empty(Some(text))).map(Block::Text).collect()
         }
         "image_generation_call" => item.into_image().map(Block::Image).into_iter().collect(),
+        "web_search_call" => search::decode_action(item.action).map(Block::Search).into_iter().collect(),
         "reasoning" => thinking_block(&item).into_iter().collect(),
         "function_call" => vec![Block::ToolCall {
             id: ids.next(non_empty(item.call_id)),
@@ -88,11 +111,17 @@ pub(super) fn encode(reply: &Reply, retained: &Retained) -> Vec<u8> {
     let last = ids.len().saturating_sub(1);
     // Upstreams that return logprobs produce a single text block.
     let text = reply.blocks.iter().position(|block| matches!(block, Block::Text(_)));
+    let citations_by_text = web_search::by_text(reply.texts(), &reply.citations);
+    let mut citations_by_text = citations_by_text.iter();
     let items = ids.iter().zip(&reply.blocks).enumerate().map(|(index, (id, block))| {
-        let chosen: &[ChosenToken] = if text == Some(index) { &reply.logprobs } else { &[] };
+        let citations = if let Block::Text(_) = block { citations_by_text.next() } else { None };
+        let details = TextDetails {
+            logprobs: if text == Some(index) { &reply.logprobs } else { &[] },
+            citations: citations.map_or(&[], Vec::as_slice),
+        };
         // Only the last item can be truncated.
         let status = if index == last { status.name() } else { "completed" };
-        ItemWritten::of(id, status, block, chosen, retained)
+        ItemWritten::of(id, status, block, details, retained)
     });
 
     let response = ResponseWritten {

@@ -7,14 +7,15 @@
 
 use serde::Deserialize;
 
-use super::signature;
 use super::wire::{ItemRead, ResponseRead};
+use super::{search, signature};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{ChosenToken, Event, Stop, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::logprobs::TokenRead;
 use crate::dialects::openai_chat::effective_stop_reason;
 use crate::dialects::signature_envelope::SignatureData;
+use crate::dialects::web_search::CitedText;
 use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ApiError, Malformed};
 
@@ -31,6 +32,8 @@ pub(super) struct Decoder {
     calls: Vec<u64>,
     /// How many images were delivered.
     images: usize,
+    /// The text of the finished messages, if searches are read.
+    text: Option<CitedText>,
 }
 
 #[derive(Deserialize)]
@@ -95,6 +98,10 @@ impl EventDecoder for Decoder {
         }
         Ok(())
     }
+
+    fn read_searches(&mut self) {
+        self.text = Some(CitedText::default());
+    }
 }
 
 impl Decoder {
@@ -138,6 +145,7 @@ impl Decoder {
     fn done(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
         let Some(mut item) = item else { return };
         let was_streamed = self.streamed.contains(&output_index);
+        let search_events = self.search_events(&item);
         match &*item.r#type {
             "message" if !was_streamed => {
                 for part in item.content.into_iter().flatten() {
@@ -176,6 +184,25 @@ impl Decoder {
             }
             _ => {}
         }
+        out.extend(search_events);
+    }
+
+    /// The search that a finished item is, or the citations that it has.
+    fn search_events(&mut self, item: &ItemRead<'_>) -> Vec<Event> {
+        let mut events = Vec::new();
+        let Some(text) = &mut self.text else { return events };
+        if &*item.r#type == "web_search_call" {
+            events.extend(search::decode_action(item.action).map(Event::Search));
+        } else if &*item.r#type == "message" {
+            for part in item.content.iter().flatten() {
+                let base = text.len();
+                text.push(&part.text);
+                events
+                    .extend(search::citations(part.annotations, text, base).into_iter().map(Event::Citation));
+                text.push(&part.refusal);
+            }
+        }
+        events
     }
 
     /// Ends the stream with the images that only the final response has, the usage and the stop reason.

@@ -17,10 +17,11 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use super::compaction;
 use super::stream_item::{EventSink, EventWriter, Item};
 use super::wire::{ErrorWritten, ResponseWritten, Status};
-use crate::canonical::{Block, Event, Retained, Stop, Usage};
-use crate::dialects::{EncoderOptions, EventEncoder};
+use crate::canonical::{Block, Citation, Event, Retained, Stop, Usage};
+use crate::dialects::{EncoderOptions, EventEncoder, web_search};
 use crate::error::{ApiError, ErrorKind, OpenAiError};
 use crate::failure::CONTEXT_OVERFLOW;
 
@@ -36,6 +37,8 @@ pub(super) struct Encoder {
     open: Option<usize>,
     /// The index in `items` of each tool call.
     calls: Vec<usize>,
+    /// The text so far, if the response is a compaction. The client gets it whole, at the end.
+    summary: String,
     stop: Stop,
     usage: Option<Usage>,
 }
@@ -63,6 +66,16 @@ impl<'a> ErrorEvent<'a> {
 
 impl EventEncoder for Encoder {
     fn encode(&mut self, event: &Event, out: &mut Vec<u8>) {
+        let is_content = !matches!(
+            event,
+            Event::Started { .. } | Event::Usage(_) | Event::Stopped(_) | Event::Ended | Event::Failed(_)
+        );
+        if self.retained.is_compaction && is_content {
+            if let Event::Text(text) = event {
+                self.summary.push_str(text);
+            }
+            return;
+        }
         match event {
             Event::Started { id, model, created_s, usage } => {
                 id.clone_into(&mut self.id);
@@ -81,6 +94,11 @@ impl EventEncoder for Encoder {
                 let position = self.begin(Block::Image(image.clone()), out);
                 self.finish(position, "completed", out);
             }
+            Event::Search(search) => {
+                let position = self.begin(Block::Search(search.clone()), out);
+                self.finish(position, "completed", out);
+            }
+            Event::Citation(citation) => self.cite(citation, out),
             Event::Thinking(text) => {
                 let position = self.open_reasoning(out);
                 self.append(position, text, out);
@@ -134,6 +152,7 @@ impl Encoder {
             items: Vec::new(),
             open: None,
             calls: Vec::new(),
+            summary: String::new(),
             stop: Stop::default(),
             usage: None,
         }
@@ -187,6 +206,20 @@ impl Encoder {
         self.items[position].append(delta, &mut sink);
     }
 
+    /// Adds a citation to the message in which its passage starts.
+    fn cite(&mut self, citation: &Citation, out: &mut Vec<u8>) {
+        let mut sink = EventSink { events: &mut self.events, retained: &self.retained, out };
+        let mut start = 0;
+        for item in &mut self.items {
+            let Block::Text(text) = &item.block else { continue };
+            let chars = start..start + text.chars().count();
+            if chars.contains(&citation.chars.start) {
+                return item.add_citation(web_search::relative_to(citation, &chars), &mut sink);
+            }
+            start = chars.end;
+        }
+    }
+
     /// Writes the `done` events of the item at `position` in `items`, unless it is already finished.
     fn finish(&mut self, position: usize, status: &'static str, out: &mut Vec<u8>) {
         if self.open == Some(position) {
@@ -199,6 +232,12 @@ impl Encoder {
     /// Ends the stream. If the response was truncated, open items are marked incomplete.
     fn end(&mut self, out: &mut Vec<u8>) {
         self.start(out);
+        if self.retained.is_compaction
+            && let Some(block) =
+                compaction::summary_block(std::mem::take(&mut self.summary), &mut self.stop.reason)
+        {
+            self.begin(block, out);
+        }
         let status = Status::Finished(self.stop.reason);
         // Items that are already finished keep their status.
         for position in 0..self.items.len() {

@@ -4,9 +4,10 @@
 
 use serde::Serialize;
 
+use super::search::AnnotationWritten;
 use super::tools;
-use super::wire::{ItemWritten, PartWritten, SummaryWritten, item_id};
-use crate::canonical::{Block, ChosenToken, Retained, ToolKind};
+use super::wire::{ItemWritten, PartWritten, SummaryWritten, TextDetails, item_id};
+use crate::canonical::{Block, ChosenToken, Citation, Retained, ToolKind};
 use crate::dialects::json_depth::JsonDepth;
 use crate::dialects::logprobs::TokenWritten;
 use crate::dialects::writer;
@@ -41,6 +42,8 @@ pub(super) struct Item {
     pub(super) block: Block,
     /// The logprobs of a text item, if the client requested them.
     logprobs: Vec<ChosenToken>,
+    /// The citations of a text item. Their offsets count from its start.
+    citations: Vec<Citation>,
     /// Detects when a tool call's arguments are complete.
     arguments_depth: JsonDepth,
     /// `in_progress` until the item is finished.
@@ -77,6 +80,10 @@ struct ContentEvent<'a> {
     input: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     part: Option<Part<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    annotation_index: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    annotation: Option<AnnotationWritten<'a>>,
 }
 
 #[derive(Serialize)]
@@ -110,13 +117,25 @@ impl Item {
         let id = item_id(&block, response_id, sink.retained, output_index);
         let chosen = Vec::new();
         let arguments_depth = JsonDepth::default();
-        let item = Self { id, output_index, block, logprobs: chosen, arguments_depth, status: "in_progress" };
+        let item = Self {
+            id,
+            output_index,
+            block,
+            logprobs: chosen,
+            citations: Vec::new(),
+            arguments_depth,
+            status: "in_progress",
+        };
         item.write_item_event("response.output_item.added", sink);
         item
     }
 
     pub(super) fn to_wire<'a>(&'a self, retained: &'a Retained) -> ItemWritten<'a> {
-        ItemWritten::of(&self.id, self.status, &self.block, &self.logprobs, retained)
+        ItemWritten::of(&self.id, self.status, &self.block, self.details(), retained)
+    }
+
+    fn details(&self) -> TextDetails<'_> {
+        TextDetails { logprobs: &self.logprobs, citations: &self.citations }
     }
 
     /// False only for a tool call whose arguments are incomplete.
@@ -140,7 +159,7 @@ impl Item {
                 self.arguments_depth.feed(fragment);
                 false
             }
-            Block::Image(_) | Block::RedactedThinking { .. } => return,
+            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } => return,
         };
         // The names of the event that adds the item's part before its first text, and of the delta event. A tool call
         // has no part, so its empty name is never written.
@@ -155,10 +174,14 @@ impl Item {
                 // extracted only from the complete arguments, so no delta is written.
                 ToolKind::Custom | ToolKind::Search => return,
             },
-            Block::Image(_) | Block::RedactedThinking { .. } => return,
+            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } => return,
         };
         if is_first {
-            let added = ContentEvent { logprobs: None, part: self.part("", &[]), ..self.content_event() };
+            let added = ContentEvent {
+                logprobs: None,
+                part: self.part("", TextDetails::default()),
+                ..self.content_event()
+            };
             sink.write(part, &added);
         }
         sink.write(delta, &ContentEvent { delta: Some(fragment), ..self.content_event() });
@@ -173,6 +196,20 @@ impl Item {
         let logprobs = Some(chosen.iter().map(TokenWritten::from).collect());
         let event = ContentEvent { delta: Some(""), logprobs, ..self.content_event() };
         sink.write("response.output_text.delta", &event);
+    }
+
+    /// Adds a citation. If the item is already finished, only the stream's last event shows it.
+    pub(super) fn add_citation(&mut self, citation: Citation, sink: &mut EventSink<'_>) {
+        if self.status == "in_progress" {
+            let event = ContentEvent {
+                logprobs: None,
+                annotation_index: Some(self.citations.len()),
+                annotation: Some((&citation).into()),
+                ..self.content_event()
+            };
+            sink.write("response.output_text.annotation.added", &event);
+        }
+        self.citations.push(citation);
     }
 
     /// Writes the `done` events, which repeat the complete content. The item does not change afterwards.
@@ -192,6 +229,10 @@ impl Item {
         // The names of the events that finish the text and the part that holds it.
         let (text_done, part) = match &self.block {
             Block::Text(text) | Block::Thinking { text, .. } if text.is_empty() => return,
+            Block::Text(_) if sink.retained.is_compaction => return,
+            Block::Search(_) => {
+                return sink.write("response.web_search_call.completed", &self.content_event());
+            }
             Block::Text(_) => ("response.output_text.done", "response.content_part.done"),
             Block::Thinking { .. } => {
                 ("response.reasoning_summary_text.done", "response.reasoning_summary_part.done")
@@ -208,7 +249,7 @@ impl Item {
         let logprobs =
             self.content_event().logprobs.map(|_| self.logprobs.iter().map(TokenWritten::from).collect());
         sink.write(text_done, &ContentEvent { logprobs, text, ..self.content_event() });
-        let full_part = self.part(text.unwrap_or_default(), &self.logprobs);
+        let full_part = self.part(text.unwrap_or_default(), self.details());
         sink.write(part, &ContentEvent { logprobs: None, part: full_part, ..self.content_event() });
     }
 
@@ -244,7 +285,9 @@ impl Item {
     fn text(&self) -> Option<&str> {
         match &self.block {
             Block::Text(text) | Block::Thinking { text, .. } => Some(text),
-            Block::Image(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => None,
+            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => {
+                None
+            }
         }
     }
 
@@ -255,16 +298,20 @@ impl Item {
         match &self.block {
             Block::Text(_) => ContentEvent { content_index: Some(0), logprobs: Some(Vec::new()), ..event },
             Block::Thinking { .. } => ContentEvent { summary_index: Some(0), ..event },
-            Block::Image(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => event,
+            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => {
+                event
+            }
         }
     }
 
-    /// The item's only part, with this text. `chosen` is the text's tokens with their logprobs.
-    fn part<'a>(&self, text: &'a str, chosen: &'a [ChosenToken]) -> Option<Part<'a>> {
+    /// The item's only part, with this text.
+    fn part<'a>(&self, text: &'a str, details: TextDetails<'a>) -> Option<Part<'a>> {
         match &self.block {
-            Block::Text(_) => Some(Part::Text(PartWritten::text(text, chosen))),
+            Block::Text(_) => Some(Part::Text(PartWritten::text(text, details))),
             Block::Thinking { .. } => Some(Part::Summary(SummaryWritten { text })),
-            Block::Image(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => None,
+            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => {
+                None
+            }
         }
     }
 }

@@ -9,6 +9,7 @@
 //! | `namespace` | its tools, named `namespace__tool`; a name that is too long loses its beginning |
 //! | `tool_search` run by the client | a function; the tools that it finds are added to the request |
 //! | `tool_search` run by OpenAI | dropped: deferred tools are sent up front |
+//! | `web_search` | the provider's own search (see `dialects/web_search.rs`) |
 //! | `web_search` without web access | dropped: only OpenAI has the page cache that it searches. Codex always sends it |
 //!
 //! Reading a field from `Fields` consumes it, and `finish` drops or refuses those that are left. `finish_strictly`
@@ -21,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::canonical::{ClientTool, ImageOutput, Json, Tool, ToolKind, VendorExtension};
+use crate::canonical::{ClientTool, ImageOutput, Json, Tool, ToolKind, VendorExtension, WebSearch};
 use crate::dialects::extensions;
 use crate::dialects::fields::{Fields, Objects};
 use crate::error::Untranslatable;
@@ -51,6 +52,7 @@ pub(super) struct ToolSet {
     /// Server-side tools, which only one provider supports.
     pub(super) server_tools: Vec<VendorExtension>,
     pub(super) image_output: Option<ImageOutput>,
+    pub(super) web_search: Option<WebSearch>,
 }
 
 impl ToolSet {
@@ -99,6 +101,10 @@ impl ToolSet {
             },
             "web_search" if tool.optional("external_web_access")? == Some(false) => {
                 tool.drop_as("web_search");
+                Ok(())
+            }
+            kind if super::search::TYPES.contains(&kind) => {
+                self.web_search = Some(super::search::decode_tool(tool)?);
                 Ok(())
             }
             _ => {

@@ -10,15 +10,17 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use super::search::{ActionWritten, AnnotationWritten};
 use super::settings::DEFAULTS;
 use super::{images, signature, stop_reason, tools};
 use crate::borrowed::{Count, Text};
-use crate::canonical::{Block, ChosenToken, Image, Json, Retained, StopReason, ToolKind, Usage};
+use crate::canonical::{Block, ChosenToken, Citation, Image, Json, Retained, StopReason, ToolKind, Usage};
 use crate::dialects::logprobs::{TokenRead, TokenWritten};
 use crate::dialects::openai_chat::{InputDetailsWritten, OutputDetailsWritten};
 use crate::dialects::{non_empty, signature_envelope};
 use crate::error::ApiError;
 use crate::failure::HasError;
+use crate::objects::summary;
 use crate::provider_usage::OpenAiTokens;
 
 /// The response object, as a body or inside a stream event.
@@ -65,6 +67,7 @@ pub(super) struct ItemRead<'a> {
     pub(super) content: Option<Vec<PartRead<'a>>>,
     pub(super) summary: Option<Vec<PartRead<'a>>>,
     pub(super) encrypted_content: Option<Text<'a>>,
+    pub(super) action: Option<&'a RawValue>,
     result: Option<Text<'a>>,
     output_format: Option<Text<'a>>,
 }
@@ -76,6 +79,7 @@ pub(super) struct PartRead<'a> {
     #[serde(default)]
     pub(super) refusal: Text<'a>,
     pub(super) logprobs: Option<Vec<TokenRead<'a>>>,
+    pub(super) annotations: Option<&'a RawValue>,
 }
 
 impl ItemRead<'_> {
@@ -189,7 +193,7 @@ impl Serialize for ResponseWritten<'_> {
 }
 
 #[derive(Serialize)]
-struct UsageWritten {
+pub(super) struct UsageWritten {
     input_tokens: u64,
     input_tokens_details: InputDetailsWritten,
     output_tokens: u64,
@@ -260,6 +264,15 @@ pub(super) enum ItemWritten<'a> {
         output_format: &'a str,
         result: Option<&'a str>,
     },
+    WebSearchCall {
+        id: &'a str,
+        status: &'static str,
+        action: ActionWritten<'a>,
+    },
+    Compaction {
+        id: &'a str,
+        encrypted_content: String,
+    },
     ToolSearchCall {
         id: &'a str,
         status: &'static str,
@@ -274,15 +287,25 @@ pub(super) enum ItemWritten<'a> {
 #[serde(tag = "type", rename = "output_text")]
 pub(super) struct PartWritten<'a> {
     pub(super) text: &'a str,
-    /// Always serialized as `[]`.
-    pub(super) annotations: [(); 0],
+    pub(super) annotations: Vec<AnnotationWritten<'a>>,
     pub(super) logprobs: Vec<TokenWritten<'a>>,
 }
 
+/// What a message has besides its text.
+#[derive(Clone, Copy, Default)]
+pub(super) struct TextDetails<'a> {
+    pub(super) logprobs: &'a [ChosenToken],
+    /// Their offsets count from the start of the message.
+    pub(super) citations: &'a [Citation],
+}
+
 impl<'a> PartWritten<'a> {
-    /// A text part, with logprobs if the client requested them.
-    pub(super) fn text(text: &'a str, chosen: &'a [ChosenToken]) -> Self {
-        Self { text, annotations: [], logprobs: chosen.iter().map(TokenWritten::from).collect() }
+    pub(super) fn text(text: &'a str, TextDetails { logprobs, citations }: TextDetails<'a>) -> Self {
+        Self {
+            text,
+            annotations: citations.iter().map(AnnotationWritten::from).collect(),
+            logprobs: logprobs.iter().map(TokenWritten::from).collect(),
+        }
     }
 }
 
@@ -306,13 +329,20 @@ impl<'a> ItemWritten<'a> {
         id: &'a str,
         status: &'static str,
         block: &'a Block,
-        chosen: &'a [ChosenToken],
+        details: TextDetails<'a>,
         retained: &'a Retained,
     ) -> Self {
         match block {
+            Block::Text(text) if retained.is_compaction => {
+                Self::Compaction { id, encrypted_content: summary::wrap(text) }
+            }
+            Block::Search(search) => {
+                let status = if status == "in_progress" { status } else { "completed" };
+                Self::WebSearchCall { id, status, action: search.into() }
+            }
             Block::Text(text) => {
                 let content =
-                    if text.is_empty() { Vec::new() } else { vec![PartWritten::text(text, chosen)] };
+                    if text.is_empty() { Vec::new() } else { vec![PartWritten::text(text, details)] };
                 Self::Message { id, status, role: "assistant", content }
             }
             Block::Image(image) => {
@@ -358,7 +388,9 @@ impl<'a> ItemWritten<'a> {
 /// part, the stem, differs for each response, so the ID is unique in the conversation.
 pub(super) fn item_id(block: &Block, response_id: &str, retained: &Retained, index: usize) -> String {
     let kind = match block {
+        Block::Text(_) if retained.is_compaction => "cmp",
         Block::Text(_) => "msg",
+        Block::Search(_) => "ws",
         Block::Image(_) => "ig",
         Block::Thinking { signature: Some(signature), .. } => match signature::as_openai(signature) {
             // Reasoning from OpenAI keeps its original ID, which the signature contains.

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::ResponseContext;
 use crate::canonical::{Block, Usage};
-use crate::dialects::{self, embeddings};
-use crate::error::Malformed;
+use crate::dialects::{self, embeddings, openai_responses};
+use crate::error::{ApiError, Malformed};
 use crate::exchange::counting::envelope;
 use crate::exchange::stop_sequences;
 use crate::exchange::unquote::Unquoter;
@@ -66,6 +66,18 @@ impl ResponseContext {
             }
         }
         stop_sequences::apply(&self.retained.stop_sequences, &mut reply);
+        if !self.retained.has_search {
+            reply.blocks.retain(|block| !matches!(block, Block::Search(_)));
+            reply.citations.clear();
+        }
+        if self.retained.is_compaction {
+            openai_responses::keep_summary(&mut reply);
+            // This endpoint's response has no status that could say so.
+            if reply.blocks.is_empty() && self.client == Wire::Compact {
+                stats.fail(|| ApiError::generation_failed("it wrote no complete summary"));
+                return Ok(Bytes::new());
+            }
+        }
         Ok(Bytes::from((to.encode_reply)(&reply, &self.retained)))
     }
 

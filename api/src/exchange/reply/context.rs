@@ -58,6 +58,8 @@ pub struct ResponseContext {
     /// The client uses Converse, so the body must be buffered and parsed even if it needs no translation here. It is
     /// converted later, when failover is no longer possible, so an unreadable body must be detected now.
     pub(super) is_validated: bool,
+    /// No other backend is left to try.
+    pub(super) is_last_choice: bool,
 }
 
 impl ResponseContext {
@@ -77,6 +79,7 @@ impl ResponseContext {
             gathers: false,
             wants_stream: false,
             is_validated: false,
+            is_last_choice: false,
         }
     }
 
@@ -151,6 +154,13 @@ impl ResponseContext {
         self
     }
 
+    /// Says that no other backend is left to try. A client of the upstream's own API then gets the response even if its
+    /// finish reason means that generation failed.
+    #[must_use]
+    pub fn without_fallback(self) -> Self {
+        Self { is_last_choice: true, ..self }
+    }
+
     /// Sets the response ID to use if the upstream reports none.
     #[must_use]
     pub fn with_id(self, id: &str) -> Self {
@@ -195,7 +205,9 @@ impl ResponseContext {
         });
         // Token counting requests are not billed.
         let free = self.client.endpoint().is_some_and(Endpoint::only_counts);
-        let stats = ResponseStats { free, estimate: self.estimate, ..ResponseStats::default() };
+        let passes_failed_stops = self.is_last_choice && self.is_forwarded();
+        let stats =
+            ResponseStats { free, passes_failed_stops, estimate: self.estimate, ..ResponseStats::default() };
         let is_stream = matches!(body, BodyState::Stream(_) | BodyState::Translate(_));
         let list = (self.as_list && is_stream).then(JsonList::new);
         ResponseProcessor { context: self.clone(), frames: None, body, list, stats, finished: false }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{ApiSupport, Target};
 use tollgate_api::model_rules::{Hint, ModelRules};
 use tollgate_upstream::Upstream;
@@ -81,8 +82,9 @@ impl<'a> ModelRequest<'a> {
         // If the address fails and the backend has another, this leaves the request in `self.unsent`.
         match attempt.request(addressed, &mut self.unsent).await {
             Ok(response) => {
-                // Chat Completions worked where the requested API did not, so later calls go there directly.
-                if self.unknown_path.is_some() {
+                // Chat Completions worked where the requested API did not, so later calls go there directly. Many
+                // servers lack only compaction.
+                if self.unknown_path.is_some() && attempt.endpoint != Endpoint::Compact {
                     upstream.mark_chat_only(attempt.gateway.elapsed_ms());
                 }
                 self.remember_rejected_hints(attempt, upstream);

@@ -335,7 +335,8 @@ impl Refusal {
             return error;
         }
         let (status, kind, _) = self.status_kind_and_retry();
-        let mut error = ApiError { status, kind, message: self.to_string(), code: None, param: None };
+        let mut error =
+            ApiError { status, kind, message: self.to_string(), code: None, param: None, details: None };
         // Some refusals have an error code that clients look for, or name the request parameter that is at fault.
         if matches!(self, Self::UnknownModel { .. }) {
             error.code = Some("model_not_found".to_owned());

@@ -104,7 +104,7 @@ impl Failure {
     pub(super) fn with_code(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
         let kind = ErrorKind::from_status(status);
         let code = Some(code.to_owned());
-        Self::new(&ApiError { status, kind, message: message.into(), code, param: None })
+        Self::new(&ApiError { status, kind, message: message.into(), code, param: None, details: None })
     }
 
     /// Makes this error close the connection with `code`.

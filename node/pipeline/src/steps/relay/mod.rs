@@ -434,12 +434,19 @@ impl Body for ResponseBody {
 
 fn read_error(reason: &str) -> ApiError {
     let message = format!("could not read the backend's response: {reason}");
-    ApiError { status: StatusCode::BAD_GATEWAY, kind: ErrorKind::Upstream, message, code: None, param: None }
+    ApiError {
+        status: StatusCode::BAD_GATEWAY,
+        kind: ErrorKind::Upstream,
+        message,
+        code: None,
+        param: None,
+        details: None,
+    }
 }
 
 fn timeout_error() -> ApiError {
     let message = "the backend's response exceeded the idle timeout or the request timeout".to_owned();
     let status = StatusCode::GATEWAY_TIMEOUT;
     let kind = ErrorKind::Timeout;
-    ApiError { status, kind, message, code: None, param: None }
+    ApiError { status, kind, message, code: None, param: None, details: None }
 }

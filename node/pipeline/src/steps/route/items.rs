@@ -33,6 +33,10 @@ pub(crate) async fn expand(
     plan: &Plan,
     call: &mut Call,
 ) -> Result<(), Refusal> {
+    if let Some(body) = tollgate_api::objects::summary::expand(&call.body) {
+        let peek = tollgate_api::peek::peek(endpoint, &body).map_err(Refusal::Malformed)?;
+        call.set_content(CallContent { body, peek })?;
+    }
     let ids = items::references(&call.body);
     if ids.is_empty() {
         return Ok(());

@@ -16,6 +16,7 @@ use http::{HeaderMap, HeaderValue, Response, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Frame};
 use tollgate_api::dropped;
+use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::ApiError;
 use tollgate_api::exchange::{self, Additions, Mode, ResponseContext};
 use tollgate_routing::health::Outcome;
@@ -65,10 +66,16 @@ impl Attempt<'_> {
             return Err(self.invalid_response(observation, "it is an HTML page"));
         }
 
-        let response_context = response_context
+        let mut response_context = response_context
             .with_node(self.gateway.member.node.id())
             .with_clock(|| clock::unix_ms() / 1_000)
             .with_headers(&head.headers);
+        // Only these APIs have finish reasons for a failed generation.
+        if matches!(self.endpoint, Endpoint::GenerateContent | Endpoint::CohereChat)
+            && !self.failover.has_fallback()
+        {
+            response_context = response_context.without_fallback();
+        }
         let mut processor = Box::new(response_context.begin_as(content_type(&head.headers)));
         // Remember whether the backend streams when it is asked to.
         if response_context.wants_stream() {

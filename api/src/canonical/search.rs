@@ -1,0 +1,61 @@
+//! Web searches that a provider runs for its model, and the pages that the model cites.
+
+use std::ops::Range;
+
+use serde::Serialize;
+
+use super::JsonPath;
+
+/// A request's offer to search the web.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct WebSearch {
+    /// If there are any, results come only from these domains.
+    pub(crate) allowed_domains: Vec<String>,
+    pub(crate) blocked_domains: Vec<String>,
+    pub(crate) location: Option<Location>,
+    /// The max number of searches.
+    pub(crate) max_uses: Option<u64>,
+    /// Whether the model must search.
+    pub(crate) is_forced: bool,
+    /// The tool's path in the client's request, for error messages.
+    pub(crate) path: JsonPath,
+}
+
+/// Roughly where the user is. OpenAI and Anthropic write it alike.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(tag = "type", rename = "approximate")]
+pub(crate) struct Location {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) city: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) region: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) country: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) timezone: Option<String>,
+}
+
+/// A search that has finished.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Search {
+    pub(crate) query: String,
+    pub(crate) results: Vec<Page>,
+}
+
+/// A web page.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Page {
+    pub(crate) url: String,
+    pub(crate) title: String,
+}
+
+/// A passage of the response that rests on a page. Its offsets count through all text of the response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Citation {
+    pub(crate) page: Page,
+    pub(crate) passage: String,
+    /// The passage's position as Google counts it.
+    pub(crate) bytes: Range<usize>,
+    /// The passage's position as OpenAI counts it.
+    pub(crate) chars: Range<usize>,
+}

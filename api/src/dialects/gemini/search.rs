@@ -1,0 +1,130 @@
+//! Google's forms of web search: the tool, and the `groundingMetadata` of a candidate.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::field_names::object;
+use crate::canonical::{Citation, Page, Search, WebSearch};
+use crate::dialects::fields::Fields;
+use crate::dialects::web_search::{self, CitedText};
+use crate::error::Untranslatable;
+
+/// Decodes the search in an entry of `tools`, if it has one.
+pub(super) fn decode_tool(entry: &mut Fields<'_>) -> Result<Option<WebSearch>, Untranslatable> {
+    let path = entry.path_of("googleSearch");
+    let Some(mut settings) = object(entry, "googleSearch")? else { return Ok(None) };
+    let blocked_domains = settings.optional("excludeDomains")?.unwrap_or_default();
+    settings.drop_hints(&["blockingConfidence", "searchTypes"]);
+    settings.finish_strictly()?;
+    Ok(Some(WebSearch { blocked_domains, path, ..WebSearch::default() }))
+}
+
+/// Fails if a search is restricted. The Gemini API has no filter for domains.
+pub(super) fn check(search: &WebSearch) -> Result<(), Untranslatable> {
+    web_search::refuse_filter(search, &search.allowed_domains, "allowed")?;
+    web_search::refuse_filter(search, &search.blocked_domains, "blocked")
+}
+
+/// A candidate's `groundingMetadata`.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Grounding {
+    web_search_queries: Vec<String>,
+    #[serde(rename = "groundingChunks")]
+    chunks: Vec<Chunk>,
+    #[serde(rename = "groundingSupports")]
+    supports: Vec<Support>,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+struct Chunk {
+    web: Web,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+struct Web {
+    uri: String,
+    title: String,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Support {
+    segment: Segment,
+    grounding_chunk_indices: Vec<usize>,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Segment {
+    start_index: usize,
+    end_index: usize,
+    text: String,
+}
+
+impl Grounding {
+    /// Metadata that cannot be read counts as empty.
+    pub(super) fn read(json: &str) -> Self {
+        serde_json::from_str(json).unwrap_or_default()
+    }
+
+    /// Returns `None` if there are neither searches nor citations.
+    pub(super) fn of<'a>(
+        searches: impl Iterator<Item = &'a Search>,
+        citations: &'a [Citation],
+    ) -> Option<Self> {
+        let mut grounding = Self::default();
+        let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut index_of = |page: &'a Page| {
+            *indexes.entry(&page.url).or_insert_with(|| {
+                grounding
+                    .chunks
+                    .push(Chunk { web: Web { uri: page.url.clone(), title: page.title.clone() } });
+                grounding.chunks.len() - 1
+            })
+        };
+        for Citation { page, passage, bytes, .. } in citations {
+            let segment = Segment { start_index: bytes.start, end_index: bytes.end, text: passage.clone() };
+            grounding.supports.push(Support { segment, grounding_chunk_indices: vec![index_of(page)] });
+        }
+        for search in searches {
+            grounding.web_search_queries.push(search.query.clone());
+            for page in &search.results {
+                index_of(page);
+            }
+        }
+        let is_empty = grounding.web_search_queries.is_empty() && grounding.supports.is_empty();
+        (!is_empty).then_some(grounding)
+    }
+
+    /// One search for each query. Google does not say which query found a page, so the first has them all.
+    pub(super) fn searches(&self) -> Vec<Search> {
+        let mut results: Vec<Page> = self.chunks.iter().filter_map(Chunk::page).collect();
+        let queries = self.web_search_queries.iter().filter(|query| !query.is_empty());
+        queries.map(|query| Search { query: query.clone(), results: std::mem::take(&mut results) }).collect()
+    }
+
+    /// One citation for each page that supports a passage of `text`.
+    pub(super) fn citations(&self, text: &mut CitedText) -> Vec<Citation> {
+        let mut citations = Vec::new();
+        for Support { segment, grounding_chunk_indices } in &self.supports {
+            for page in grounding_chunk_indices.iter().filter_map(|index| self.chunks.get(*index)?.page()) {
+                citations.extend(text.cite_passage(
+                    page,
+                    &segment.text,
+                    segment.start_index..segment.end_index,
+                ));
+            }
+        }
+        citations
+    }
+}
+
+impl Chunk {
+    fn page(&self) -> Option<Page> {
+        web_search::page(&self.web.uri, &self.web.title)
+    }
+}

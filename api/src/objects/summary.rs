@@ -1,0 +1,43 @@
+//! The `compaction` items that the gateway writes for a model whose provider cannot compact.
+//!
+//! Their `encrypted_content` is a summary in plain text after a prefix. So the gateway stores nothing, any node and any
+//! model can continue from it, and Guardrails read it like other text.
+
+use bytes::Bytes;
+use memchr::memmem;
+use serde_json::json;
+
+use super::items::edit_input;
+use crate::edit::Draft;
+use crate::scan;
+
+/// What marks the content of the gateway's items. OpenAI's own content is base64, and has no colon.
+pub(crate) const PREFIX: &str = "tollgate:summary:";
+const INTRODUCTION: &str = "The earlier conversation was replaced by this summary. Continue from it.";
+
+/// The `encrypted_content` for a summary.
+pub(crate) fn wrap(summary: &str) -> String {
+    format!("{PREFIX}\n{summary}")
+}
+
+/// Whether a request of the Responses API ends with the item that asks for compaction.
+pub fn is_requested(body: &[u8]) -> bool {
+    let is_trigger = |item| scan::member(item, "type").is_some_and(|kind| kind == br#""compaction_trigger""#);
+    memmem::find(body, br#""compaction_trigger""#).is_some()
+        && scan::member(body, "input").and_then(|input| scan::elements(input).last()).is_some_and(is_trigger)
+}
+
+/// Replaces the gateway's compaction items in a request with user messages. Returns `None` if it has none.
+pub fn expand(body: &Bytes) -> Option<Bytes> {
+    memmem::find(body, PREFIX.as_bytes())?;
+    let mut draft = Draft::read(body.clone());
+    edit_input(&mut draft, |splice, item| {
+        let content = scan::member(item, "encrypted_content").and_then(scan::text);
+        if let Some(summary) = content.as_deref().and_then(|content| content.strip_prefix(PREFIX)) {
+            let message = json!({"role": "user", "content": format!("{INTRODUCTION}\n{summary}")});
+            splice.replace(item, message.to_string().into());
+        }
+        true
+    });
+    draft.is_changed().then(|| draft.finish().concat())
+}
