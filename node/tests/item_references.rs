@@ -112,5 +112,6 @@ async fn any_node_resolves_a_reference() {
     cluster.kill(2);
     let nodes: Vec<&Gateway> = cluster.running().collect();
     nodes[0].client.send_with_retries(&referring("alice", "claude", id)).await.expect(200);
-    nodes[1].send(&referring("alice", "claude", id)).await.expect(404);
+    // A node without a copy finds another node's.
+    nodes[1].client.send_with_retries(&referring("alice", "claude", id)).await.expect(200);
 }

@@ -50,6 +50,7 @@ mod inline_backends;
 mod isolation;
 mod item_references;
 mod journal;
+mod kept_turns;
 mod keys;
 mod kubernetes;
 mod ledger;

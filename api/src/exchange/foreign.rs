@@ -89,7 +89,8 @@ fn repair(text: &Bytes) -> Option<Repaired> {
         }
         has_results = has(|block| matches!(block, Block::ToolResult(_)));
         // Claude rejects a message with empty content.
-        if has(|block| block.is_removed()) && !has(|block| !block.is_removed()) {
+        let is_empty = scan::elements(content).next().is_none();
+        if !is_empty && scan::elements(content).map(Block::read).all(Block::is_removed) {
             return false;
         }
         splice.retain(scan::elements(content), |splice, json| {

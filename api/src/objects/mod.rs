@@ -9,4 +9,5 @@ pub mod names;
 pub mod routes;
 pub mod session;
 pub mod summary;
+pub mod turns;
 pub mod upload;

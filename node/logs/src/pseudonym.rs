@@ -133,6 +133,11 @@ impl Pseudonymizer {
         self.spared_ms.contains(&time_ms)
     }
 
+    /// Whether content from this time and this caller must be erased.
+    pub fn erases(&self, time_ms: u64, caller: [&str; 4]) -> bool {
+        !self.spares(time_ms) && self.roles(caller).any()
+    }
+
     /// Whether a consumer is the person's, judging by its name and its `user`. If so, it is added to
     /// `person.consumers`, so that `owns` later recognizes it without the user.
     pub fn claim_consumer(&mut self, consumer: &str, user: &str) -> bool {

@@ -51,7 +51,8 @@ pub async fn serve(
     let view = View::authenticate(ingress, &mut call, context).await?;
     let parameters = view.call.uri.query().unwrap_or_default();
     let body = match query {
-        ModelQuery::List => models::list(dialect, &view.list(), parameters).map_err(Refusal::BadQuery)?,
+        ModelQuery::List => models::list(dialect, &view.list(), parameters)
+            .map_err(|error| Refusal::BadQuery(error.into()))?,
         ModelQuery::Info => models::litellm_info(&view.list(), parameters),
         ModelQuery::One(id) => {
             let model = view.find(&id).ok_or(Refusal::UnknownModel { model: id })?;

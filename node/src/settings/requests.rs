@@ -22,6 +22,10 @@ pub(crate) struct LogArgs {
     /// Maximum size of the prompts and responses that ContentLogs store on this node.
     #[arg(long, value_name = "SIZE", env = "TOLLGATE_CONTENT_LOG_SIZE", default_value = "4Gi", value_parser = values::size)]
     content_log_size: u64,
+    /// Maximum memory of the turns that this node keeps for `previous_response_id`, where the provider keeps none. 0
+    /// keeps none.
+    #[arg(long, value_name = "SIZE", env = "TOLLGATE_KEPT_TURNS_SIZE", default_value = "128Mi", value_parser = values::size_or_zero)]
+    kept_turns_size: u64,
     /// Copy the content of ContentLogs that have `export` to this directory or to s3://BUCKET/PREFIX, unencrypted.
     #[arg(long, value_name = "DESTINATION", env = "TOLLGATE_CONTENT_EXPORT")]
     content_export: Option<String>,
@@ -90,6 +94,7 @@ impl LogArgs {
             records_requests: self.request_log == Switch::On,
             request_limits: Limits { retention_ms, max_bytes: self.request_log_size },
             content_bytes: self.content_log_size,
+            kept_turn_bytes: usize::try_from(self.kept_turns_size).unwrap_or(usize::MAX),
             content_export: self.content_export.clone().filter(|destination| !destination.is_empty()),
         }
     }

@@ -52,6 +52,11 @@ pub(super) fn retention(text: &str) -> Result<Duration, &'static str> {
     with_days(text).filter(|duration| duration.as_secs() > 0).ok_or("expected a duration such as 12h or 30d")
 }
 
+/// Like [`size`], for a limit that can be 0.
+pub(super) fn size_or_zero(text: &str) -> Result<u64, &'static str> {
+    if text.trim() == "0" { Ok(0) } else { size(text) }
+}
+
 /// Parses a number of bytes with a unit, such as `500Mi` or `2 GB`.
 pub(super) fn size(text: &str) -> Result<u64, &'static str> {
     const EXPECTED: &str = "expected a whole number with a unit, such as 500Mi or 2Gi, of at least 64Ki";

@@ -72,7 +72,7 @@ fn decode_blocks(content: Vec<BlockRead<'_>>) -> Vec<Block> {
             _ => match (blocks.last_mut(), decode_block(read)) {
                 // Claude starts a new block at each citation, even within a sentence.
                 (Some(Block::Text(earlier)), Some(Block::Text(text))) if has_searched => {
-                    earlier.push_str(&text)
+                    earlier.push_str(&text);
                 }
                 (_, block) => blocks.extend(block),
             },

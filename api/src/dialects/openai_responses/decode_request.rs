@@ -29,7 +29,6 @@ const HINTS: &[&str] = &[
     "prompt_cache_options",
     "prompt_cache_retention",
     "safety_identifier",
-    "store",
     "truncation",
 ];
 
@@ -85,7 +84,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         compaction::ask_for_summary(&mut request);
     }
     web_search::settle_choice(&mut request);
-    fields.ignore(&["stream_options"]);
+    fields.ignore(&["store", "stream_options"]);
     fields.drop_hints(HINTS);
     request.retained.dropped = fields.finish_body()?;
     Ok(request)
@@ -93,7 +92,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
 
 /// Refuses fields that no other format supports, unless they have their default value.
 fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
-    const NOT_STORED: &str = "responses are not stored; send the whole conversation as `input`.";
+    const NOT_STORED: &str = "it is stored at another provider; send the whole conversation as `input`.";
     fields.allow_only("previous_response_id", &[], NOT_STORED)?;
     fields.allow_only("conversation", &[], NOT_STORED)?;
     fields.allow_only("background", &["false"], "background mode is not supported.")?;

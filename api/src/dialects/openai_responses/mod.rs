@@ -3,9 +3,9 @@
 //! A response is a list of items: messages, reasoning and tool calls, each with an ID. It echoes the request's settings
 //! and uses the client's tool names, so that data is retained from the request.
 //!
-//! Nothing is stored. `store` is treated as a hint, responses have `store: false`, and references to earlier responses
-//! are refused. Clients continue a conversation by sending reasoning items back, whose `encrypted_content` holds other
-//! vendors' signatures.
+//! The codec stores nothing. The node keeps turns for `previous_response_id` (see [`crate::objects::turns`]), so a
+//! reference that is left names a provider's response, and is refused. The `encrypted_content` of reasoning items
+//! holds other vendors' signatures.
 
 mod compaction;
 mod decode_message;

@@ -175,7 +175,7 @@ impl Serialize for ResponseWritten<'_> {
         map.serialize_entry("output", &self.output)?;
         map.serialize_entry("previous_response_id", &None::<&str>)?;
         map.serialize_entry("service_tier", "default")?;
-        // The gateway does not store responses.
+        // A node that keeps the turn changes this member, the ID and the previous ID.
         map.serialize_entry("store", &false)?;
         map.serialize_entry("usage", &self.usage.map(UsageWritten::from))?;
         // Echo the settings that the client sent, and then the API's defaults for all others.

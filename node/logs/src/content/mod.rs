@@ -302,7 +302,7 @@ impl ContentStore {
     /// their number.
     pub fn erase(&self, names: &Pseudonymizer) -> io::Result<u64> {
         let is_named = |Header { time_ms, consumer, key, user, end_user, .. }: &Header| {
-            !names.spares(*time_ms) && names.roles([consumer, key, user, end_user]).any()
+            names.erases(*time_ms, [consumer, key, user, end_user])
         };
         let mut count = {
             // The writer's lock ensures that no entry is between the queue and a file.

@@ -12,6 +12,7 @@ use super::Call;
 use super::caller::Caller;
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
+use crate::state::kept::recorder::NewTurn;
 use crate::state::objects::affinity::Affinity;
 use crate::state::objects::scope::{Involvement, Scope};
 
@@ -34,6 +35,8 @@ pub(crate) struct Plan {
     /// Set for a model call that may use or create objects that the provider stores, such as files. `Scope` translates
     /// their IDs for this caller.
     pub(crate) objects: Option<Box<(Scope, Involvement)>>,
+    /// Set for a request of the Responses API, in case its backend does not keep it.
+    pub(crate) turn: Option<Box<NewTurn>>,
 }
 
 impl Plan {
@@ -65,6 +68,7 @@ impl Plan {
             affinity,
             draw: rand::random(),
             objects: None,
+            turn: None,
         }
     }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::ContentLog;
-use tollgate_identity::consumer::key_name;
 use tollgate_logs::content::Header;
 use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
@@ -14,7 +13,7 @@ use tollgate_telemetry::context::RequestContext;
 use super::State;
 use crate::call::kind::{Kind, Step};
 use crate::refusal::Refusal;
-use crate::steps::content::Recorder;
+use crate::steps::content::{self, Recorder};
 
 impl State {
     pub(super) fn has_content_logs(&self) -> bool {
@@ -36,17 +35,17 @@ impl State {
         if policies.is_empty() {
             return None;
         }
-        let consumer = plan.caller.consumer.name();
+        let [consumer, key, user, end_user] = content::author(&plan.caller, call).names;
         let known = plan.caller.consumer.authenticated();
         // A Realtime call is priced like the Responses API, but its events do not have that endpoint's format.
         let endpoint = if call.kind == Kind::Realtime { None } else { call.kind.endpoint() };
         let header = Header {
             request_id: request_id.to_owned(),
-            consumer: consumer.to_owned(),
+            consumer,
             team: known.and_then(|known| known.team.clone()).unwrap_or_default(),
-            user: known.and_then(|known| known.user.clone()).unwrap_or_default(),
-            end_user: self.end_user().unwrap_or_default(),
-            key: key_name(consumer, plan.caller.api_key.as_deref()).unwrap_or_default().to_owned(),
+            user,
+            end_user,
+            key,
             model: call.peek.model.clone(),
             endpoint: endpoint.map(Endpoint::path).unwrap_or_default().to_owned(),
             ..Header::default()
@@ -72,16 +71,6 @@ impl State {
         context.has_content |= self.call.memory.owner().run_sized(Effort::Skim, body.len(), record).await?;
         self.recorder = Some(Arc::new(recorder));
         Ok(())
-    }
-
-    /// The end user for a record's header, truncated to fit. It is read from the body even if no budget needs it, so
-    /// that `pseudonymize` finds the record.
-    fn end_user(&self) -> Option<String> {
-        let known = self.plan.caller.consumer.authenticated().filter(|known| known.trusted_for_end_users)?;
-        let mut name =
-            known.end_user.clone().or_else(|| crate::steps::authenticate::end_user(known, &self.call))?;
-        name.truncate(name.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES));
-        Some(name)
     }
 }
 

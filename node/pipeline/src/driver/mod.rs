@@ -24,6 +24,7 @@ mod dry_run;
 mod grants;
 mod guard;
 mod identify;
+mod kept;
 mod model_call;
 mod model_request;
 mod named;

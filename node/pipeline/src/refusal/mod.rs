@@ -151,10 +151,10 @@ pub enum Refusal {
     Upstream { status: StatusCode, headers: Box<HeaderMap>, body: Bytes },
     /// The query string of a model list request is invalid.
     #[error("{}", .0.message)]
-    BadQuery(ApiError),
+    BadQuery(Box<ApiError>),
     /// The upstream reported an error inside a 200 response, before the client received any output.
     #[error("{}", .0.message)]
-    EarlyStreamError(ApiError),
+    EarlyStreamError(Box<ApiError>),
     /// An MCP message is invalid, or names something that does not exist.
     #[error("{}", .0.message)]
     Mcp(Box<JsonRpcError>),
@@ -332,7 +332,7 @@ impl Refusal {
     /// Converts the refusal to a dialect-independent error.
     pub fn into_error(self) -> ApiError {
         if let Self::BadQuery(error) | Self::EarlyStreamError(error) = self {
-            return error;
+            return *error;
         }
         let (status, kind, _) = self.status_kind_and_retry();
         let mut error =

@@ -18,7 +18,7 @@ use crate::quota::usage_stats::UsageStatsRegistry;
 use crate::state::capacity::Queues;
 use crate::state::drain::Drain;
 use crate::state::history::History;
-use crate::state::objects::{ItemStore, ObjectCipher};
+use crate::state::objects::ObjectCipher;
 use crate::state::sessions::Lineage;
 use crate::state::verdict_cache::VerdictCache;
 
@@ -95,8 +95,6 @@ pub struct Gateway {
     pub key_sets: KeySetCache,
     /// The cipher for object IDs. It is created at its first use, because its key may be in the replicated state.
     objects: OnceLock<Arc<ObjectCipher>>,
-    /// Recent output items of the Responses API, which later requests may refer to by ID.
-    pub(crate) items: Arc<ItemStore>,
     pub started: Instant,
 }
 
@@ -141,7 +139,6 @@ impl Gateway {
             span_memory: Allowance::new(SPAN_CONTENT_BYTES),
             key_sets: KeySetCache::default(),
             objects: OnceLock::new(),
-            items: Arc::default(),
             started,
         }
     }

@@ -7,6 +7,7 @@ pub mod drain;
 pub mod gateway;
 pub mod health_alerts;
 pub mod history;
+pub mod kept;
 pub(crate) mod limits;
 pub mod objects;
 pub mod peer;

@@ -53,6 +53,30 @@ pub enum PeerRequest {
     /// Fetches a chunk of that file. The response is its bytes, or empty after an error.
     #[serde(rename = "handover_chunk")]
     HandoverChunk(ChunkQuery),
+    /// Concerns the turns that nodes keep for `previous_response_id`.
+    #[serde(rename = "kept")]
+    Kept(KeptRequest),
+}
+
+/// A request about kept turns. `owners` are those whose turns the client may use.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum KeptRequest {
+    /// Fetches a page of the part `id` and of the parts before it.
+    Parts { owners: Vec<[u8; 8]>, id: String, offset: usize },
+    /// The receiving node replies `true` if it had the turn.
+    Delete { owners: Vec<[u8; 8]>, id: String },
+    /// The receiving node replies `true` when it has fetched all entries.
+    TakeOver(KeptOffer),
+    /// Fetches a page of the entries that the node has offered.
+    Page { offset: usize },
+}
+
+/// The offer of a node that stops.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct KeptOffer {
+    pub(crate) from: u64,
+    /// The number of erasures that it has applied to its entries.
+    pub(crate) erasures: u64,
 }
 
 /// One step in passing a log file to another node. The response is a [`HandoverReply`].
@@ -124,6 +148,7 @@ impl PeerRequest {
             Self::McpResponse(_)
             | Self::McpNotice(_)
             | Self::Items(_)
+            | Self::Kept(_)
             | Self::Capacity(_)
             | Self::Queues
             | Self::Session(_)

@@ -10,11 +10,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::ContentLog;
+use tollgate_identity::consumer::key_name;
 use tollgate_logs::content::{Allowance, ContentStore, Direction, Extent, Header, Share};
 use tollgate_runtime::clock;
 use tollgate_telemetry::guardrails::PendingCheck;
 
+use crate::call::Call;
+use crate::call::caller::Caller;
 use crate::refusal::Refusal;
+use crate::state::kept::Author;
 use crate::steps::guardrails::Guard;
 
 /// The ContentLogs of one call or session.
@@ -40,6 +44,22 @@ pub(crate) struct ResponseRecorder {
     pub(crate) extent: Extent,
     /// The part of the content store's memory limit that `body` occupies. This `Share` is unrelated to budgets.
     memory: Share,
+}
+
+/// Whose content a call has. The end user is read from the body even if no budget needs it, so that `pseudonymize` finds
+/// the content.
+pub(crate) fn author(caller: &Caller, call: &Call) -> Author {
+    let consumer = caller.consumer.name();
+    let known = caller.consumer.authenticated();
+    let key = key_name(consumer, caller.api_key.as_deref()).unwrap_or_default();
+    let user = known.and_then(|known| known.user.clone()).unwrap_or_default();
+    let end_user = known
+        .filter(|known| known.trusted_for_end_users)
+        .and_then(|known| known.end_user.clone().or_else(|| super::authenticate::end_user(known, call)));
+    let mut end_user = end_user.unwrap_or_default();
+    end_user.truncate(end_user.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES));
+    let time_ms = clock::unix_ms();
+    Author { names: [consumer.to_owned(), key.to_owned(), user, end_user], time_ms }
 }
 
 impl Recorder {

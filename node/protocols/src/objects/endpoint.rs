@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::routes::{Action, Route, Segment};
-use tollgate_api::objects::{fields, names};
+use tollgate_api::objects::{fields, names, turns};
 use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy};
 use tollgate_pipeline::call::headers::hop;
 use tollgate_pipeline::call::kind::Kind;
@@ -43,7 +43,7 @@ const STREAM_TIMEOUT_FACTOR: u32 = 5;
 
 /// Whether the path names an object by one of the gateway's IDs.
 pub fn has_gateway_id(route: &Route) -> bool {
-    first_id(route).is_some_and(ids::is_gateway_id)
+    first_id(route).is_some_and(|id| ids::is_gateway_id(id) || turns::is_kept(id))
 }
 
 /// The query parameters that are forwarded. The client's credentials are not among them.
@@ -72,6 +72,11 @@ pub async fn serve(
     }
 
     let id = first_id(&route);
+    if let Some(id) =
+        id.filter(|id| turns::is_kept(id) && route.collection == "responses" && call.method == Method::DELETE)
+    {
+        return Box::pin(super::kept::delete(ingress, call, id, context)).await;
+    }
     let stored_at = id.and_then(|id| gateway.cipher().decrypt(id)).map(|(origin, _)| origin.account.backend);
     // A backend must have the API, and must be the one that stores the object if the path names one. If the ID cannot
     // be decrypted, no backend is suitable.
@@ -278,7 +283,7 @@ impl ObjectRequest<'_> {
         let sent = async {
             if method == Method::DELETE {
                 Box::pin(deletion::prepare(account, *origin, &segments)).await?;
-            } else if let ["responses", id, "cancel"] = segments[..] {
+            } else if let ["responses" | "interactions", id, "cancel"] = segments[..] {
                 cancelled = Box::pin(deletion::prepare_cancellation(account, *origin, id)).await;
             }
             match input {

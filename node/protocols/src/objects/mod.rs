@@ -2,6 +2,7 @@
 
 mod batch;
 pub mod endpoint;
+mod kept;
 mod list;
 mod placement;
 mod resumable;

@@ -34,7 +34,6 @@ use crate::quota::Delivery;
 use crate::refusal::Refusal;
 use crate::refusal::capacity::Reason;
 use crate::state::capacity::Turn;
-use crate::state::objects::recorder::Recorder;
 use crate::state::objects::scope::Involvement;
 use crate::steps::queue::{Entry, Origin};
 use crate::steps::relay::forwarding::Forwarding;
@@ -156,6 +155,7 @@ impl Admitted {
         let Some(objects) = state.plan.objects.take() else {
             return Ok(respond::when_done(output?, admission, None, context));
         };
+        let turn = state.plan.turn.take();
         let State { gateway, call, plan, .. } = &*state;
         // `scope` translates the caller's object IDs. `involvement` says whether the response can have such IDs too.
         let (scope, involvement) = *objects;
@@ -163,11 +163,12 @@ impl Admitted {
         let candidate = admission.candidate;
 
         // `output.key` is the number of the API key that was used, or `None` if the response was translated from
-        // another API. The provider then does not know the response's output items, so the gateway stores them for
-        // later requests that refer to them.
-        let has_own_items = call.kind == Kind::Model(Endpoint::Responses) && output.key.is_none();
-        let owner = scope.owner_with(plan.rule.objects.sharing);
-        let recorder = if has_own_items { Recorder::new(&gateway.items, owner, &call.body) } else { None };
+        // another API. The gateway keeps a turn that the provider does not know or does not store.
+        let rules =
+            || admission.model_rules().unwrap_or_else(|| Arc::new(state.routed().model_rules(candidate)));
+        let is_stateless = || rules().stores_responses == Some(false);
+        let turn = turn.filter(|_| output.key.is_none() || is_stateless());
+        let recorder = turn.and_then(|turn| state.keep_turn(*turn, &scope, context.request_id()));
 
         // A background response outlives this request, so a poller takes over its reservation.
         let mut handover: Option<Handover> = None;
@@ -186,12 +187,13 @@ impl Admitted {
             }
             _ => None,
         };
-        let Relayed { response, unwritten } = respond::when_done(output, admission, handover, context);
-        let response = match (rewriter, recorder) {
-            (Some(rewriter), _) => filter::with_ids(response, rewriter),
-            (None, Some(recorder)) => filter::with_stored_items(response, recorder),
-            (None, None) => response,
-        };
+        let Relayed { mut response, unwritten } = respond::when_done(output, admission, handover, context);
+        if let Some(rewriter) = rewriter {
+            response = filter::with_ids(response, rewriter);
+        }
+        if let Some(recorder) = recorder {
+            response = filter::with_kept_turn(response, recorder);
+        }
         Ok(Relayed { response, unwritten })
     }
 }

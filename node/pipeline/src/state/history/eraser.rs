@@ -19,6 +19,8 @@ use tollgate_logs::pseudonym::{HashedPerson, Pseudonymizer};
 use tollgate_ratelimit::time::HOUR_MS;
 use tollgate_runtime::clock::unix_ms;
 
+use crate::state::kept::Kept;
+
 /// How often a node looks for new erasures.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often this node looks for erasures that it has not applied.
@@ -36,6 +38,7 @@ const CLOCK_TOLERANCE_MS: u64 = 2_000;
 pub(super) struct Eraser {
     cluster: Cluster,
     logs: Arc<Logs>,
+    kept: Arc<Kept>,
     file: PathBuf,
     started_ms: u64,
     /// The number of erasures that are applied to all files.
@@ -90,12 +93,13 @@ pub(super) enum InheritError {
 }
 
 impl Eraser {
-    pub(super) fn new(data: &Path, cluster: Cluster, logs: Arc<Logs>) -> Self {
+    pub(super) fn new(data: &Path, cluster: Cluster, logs: Arc<Logs>, kept: Arc<Kept>) -> Self {
         let file = data.join(FILE);
         let applied = fs::read_to_string(&file).unwrap_or_default().parse().unwrap_or(0);
         Self {
             cluster,
             logs,
+            kept,
             file,
             started_ms: unix_ms(),
             applied: AtomicU64::new(applied),
@@ -219,6 +223,7 @@ impl Eraser {
                 Ok(Changed { incidents, ..Changed::default() })
             }
             Scope::RequestsAndContent => {
+                self.kept.erase(names);
                 // Both are attempted, even if one fails.
                 let content = self.logs.content.erase(names);
                 let requests = self.logs.requests.pseudonymize(names);

@@ -1,13 +1,14 @@
-//! Takes over the logs of a node that leaves, one step for each of its requests.
+//! Takes over the logs of a node that leaves, one step for each of its requests, and the kept turns of one that stops.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_logs::handover::{Chunk, Offer};
 
 use super::History;
 use super::eraser::InheritError;
-use crate::state::peer::{ChunkQuery, HandoverReply, HandoverRequest, HandoverStep, PeerRequest};
+use crate::state::peer::{ChunkQuery, HandoverReply, HandoverRequest, HandoverStep, KeptOffer, PeerRequest};
 
 /// The timeout for one chunk. It is shorter than that of the node that waits for the step.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
@@ -23,6 +24,24 @@ impl History {
             }
         };
         serde_json::to_vec(&reply).unwrap_or_default()
+    }
+
+    /// Fetches the kept turns that a node offers, and returns whether this node has them all. Blocks.
+    pub(crate) fn take_over_kept(&self, KeptOffer { from, erasures }: KeptOffer) -> bool {
+        let kept = Arc::clone(&self.kept);
+        let eraser = Arc::clone(&self.eraser);
+        let member = Arc::clone(&self.member);
+        let install = move |keep: &mut dyn FnMut()| {
+            let keep = || {
+                keep();
+                Ok(())
+            };
+            eraser.inherit(erasures, keep).is_ok()
+        };
+        self.has_applied_erasures()
+            && self
+                .block_on(async move { kept.take_over(&member.node, from, install).await })
+                .unwrap_or(false)
     }
 
     fn take_step(&self, request: &HandoverRequest) -> Result<HandoverReply, InheritError> {

@@ -60,11 +60,12 @@ enum SendError {
 }
 
 impl History {
-    /// Finishes the content export. If the node is leaving the cluster, also passes its logs to another node. Call this
-    /// after the last request has ended, and before `Member::stop`. Failures are logged.
+    /// Passes on the kept turns, and finishes the content export. If the node is leaving the cluster, also passes its
+    /// logs to another node. Call this after the last request has ended, and before `Member::stop`. Logs failures.
     pub async fn finish(self: &Arc<Self>) {
         let history = Arc::clone(self);
         let task = self.member.runtime().spawn(async move {
+            history.kept.hand_over(&history.member.node, history.eraser.applied()).await;
             finish_export(&history).await;
             if history.member.is_leaving() {
                 Sender::new(history).run().await;

@@ -43,12 +43,15 @@ use tollgate_runtime::threads::{SpawnError, spawn_periodic};
 
 use self::eraser::{Eraser, Scope};
 pub use self::queries::{LogResponses, StoppedNode};
+use super::kept::Kept;
 
 /// The size of a chunk of content. It fits into one response between nodes.
 pub const CONTENT_CHUNK_BYTES: usize = 1 << 20;
 const EXPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the remains of failed handovers are deleted.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
+/// How often kept turns are checked for their age.
+const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
 /// Why a node withholds records.
 const NOT_CURRENT: &str =
     "older records are withheld until the node has reached a leader and applied any erasures that it missed";
@@ -60,6 +63,8 @@ pub struct History {
     pub requests: Arc<RequestLog>,
     pub incidents: Arc<Incidents>,
     pub content: Arc<ContentStore>,
+    /// The turns and items that clients of the Responses API may refer to.
+    pub(crate) kept: Arc<Kept>,
     /// The leader's daily comparisons with providers' reports.
     pub checks: Arc<Checks>,
     /// The spend of each agent session. Set if alerts on spikes in spend are on.
@@ -98,6 +103,8 @@ pub struct LogSetup {
     pub request_limits: requests::Limits,
     /// The max size of the content store.
     pub content_bytes: u64,
+    /// The max memory of the turns that are kept for `previous_response_id`.
+    pub kept_turn_bytes: usize,
     /// A directory or an S3 address.
     pub content_export: Option<String>,
 }
@@ -117,11 +124,12 @@ pub enum HistoryError {
 impl History {
     pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, HistoryError> {
         let HistorySetup { data, export, webhook, spike_rule, is_learner, logs } = setup;
+        let kept = Arc::new(Kept::new(logs.kept_turn_bytes));
         let logs = Arc::new(logs.start(&data, member, config.clone())?);
         let webhook = webhook.map(Arc::new);
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
-        let eraser = Arc::new(Eraser::new(&data, cluster.clone(), Arc::clone(&logs)));
-        start_log_tasks(&logs, &eraser)?;
+        let eraser = Arc::new(Eraser::new(&data, cluster.clone(), Arc::clone(&logs), Arc::clone(&kept)));
+        start_log_tasks(&logs, &eraser, Arc::clone(&kept))?;
         let checks_config = config.clone();
         let archiver = Archiver::start(ArchiverSetup {
             cluster: cluster.clone(),
@@ -158,6 +166,7 @@ impl History {
             requests: Arc::clone(&logs.requests),
             incidents: Arc::clone(&logs.incidents),
             content: Arc::clone(&logs.content),
+            kept,
             checks,
             sessions,
             webhook,
@@ -209,6 +218,11 @@ impl History {
         let HashedPerson { names, key_names, consumers } = person.hashed_person();
         let erasure = Erasure { at_ms: asked_ms, names, key_names, consumers };
         self.cluster.record(Record::Erasure(erasure)).map_err(HistoryError::Logs)
+    }
+
+    /// Blocks for a short time until this node has applied all erasures, and returns whether it has.
+    pub(crate) fn has_applied_erasures(&self) -> bool {
+        self.eraser.wait_until_current()
     }
 
     /// Searches this node's request log. Blocks.
@@ -309,8 +323,8 @@ fn confirmed_time_ms() -> Option<u64> {
     tollgate_cluster::clock::is_confirmed_by_peers().then(|| tollgate_cluster::clock::stamp().0)
 }
 
-/// Starts the threads that apply missed erasures, export content, and clean up after failed handovers.
-fn start_log_tasks(logs: &Arc<Logs>, eraser: &Arc<Eraser>) -> Result<(), SpawnError> {
+/// Starts the threads that apply missed erasures, export content, and remove what is abandoned or too old.
+fn start_log_tasks(logs: &Arc<Logs>, eraser: &Arc<Eraser>, kept: Arc<Kept>) -> Result<(), SpawnError> {
     let text = |error: io::Error| error.to_string();
     let erasing = Arc::clone(eraser);
     spawn_periodic("erasures", eraser::APPLY_INTERVAL, move || erasing.apply_missed().map_err(text))?;
@@ -319,6 +333,11 @@ fn start_log_tasks(logs: &Arc<Logs>, eraser: &Arc<Eraser>) -> Result<(), SpawnEr
     let content = Arc::clone(&logs.content);
     spawn_periodic("content export", EXPORT_INTERVAL, move || {
         export_content(&content, &eraser).map_err(text)
+    })?;
+
+    spawn_periodic("kept turns", EXPIRY_INTERVAL, move || {
+        kept.remove_expired(unix_ms());
+        Ok::<(), String>(())
     })?;
 
     let logs = Arc::clone(logs);

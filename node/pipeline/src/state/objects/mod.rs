@@ -10,8 +10,6 @@
 
 pub(crate) mod affinity;
 pub mod ids;
-mod item_store;
-pub(crate) mod recorder;
 pub mod scope;
 
 use tollgate_api::objects::routes::Api;
@@ -19,7 +17,6 @@ use tollgate_crds::{Backend, Rule};
 
 pub use ids::ObjectCipher;
 use ids::ProviderAccount;
-pub(crate) use item_store::ItemStore;
 
 /// A backend's API for stored objects.
 pub fn api(backend: &Backend) -> Api<'_> {

@@ -10,7 +10,7 @@ use tollgate_api::exchange::{Adapter, ResponseAdapter};
 use tollgate_api::sse::Splitter;
 
 use super::{ResponseAborted, ResponseBody};
-use crate::state::objects::recorder::Recorder;
+use crate::state::kept::recorder::Recorder;
 use crate::state::objects::scope::Rewriter;
 
 /// The max size of a body that is not a stream.
@@ -20,8 +20,8 @@ const MAX_PENDING_BYTES: usize = 64 * 1024 * 1024;
 pub(crate) enum Filter {
     /// Replaces the provider's IDs of stored objects.
     Ids(Rewriter),
-    /// Stores the output items, and changes nothing.
-    Items(Recorder),
+    /// Keeps the turn, and gives the response its ID.
+    Turn(Box<Recorder>),
     /// Converts to the format of a cloud SDK.
     Adapter(Box<ResponseAdapter>),
 }
@@ -49,13 +49,10 @@ pub fn with_ids(response: Response<ResponseBody>, rewriter: Rewriter) -> Respons
     FilteredBody::wrap(response, Filter::Ids(rewriter), is_stream)
 }
 
-/// Returns the response, whose items are stored before the client gets them.
-pub(crate) fn with_stored_items(
-    response: Response<ResponseBody>,
-    recorder: Recorder,
-) -> Response<ResponseBody> {
+/// Returns the response, whose turn is kept before the client gets its end.
+pub(crate) fn with_kept_turn(response: Response<ResponseBody>, recorder: Recorder) -> Response<ResponseBody> {
     let is_stream = is_event_stream(response.headers());
-    FilteredBody::wrap(response, Filter::Items(recorder), is_stream)
+    FilteredBody::wrap(response, Filter::Turn(Box::new(recorder)), is_stream)
 }
 
 /// Returns the response in the format of a cloud SDK.
@@ -71,10 +68,7 @@ impl Filter {
     fn apply(&mut self, text: Bytes) -> Result<Bytes, ResponseAborted> {
         match self {
             Self::Ids(rewriter) => Ok(rewriter.rewrite(&text)),
-            Self::Items(recorder) => {
-                recorder.record(&text);
-                Ok(text)
-            }
+            Self::Turn(recorder) => Ok(recorder.record(text)),
             Self::Adapter(adapter) => adapter.convert(text).map_err(|_| ResponseAborted),
         }
     }

@@ -1,7 +1,7 @@
 //! Route: finds the rule that serves a call, and the account that has its stored objects.
 
 mod affinity;
-pub mod items;
+mod items;
 pub mod path;
 pub(crate) mod placement;
 
@@ -66,9 +66,9 @@ pub(crate) async fn plan(
     if let Some(endpoint) = call.kind.endpoint() {
         // A form carries its files itself.
         let has_ids = call.kind.passes(Step::ObjectIds) && call.peek.form.is_none();
-        // These APIs can refer to earlier output items by ID, which are replaced with the items themselves.
+        // These APIs can refer to earlier items and turns by ID.
         if has_ids && matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::InputTokens) {
-            Box::pin(items::expand(ingress, endpoint, &plan, call)).await?;
+            Box::pin(items::expand(ingress, endpoint, &mut plan, call)).await?;
         }
         let owner = call.memory.owner();
         let bytes = call.body.len();

@@ -260,7 +260,7 @@ impl Attempt<'_> {
         if let Some(secret) = key.map(KeyGuard::expose).filter(|secret| !secret.is_empty()) {
             error.message = redact(&error.message, secret);
         }
-        Refusal::EarlyStreamError(error)
+        Refusal::EarlyStreamError(Box::new(error))
     }
 
     /// If `status` means that the gateway's credential was rejected, pauses or invalidates it and returns the cause.

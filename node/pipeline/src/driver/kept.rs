@@ -1,0 +1,33 @@
+//! Keeps and deletes the turns of a caller, for backends that do not store responses.
+
+use tollgate_api::objects::turns;
+
+use super::{Authorized, State};
+use crate::refusal::Refusal;
+use crate::state::kept::peers;
+use crate::state::kept::recorder::{NewTurn, Recorder};
+use crate::state::objects::scope::Scope;
+use crate::steps::content;
+
+impl State {
+    /// Begins to keep the call's turn, unless the client wants nothing stored.
+    pub(super) fn keep_turn(&self, turn: NewTurn, scope: &Scope, request_id: &str) -> Option<Recorder> {
+        let Self { gateway, call, plan, .. } = self;
+        let owner = scope.owner_with(plan.rule.objects.sharing);
+        let id = turns::id(gateway.member.node.id(), request_id);
+        Recorder::start(&gateway.history.kept, owner, content::author(&plan.caller, call), id, turn)
+    }
+}
+
+impl Authorized {
+    /// Deletes one of the caller's turns on all nodes. Returns whether there was such a turn.
+    pub async fn delete_turn(&self, id: &str) -> Result<bool, Refusal> {
+        let State { gateway, plan, .. } = &*self.0;
+        let owners: Vec<_> =
+            Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).owners().collect();
+        peers::delete(gateway, &owners, id).await.ok_or_else(|| Refusal::Unreachable {
+            backend: "of this response".to_owned(),
+            reason: "a node that may keep a copy did not respond; try again",
+        })
+    }
+}

@@ -1,0 +1,214 @@
+//! Fetches items and turns from other nodes, deletes them there, and responds to such queries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use serde_json::value::RawValue;
+use tollgate_api::objects::items;
+use tollgate_cluster::run::Node;
+
+use super::wire::{self, PAGE_BYTES, Placed};
+use super::{Author, Entry};
+use crate::state::gateway::Gateway;
+use crate::state::objects::ids::Owner;
+use crate::state::peer::{ItemQuery, KeptRequest, PeerRequest};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The max number of nodes that are asked at a time.
+const MAX_CONCURRENT: usize = 16;
+/// A query between nodes is limited to 4 KiB.
+const MAX_IDS: usize = 48;
+const MAX_ID_BYTES: usize = 72;
+/// The result of a query for items that finds none.
+const NO_ITEMS: &[u8] = b"{}";
+
+/// A node's ID and address.
+type Peer = (u64, String);
+
+/// Fetches the first of `ids`, together with later ones of the same node, and keeps copies in the name of `author`.
+pub(crate) async fn fetch_items(
+    gateway: &Gateway,
+    owners: &[Owner],
+    ids: &[String],
+    author: &Arc<Author>,
+) -> BTreeMap<String, Bytes> {
+    let issuer = items::node_of(&ids[0]);
+    let is_there = |id: &&String| id.len() <= MAX_ID_BYTES && items::node_of(id) == issuer;
+    // The search for further IDs of that node is bounded, because this function may run once for each ID of a request.
+    let wanted: Vec<String> = ids.iter().take(16 * MAX_IDS).filter(is_there).take(MAX_IDS).cloned().collect();
+    let asking = raw(owners);
+    let query =
+        move |offset| PeerRequest::Items(ItemQuery { owners: asking.clone(), ids: wanted.clone(), offset });
+    let result = fetch(gateway, &ids[0], query).await;
+
+    let fetched: BTreeMap<String, &RawValue> = serde_json::from_slice(&result).unwrap_or_default();
+    // The reply does not say which of `owners` an item belongs to, so the copy is stored under the first.
+    let keep = |(id, item): (String, &RawValue)| {
+        let json = Bytes::from(item.get().to_owned());
+        let entry = Entry { json: json.clone(), previous: None, author: Arc::clone(author) };
+        gateway.history.kept.items.insert(owners[0], id.clone(), entry);
+        (id, json)
+    };
+    fetched.into_iter().map(keep).collect()
+}
+
+/// Fetches a part of a turn, together with some of the parts before it, and keeps copies.
+pub(crate) async fn fetch_parts(gateway: &Gateway, owners: &[Owner], id: &str) -> BTreeMap<String, Entry> {
+    let asking = raw(owners);
+    let wanted = id.to_owned();
+    let query = move |offset| {
+        PeerRequest::Kept(KeptRequest::Parts { owners: asking.clone(), id: wanted.clone(), offset })
+    };
+    let result = fetch(gateway, id, query).await;
+
+    let mut rest = &result[..];
+    let mut parts = BTreeMap::new();
+    while let Some(Placed { owner, id, entry }) = Placed::decode(&mut rest) {
+        gateway.history.kept.turns.insert(owner, id.clone(), entry.clone());
+        parts.insert(id, entry);
+    }
+    parts
+}
+
+/// Deletes a turn on all live nodes. Returns whether any had it, or `None` if one did not respond.
+pub(crate) async fn delete(gateway: &Gateway, owners: &[Owner], id: &str) -> Option<bool> {
+    if id.len() > MAX_ID_BYTES {
+        return Some(false);
+    }
+    let had_turn = gateway.history.kept.delete(owners, id);
+    let query = PeerRequest::Kept(KeptRequest::Delete { owners: raw(owners), id: id.to_owned() }).encode();
+    let peer_query = gateway.member.node.peer_query().clone();
+    let ask = move |peer| {
+        let peer_query = peer_query.clone();
+        let query = query.clone();
+        async move { peer_query.query(peer, query, TIMEOUT).await.ok() }
+    };
+    let replies = stream::iter(live_peers(&gateway.member.node)).map(ask).buffer_unordered(MAX_CONCURRENT);
+    let replies = gateway.member.runtime().spawn(replies.collect::<Vec<_>>()).await.ok()?;
+    replies.into_iter().try_fold(had_turn, |had_turn, reply| Some(had_turn | (reply? == "true")))
+}
+
+/// The whole result of `query` from the node that issued `id`. If that node has restarted or left, another one has
+/// taken its entries over, so all are asked.
+async fn fetch(
+    gateway: &Gateway,
+    id: &str,
+    query: impl Fn(usize) -> PeerRequest + Clone + Send + Sync + 'static,
+) -> Vec<u8> {
+    if id.len() > MAX_ID_BYTES {
+        return Vec::new();
+    }
+    let node = &gateway.member.node;
+    // Gossip may not show the issuer yet.
+    let issuer = items::node_of(id).filter(|issuer| *issuer != node.id());
+    let address =
+        |id| node.replica().with_state(|state| Some((id, state.nodes().node(id)?.member.address.clone())));
+    let mut others = live_peers(node);
+    let is_live = others.extract_if(.., |(id, _)| Some(*id) == issuer).count() > 0;
+    let mut first = issuer.and_then(address);
+    if !is_live {
+        others.extend(first.take());
+    }
+
+    let peer_query = node.peer_query().clone();
+    let ask = move |peer: Peer| {
+        let peer_query = peer_query.clone();
+        let query = query.clone();
+        async move {
+            let mut result = Vec::new();
+            loop {
+                let page =
+                    peer_query.fetch(peer.clone(), query(result.len()).encode(), TIMEOUT).await.ok()?;
+                result.extend_from_slice(&page);
+                if page.len() < PAGE_BYTES {
+                    return (result.len() > NO_ITEMS.len()).then_some(result);
+                }
+            }
+        }
+    };
+    // The connections between nodes belong to the cluster's runtime.
+    let task = gateway.member.runtime().spawn(async move {
+        for peers in [Vec::from_iter(first), others] {
+            let mut results = stream::iter(peers).map(ask.clone()).buffer_unordered(MAX_CONCURRENT);
+            while let Some(result) = results.next().await {
+                if result.is_some() {
+                    return result;
+                }
+            }
+        }
+        None
+    });
+    task.await.ok().flatten().unwrap_or_default()
+}
+
+/// The other nodes that gossip shows, with those of this region first.
+fn live_peers(node: &Node) -> Vec<Peer> {
+    let view = node.gossip().peers();
+    let view = view.borrow();
+    let mut peers: Vec<_> = view.iter().filter(|(id, _)| **id != node.id()).collect();
+    peers.sort_by_key(|(_, peer)| peer.info.member.region != node.member().region);
+    peers.into_iter().map(|(id, peer)| (*id, peer.info.member.address.clone())).collect()
+}
+
+fn raw(owners: &[Owner]) -> Vec<[u8; 8]> {
+    owners.iter().map(|owner| owner.0).collect()
+}
+
+fn typed(owners: &[[u8; 8]]) -> Vec<Owner> {
+    owners.iter().copied().map(Owner).collect()
+}
+
+/// Responds to a query for items. The result ends with the item that fills its first page. Blocks.
+pub fn respond_with_items(gateway: &Gateway, ItemQuery { owners, ids, offset }: &ItemQuery) -> Vec<u8> {
+    if !gateway.history.has_applied_erasures() {
+        return Vec::new();
+    }
+    let owners = typed(owners);
+    let mut parts = vec![Bytes::from_static(b"{")];
+    let mut size = 0;
+    for id in ids {
+        if size < PAGE_BYTES
+            && let Some((_, item)) = gateway.history.kept.items.get(&owners, id)
+        {
+            let comma = if parts.len() > 1 { "," } else { "" };
+            size += item.json.len();
+            parts.extend([format!("{comma}{}:", serde_json::Value::from(id.as_str())).into(), item.json]);
+        }
+    }
+    parts.push(Bytes::from_static(b"}"));
+    wire::page(&parts, *offset)
+}
+
+/// Responds to any other query. Blocks.
+pub fn respond(gateway: &Gateway, request: KeptRequest) -> Vec<u8> {
+    let history = &gateway.history;
+    match request {
+        KeptRequest::Parts { owners, id, offset } => {
+            if !history.has_applied_erasures() {
+                return Vec::new();
+            }
+            // The result ends with the part that fills its first page.
+            let owners = typed(&owners);
+            let mut encoded = Vec::new();
+            let mut size = 0;
+            let mut next = Some(id);
+            while let Some(id) = next.take().filter(|_| size < PAGE_BYTES)
+                && let Some((owner, entry)) = history.kept.turns.get(&owners, &id)
+            {
+                next.clone_from(&entry.previous);
+                let [head, json] = Placed { owner, id, entry }.encode();
+                size += head.len() + json.len();
+                encoded.extend([head, json]);
+            }
+            wire::page(&encoded, offset)
+        }
+        KeptRequest::Delete { owners, id } => {
+            history.kept.delete(&typed(&owners), &id).to_string().into_bytes()
+        }
+        KeptRequest::TakeOver(offer) => history.take_over_kept(offer).to_string().into_bytes(),
+        KeptRequest::Page { offset } => history.kept.handover.page(offset),
+    }
+}

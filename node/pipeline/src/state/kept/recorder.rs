@@ -1,0 +1,91 @@
+//! Keeps a turn and its output items while the response passes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tollgate_api::objects::turns::{self, Label};
+use tollgate_api::objects::{items, summary};
+
+use super::{Author, Entry, Kept, input_id};
+use crate::state::objects::ids::Owner;
+
+/// A request of the Responses API, before earlier turns were added and Guardrails changed it.
+#[derive(Clone)]
+pub(crate) struct NewTurn {
+    pub(crate) body: Bytes,
+    /// The kept turn that it continues.
+    pub(crate) previous: Option<String>,
+}
+
+/// Keeps what belongs to one response.
+pub(crate) struct Recorder {
+    kept: Arc<Kept>,
+    owner: Owner,
+    author: Arc<Author>,
+    /// `None` if there is no room for the turn. Its items may still fit.
+    label: Option<Label>,
+    /// The request asks for compaction, so its output replaces the conversation.
+    is_compaction: bool,
+    /// Whether a kept output follows the input.
+    needs_input: bool,
+}
+
+impl Recorder {
+    /// Keeps the input of the turn `id`. Returns `None` if the client wants nothing stored.
+    pub(crate) fn start(
+        kept: &Arc<Kept>,
+        owner: Owner,
+        author: Author,
+        id: String,
+        turn: NewTurn,
+    ) -> Option<Self> {
+        let NewTurn { body, previous } = turn;
+        if !items::may_store(&body) {
+            return None;
+        }
+        let author = Arc::new(author);
+        let input =
+            Entry { json: turns::input(&body)?, previous: previous.clone(), author: Arc::clone(&author) };
+        let label = kept.turns.insert(owner, input_id(&id), input).then_some(Label { id, previous });
+        let is_compaction = summary::is_requested(&body);
+        Some(Self { kept: Arc::clone(kept), owner, author, label, is_compaction, needs_input: false })
+    }
+
+    /// Reads a whole response or one event, and returns it as the client gets it.
+    pub(crate) fn record(&mut self, text: Bytes) -> Bytes {
+        for (id, item) in items::finished(&text) {
+            // Only the gateway's IDs are looked up.
+            if items::node_of(&id).is_some() {
+                self.kept.items.insert(self.owner, id, self.entry(item.to_owned().into(), None));
+            }
+        }
+        let Some(label) = &self.label else { return text };
+        let labelled = label.apply(text);
+        if let Some(output) = labelled.output {
+            // A compaction that has failed cannot be continued.
+            let previous = match (self.is_compaction, turns::has_compaction(&output)) {
+                (false, _) => Some(input_id(&label.id)),
+                (true, true) => None,
+                (true, false) => return labelled.text,
+            };
+            let follows_input = previous.is_some();
+            let is_kept = self.kept.turns.insert(self.owner, label.id.clone(), self.entry(output, previous));
+            self.needs_input = is_kept && follows_input;
+        }
+        labelled.text
+    }
+
+    fn entry(&self, json: Bytes, previous: Option<String>) -> Entry {
+        Entry { json, previous, author: Arc::clone(&self.author) }
+    }
+}
+
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        if !self.needs_input
+            && let Some(label) = &self.label
+        {
+            self.kept.turns.remove(self.owner, &input_id(&label.id));
+        }
+    }
+}

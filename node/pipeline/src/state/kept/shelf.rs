@@ -1,0 +1,155 @@
+//! Keeps recent entries within a fixed size. The owner that uses the most loses entries first, so that one caller cannot
+//! evict the conversations of the others. An *owner* is the consumer or team that may use an entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use lru::LruCache;
+
+use super::Entry;
+use crate::state::objects::ids::Owner;
+
+/// The approximate memory of an entry besides its JSON.
+pub(crate) const ENTRY_BYTES: usize = 512;
+
+/// Entries by owner and ID.
+pub(crate) struct Shelf {
+    max_bytes: usize,
+    contents: Mutex<Contents>,
+}
+
+#[derive(Default)]
+struct Contents {
+    by_owner: BTreeMap<Owner, Share>,
+    /// The owners, ordered by the size of their entries.
+    by_size: BTreeSet<(usize, Owner)>,
+    bytes: usize,
+}
+
+/// One owner's entries.
+struct Share {
+    entries: LruCache<String, Entry>,
+    bytes: usize,
+}
+
+impl Shelf {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self { max_bytes, contents: Mutex::default() }
+    }
+
+    /// Returns whether the entry is kept. It is not if it would take more than half of the room.
+    pub(crate) fn insert(&self, owner: Owner, id: String, entry: Entry) -> bool {
+        if size(&entry) > self.max_bytes / 2 {
+            return false;
+        }
+        let mut contents = self.lock();
+        contents.change(owner, |share| {
+            share.bytes += size(&entry);
+            share.entries.put(id, entry)
+        });
+        while contents.bytes > self.max_bytes
+            && let Some(&(_, largest)) = contents.by_size.last()
+        {
+            contents.change(largest, |share| share.entries.pop_lru().map(|(_, entry)| entry));
+        }
+        true
+    }
+
+    /// The entry and its owner, if that is one of `owners`.
+    pub(crate) fn get(&self, owners: &[Owner], id: &str) -> Option<(Owner, Entry)> {
+        let mut contents = self.lock();
+        owners
+            .iter()
+            .find_map(|owner| Some((*owner, contents.by_owner.get_mut(owner)?.entries.get(id)?.clone())))
+    }
+
+    /// Returns whether there was such an entry.
+    pub(super) fn remove(&self, owner: Owner, id: &str) -> bool {
+        self.lock().change(owner, |share| share.entries.pop(id))
+    }
+
+    pub(super) fn remove_if(&self, owner: Owner, is_removed: impl Fn(&str, &Entry) -> bool) {
+        let mut contents = self.lock();
+        let entries = contents.by_owner.get(&owner).into_iter().flat_map(|share| &share.entries);
+        let ids: Vec<String> =
+            entries.filter(|(id, entry)| is_removed(id, entry)).map(|(id, _)| id.clone()).collect();
+        for id in ids {
+            contents.change(owner, |share| share.entries.pop(&id));
+        }
+    }
+
+    /// All entries. Those of one owner start with the least recently used.
+    pub(super) fn entries(&self) -> Vec<(Owner, String, Entry)> {
+        let mut all = Vec::new();
+        for (owner, share) in &self.lock().by_owner {
+            all.extend(share.entries.iter().rev().map(|(id, entry)| (*owner, id.clone(), entry.clone())));
+        }
+        all
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Contents> {
+        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Contents {
+    /// Changes one owner's entries. `change` counts what it adds, and returns what it removes. The result is whether it
+    /// has removed an entry.
+    fn change(&mut self, owner: Owner, change: impl FnOnce(&mut Share) -> Option<Entry>) -> bool {
+        let mut share = self
+            .by_owner
+            .remove(&owner)
+            .unwrap_or_else(|| Share { entries: LruCache::unbounded(), bytes: 0 });
+        let before = share.bytes;
+        let removed = change(&mut share);
+        share.bytes -= removed.as_ref().map_or(0, size);
+        self.bytes = self.bytes + share.bytes - before;
+        self.by_size.remove(&(before, owner));
+        if !share.entries.is_empty() {
+            self.by_size.insert((share.bytes, owner));
+            self.by_owner.insert(owner, share);
+        }
+        removed.is_some()
+    }
+}
+
+fn size(entry: &Entry) -> usize {
+    entry.json.len() + ENTRY_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::Author;
+    use super::*;
+
+    const MAX_BYTES: usize = 64 * 1024;
+
+    fn entry(bytes: usize) -> Entry {
+        let author = Arc::new(Author { names: Default::default(), time_ms: 0 });
+        Entry { json: vec![0; bytes].into(), previous: None, author }
+    }
+
+    #[test]
+    fn the_largest_owner_loses_its_oldest_entries() {
+        let small = Owner([1; 8]);
+        let large = Owner([2; 8]);
+        let shelf = Shelf::new(MAX_BYTES);
+        shelf.insert(small, "0".to_owned(), entry(1024));
+        for id in 0..200 {
+            shelf.insert(large, id.to_string(), entry(1024));
+        }
+        assert!(!shelf.insert(large, "huge".to_owned(), entry(MAX_BYTES / 2)));
+        let has = |owner, id| shelf.get(&[owner], id).is_some();
+        assert_eq!(
+            [has(small, "0"), has(large, "0"), has(large, "199"), has(small, "199")],
+            [true, false, true, false]
+        );
+        assert!((MAX_BYTES - size(&entry(1024))..=MAX_BYTES).contains(&shelf.lock().bytes));
+
+        shelf.remove_if(large, |_, _| true);
+        assert!(shelf.remove(small, "0"));
+        assert_eq!(shelf.lock().bytes, 0);
+    }
+}

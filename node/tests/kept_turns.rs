@@ -1,0 +1,211 @@
+//! `previous_response_id` at backends that store no responses.
+
+use http::Method;
+use serde_json::{Value, json};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::formats::Format;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route};
+use tollgate_harness::mock::{Mock, Script};
+use tollgate_harness::{Gateway, Process, TestRequest, until};
+
+const ANSWER: &str = "It is sunny.";
+const RULES: &str = "  - {models: [claude], backendRefs: [{name: claude}]}
+  - {models: [gpt-5, stateless], backendRefs: [{name: gpt}]}
+";
+const OTHERS: &str = "---
+kind: Consumer
+metadata: {name: alice}
+spec: {user: alice@example.com, apiKeys: [{key: key-of-alice}]}
+---
+kind: Consumer
+metadata: {name: bob}
+spec: {apiKeys: [{key: key-of-bob}]}
+---
+kind: PriceList
+metadata: {name: rules}
+spec: {prices: [{models: [stateless], rules: {storesResponses: false}}]}
+";
+
+async fn provider() -> (Mock, String) {
+    let mock = Mock::start(|request| {
+        let format = Format::at(request.uri().path());
+        let body: Value = serde_json::from_slice(request.body()).unwrap();
+        if body["stream"] == true {
+            Script::stream(format.stream(&[ANSWER]))
+        } else {
+            Script::json(200, format.response(ANSWER))
+        }
+    })
+    .await;
+    let address = mock.address.to_string();
+    let manifest =
+        [GATEWAY, &anthropic("claude", &address), &openai("gpt", &address), &route("all", "", RULES), OTHERS];
+    (mock, manifest.concat())
+}
+
+fn of(user: &str, request: TestRequest) -> TestRequest {
+    request.header("authorization", &format!("Bearer key-of-{user}"))
+}
+
+fn turn(user: &str, model: &str, input: &str, previous: &Value) -> TestRequest {
+    of(user, TestRequest::responses(model))
+        .with("input", input)
+        .with("previous_response_id", previous.clone())
+}
+
+/// Sends a turn to Claude, and returns its ID.
+async fn ask(node: &Gateway, user: &str, input: &str, previous: &Value) -> Value {
+    node.client.send_with_retries(&turn(user, "claude", input, previous)).await.expect(200).json()["id"]
+        .take()
+}
+
+async fn assert_unknown(node: &Gateway, user: &str, id: &Value) {
+    let error = node.send(&turn(user, "claude", "And?", id)).await.expect(404).json();
+    assert_eq!(error["error"]["code"], "previous_response_not_found");
+}
+
+fn last_sent(mock: &Mock) -> String {
+    String::from_utf8(mock.take_requests().pop().unwrap().body().to_vec()).unwrap()
+}
+
+#[tokio::test]
+async fn a_conversation_continues_at_any_model_for_its_owner() {
+    let (mock, manifest) = provider().await;
+    let gateway = Gateway::start(&manifest).await;
+    let mut previous = Value::Null;
+    let turns = [("claude", false), ("stateless", true), ("claude", true), ("stateless", false)];
+    for (number, (model, is_stream)) in turns.into_iter().enumerate() {
+        let request =
+            turn("alice", model, &format!("question {number}"), &previous).with("stream", is_stream);
+        let sent = gateway.send(&request.with("instructions", format!("rule {number}"))).await.expect(200);
+        let mut response =
+            if is_stream { sent.events().pop().unwrap().json()["response"].take() } else { sent.json() };
+        assert_eq!((&response["store"], &response["previous_response_id"]), (&json!(true), &previous));
+        previous = response["id"].take();
+
+        let sent = last_sent(&mock);
+        let positions: Vec<_> =
+            (0..=number).map(|earlier| sent.find(&format!("question {earlier}")).unwrap()).collect();
+        assert!(positions.is_sorted() && !sent.contains("resp_tgi"), "{sent}");
+        // As at OpenAI, instructions apply to one turn.
+        assert_eq!((sent.matches(ANSWER).count(), sent.matches("rule ").count()), (number, 1), "{sent}");
+    }
+    assert_unknown(&gateway, "bob", &previous).await;
+    gateway.send(&turn("alice", "gpt-5", "And?", &previous)).await.expect(200);
+    assert_eq!(last_sent(&mock).matches(ANSWER).count(), turns.len());
+}
+
+#[tokio::test]
+async fn a_compacted_conversation_continues_from_its_summary() {
+    let (mock, manifest) = provider().await;
+    let gateway = Gateway::start(&manifest).await;
+    let first = ask(&gateway, "alice", "a long story", &Value::Null).await;
+    let compaction =
+        turn("alice", "claude", "", &first).with("input", json!([{"type": "compaction_trigger"}]));
+    let compacted = gateway.send(&compaction).await.expect(200).json();
+    assert!(last_sent(&mock).contains("a long story"));
+    ask(&gateway, "alice", "And?", &compacted["id"]).await;
+    let sent = last_sent(&mock);
+    assert!(sent.contains(ANSWER) && !sent.contains("a long story"), "{sent}");
+}
+
+#[tokio::test]
+async fn nothing_is_kept_against_the_will_of_the_client_or_the_operator() {
+    let (_mock, manifest) = provider().await;
+    for (size, store) in [("1Mi", false), ("0", true)] {
+        let arguments = &["--kept-turns-size", size];
+        let gateway = Gateway::with(Settings { manifest: &manifest, arguments, variables: &[] }).await;
+        let request = turn("alice", "claude", "Hi", &Value::Null).with("store", store);
+        let response = gateway.send(&request).await.expect(200);
+        assert_eq!(response.json()["store"], false);
+        // The ID that the turn would have had follows from that of its item.
+        let item = response.json()["output"][0]["id"].as_str().unwrap().to_owned();
+        assert_unknown(&gateway, "alice", &json!(item.replace("msg_", "resp_").trim_end_matches("_0"))).await;
+    }
+}
+
+#[tokio::test]
+async fn one_caller_cannot_evict_the_conversations_of_another() {
+    let (_mock, manifest) = provider().await;
+    let arguments = &["--kept-turns-size", "256Ki"];
+    let gateway = Gateway::with(Settings { manifest: &manifest, arguments, variables: &[] }).await;
+    let alice = ask(&gateway, "alice", "Hi", &Value::Null).await;
+    let bob = ask(&gateway, "bob", "Hi", &Value::Null).await;
+    for _ in 0..20 {
+        ask(&gateway, "bob", &"long ".repeat(10_000), &Value::Null).await;
+    }
+    ask(&gateway, "alice", "And?", &alice).await;
+    assert_unknown(&gateway, "bob", &bob).await;
+}
+
+#[tokio::test]
+async fn conversations_survive_a_rolling_restart_and_stay_off_the_disk() {
+    let (mock, manifest) = provider().await;
+    let mut cluster = Cluster::start(3, &manifest).await;
+    // This is more than one response between nodes can hold.
+    let long = "secret words ".repeat(100_000);
+    let mut ids = Vec::new();
+    for node in cluster.running() {
+        let first = ask(node, "alice", &long, &Value::Null).await;
+        ids.push(ask(node, "alice", "second", &first).await);
+    }
+    for index in 0..3 {
+        cluster.stop(index).await;
+        cluster.restart(index).await;
+        // A rolling restart goes on when the node is ready and its peers know that.
+        for node in cluster.running() {
+            let is_serving = |node: &&Value| node["duty"] == "serving";
+            let count = async || {
+                node.admin_json("/v1/nodes").await.as_array().unwrap().iter().filter(is_serving).count()
+            };
+            until("three serving nodes", async || (count().await == 3).then_some(())).await;
+        }
+    }
+    for node in cluster.running() {
+        for id in &ids {
+            ask(node, "alice", "third", id).await;
+            let sent = last_sent(&mock);
+            assert!(sent.contains(&long) && sent.matches(ANSWER).count() == 2);
+        }
+    }
+    for index in 0..3 {
+        let mut grep = std::process::Command::new("grep");
+        assert_eq!(
+            grep.args(["-rq", "secret words"]).arg(cluster.data(index)).status().unwrap().code(),
+            Some(1)
+        );
+    }
+}
+
+#[tokio::test]
+async fn deleting_and_pseudonymizing_reach_the_copies_on_all_nodes() {
+    let (_mock, manifest) = provider().await;
+    let cluster = Cluster::start(3, &manifest).await;
+    let nodes: Vec<&Gateway> = cluster.running().collect();
+    let mut ids = Vec::new();
+    for user in ["alice", "alice", "bob"] {
+        let id = ask(nodes[0], user, "Hi", &Value::Null).await;
+        ask(nodes[1], user, "And?", &id).await;
+        ids.push(id);
+    }
+
+    let path = format!("/v1/responses/{}", ids[0].as_str().unwrap());
+    let delete = TestRequest { method: Method::DELETE, ..TestRequest::get(&path) };
+    ask(nodes[2], "bob", "Hi", &Value::Null).await;
+    nodes[2].send(&of("bob", delete.clone())).await.expect(404);
+    assert_eq!(nodes[2].send(&of("alice", delete)).await.expect(200).json()["deleted"], true);
+    for node in &nodes {
+        assert_unknown(node, "alice", &ids[0]).await;
+        ask(node, "alice", "And?", &ids[1]).await;
+    }
+
+    let admin = nodes[2].admin.address.to_string();
+    let (code, output) =
+        Process::run(&["pseudonymize", "alice@example.com", "--confirm", "--admin", &admin], &[]).await;
+    assert_eq!(code, 0, "{output}");
+    for node in &nodes {
+        assert_unknown(node, "alice", &ids[1]).await;
+        ask(node, "bob", "And?", &ids[2]).await;
+    }
+}
