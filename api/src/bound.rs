@@ -11,6 +11,7 @@ mod content;
 mod count_cache;
 mod counter;
 mod gemini;
+mod interactions;
 pub(crate) mod media;
 mod pdf;
 mod tools;
@@ -110,8 +111,10 @@ impl Bound {
 /// Returns the ID of the response that the request continues.
 pub fn previous_response(body: &[u8]) -> Option<String> {
     let body = JsonCursor::new(std::str::from_utf8(body).ok()?);
-    let id =
-        body.member("previous_response_id").or_else(|| body.member("thread")?.member("previous_message_id"));
+    let mut names = ["previous_response_id"].into_iter().chain(interactions::PREVIOUS);
+    let id = names
+        .find_map(|name| body.member(name))
+        .or_else(|| body.member("thread")?.member("previous_message_id"));
     unescape::string(id?.take_raw()).map(Cow::into_owned)
 }
 
@@ -237,7 +240,11 @@ fn bound_with(
             "max_tool_calls" => max_tool_calls = value.peek_raw().parse().ok(),
             _ => {}
         }
-        input = input.saturating_add(field_cost(name, value, &|| *max_tokens, &mut counter));
+        let own_cost =
+            (endpoint == Endpoint::Interactions).then(|| interactions::field_cost(name, value, &mut counter));
+        let cost =
+            own_cost.flatten().unwrap_or_else(|| field_cost(name, value, &|| *max_tokens, &mut counter));
+        input = input.saturating_add(cost);
     });
     if endpoint == Endpoint::Embeddings {
         // The depth of 2 covers an array of objects, each of which may have its own title.
@@ -251,8 +258,8 @@ fn bound_with(
     {
         tools::limit_calls(&mut bound.hosted, max);
     }
-    if endpoint == Endpoint::SystemOne {
-        // The response of `/typesafe/v1/systemone` is little more than the question names from the request.
+    if matches!(endpoint, Endpoint::SystemOne | Endpoint::Decisions) {
+        // The response is little more than the names of the request's questions and choices.
         bound.uncapped_output += length(body);
     }
     if endpoint == Endpoint::Compact {

@@ -47,7 +47,7 @@ pub(crate) fn record(wire: Wire, data: &[u8], modalities: &mut Modalities) {
         if GEMINI_KEY.find(data).is_some()
             && let Ok(response) = serde_json::from_slice::<GeminiResponse<'_>>(data)
         {
-            *modalities = response.into();
+            *modalities = response.usage_metadata.unwrap_or_default().into();
         }
     } else if OPENAI_KEYS.iter().any(|name| has_nonzero_count(data, name))
         && let Ok(response) = serde_json::from_slice::<OpenAiResponse>(data)
@@ -59,6 +59,11 @@ pub(crate) fn record(wire: Wire, data: &[u8], modalities: &mut Modalities) {
 /// Parses the modality counts in an OpenAI `usage` object.
 pub(crate) fn from_openai_usage(usage: &[u8]) -> Modalities {
     serde_json::from_slice::<OpenAiUsage>(usage).map(Modalities::from).unwrap_or_default()
+}
+
+/// Parses the modality counts in the `usage` of one of Google's interactions.
+pub(crate) fn from_interaction_usage(usage: &[u8]) -> Modalities {
+    serde_json::from_slice::<GeminiUsage<'_>>(usage).map(Modalities::from).unwrap_or_default()
 }
 
 /// Whether any `name` key has a nonzero count. OpenAI sends these keys even if they are zero.
@@ -142,13 +147,13 @@ struct GeminiResponse<'a> {
 #[serde(default, rename_all = "camelCase")]
 #[expect(clippy::struct_field_names, reason = "the names are Google's")]
 struct GeminiUsage<'a> {
-    #[serde(borrow)]
+    #[serde(borrow, alias = "input_tokens_by_modality")]
     prompt_tokens_details: Vec<ModalityCount<'a>>,
-    #[serde(borrow)]
+    #[serde(borrow, alias = "tool_use_tokens_by_modality")]
     tool_use_prompt_tokens_details: Vec<ModalityCount<'a>>,
-    #[serde(borrow)]
+    #[serde(borrow, alias = "cached_tokens_by_modality")]
     cache_tokens_details: Vec<ModalityCount<'a>>,
-    #[serde(borrow)]
+    #[serde(borrow, alias = "output_tokens_by_modality")]
     candidates_tokens_details: Vec<ModalityCount<'a>>,
 }
 
@@ -157,15 +162,15 @@ struct GeminiUsage<'a> {
 struct ModalityCount<'a> {
     #[serde(borrow, default)]
     modality: Text<'a>,
-    #[serde(default)]
+    #[serde(default, alias = "tokens")]
     token_count: Count,
 }
 
-impl From<GeminiResponse<'_>> for Modalities {
-    fn from(parsed: GeminiResponse<'_>) -> Self {
-        let usage = parsed.usage_metadata.unwrap_or_default();
+impl From<GeminiUsage<'_>> for Modalities {
+    fn from(usage: GeminiUsage<'_>) -> Self {
         let sum = |details: &[ModalityCount<'_>], names: &[&str]| {
-            let matching = details.iter().filter(|one| names.contains(&&*one.modality));
+            let matching =
+                details.iter().filter(|one| names.iter().any(|name| one.modality.eq_ignore_ascii_case(name)));
             matching.fold(0_u64, |sum, one| sum.saturating_add(one.token_count.or_zero()))
         };
         let tokens = |names: &[&str]| Tokens {

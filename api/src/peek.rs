@@ -7,6 +7,7 @@
 
 mod end_user;
 pub(crate) mod gemini;
+pub(crate) mod interactions;
 mod reasoning;
 
 use std::borrow::Cow;
@@ -41,7 +42,7 @@ pub struct Peek {
     pub has_output_cap_field: bool,
     /// A chat request sets its cap only in `max_completion_tokens`, which some servers ignore.
     pub only_max_completion_tokens: bool,
-    /// The Responses API's `background`: the provider responds immediately and continues to generate.
+    /// The request has `background`: the provider responds immediately and continues to generate.
     pub background: bool,
     /// `stream_options.include_usage` was true: the client wants to see the usage chunk.
     pub wants_usage: bool,
@@ -144,6 +145,9 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     if let Some((param, message)) = fields.ambiguous {
         return Err(Malformed::at(param, message));
     }
+    if endpoint == Endpoint::Interactions {
+        return interactions::peek(&fields, body);
+    }
 
     // The speech endpoint requests events with `stream_format`, and has no `stream` field.
     let stream = if endpoint == Endpoint::Speech {
@@ -220,6 +224,7 @@ const fn supports_stream(endpoint: Endpoint) -> bool {
             | Endpoint::Responses
             | Endpoint::Messages
             | Endpoint::GenerateContent
+            | Endpoint::Interactions
             | Endpoint::CohereChat
             | Endpoint::ImageGenerations
             | Endpoint::ImageEdits
@@ -231,8 +236,9 @@ const fn supports_stream(endpoint: Endpoint) -> bool {
 pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static str] {
     use Endpoint::{
         ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, CreateCache,
-        Embeddings, GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages,
-        Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+        Decisions, Embeddings, GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens,
+        Interactions, Messages, Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions,
+        Translations,
     };
     match endpoint {
         ChatCompletions => &["max_completion_tokens", "max_tokens"],
@@ -241,7 +247,7 @@ pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static 
         // Gemini's cap is nested: see `gemini`.
         Embeddings | GenerateContent | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
         | CountContents | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-        | SystemOne | Compact | Moderations | CreateCache => &[],
+        | SystemOne | Compact | Moderations | CreateCache | Interactions | Decisions => &[],
     }
 }
 

@@ -8,6 +8,7 @@
 //! | OpenAI Responses | `web_search_call` and `file_search_call` items | all file searches; web calls with action `search` |
 //! | OpenAI chat search models | not reported | one per response, because they always search |
 //! | Gemini | `groundingMetadata.webSearchQueries` | each distinct query; one per request up to Gemini 2.5 |
+//! | Gemini's Interactions | `usage.grounding_tool_count`, which `passthrough::interactions` reads | the same |
 //!
 //! Sources: <https://platform.claude.com/docs/en/agents-and-tools/tool-use/web-search-tool>,
 //! <https://developers.openai.com/api/docs/guides/tools-web-search>, <https://ai.google.dev/gemini-api/docs/google-search>.

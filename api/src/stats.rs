@@ -95,7 +95,7 @@ impl ResponseStats {
         }
     }
 
-    /// Records the ID of an Anthropic message, which a thread may continue from.
+    /// Records the ID of an Anthropic message or of an interaction, which a later request may continue from.
     pub(crate) fn record_message_id(&mut self, id: &str) {
         if self.response_id.is_none() && !id.is_empty() {
             self.response_id = Some(id.to_owned());

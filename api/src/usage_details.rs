@@ -158,6 +158,24 @@ const FIELDS: &[FieldGroup] = {
             parents: &["promptTokensDetails", "cacheTokensDetails", "candidatesTokensDetails", "toolUsePromptTokensDetails"],
             names: &["tokenCount"],
         },
+        // Gemini's Interactions API
+        FieldGroup {
+            class: Priced,
+            parents: TOP_LEVEL,
+            names: &[
+                "total_input_tokens", "total_cached_tokens", "total_output_tokens", "total_thought_tokens",
+                "total_tool_use_tokens", "grounding_tool_count.count",
+            ],
+        },
+        FieldGroup {
+            class: Priced,
+            parents: &[
+                "input_tokens_by_modality", "cached_tokens_by_modality", "output_tokens_by_modality",
+                "tool_use_tokens_by_modality",
+            ],
+            names: &["tokens"],
+        },
+        FieldGroup { class: Free, parents: TOP_LEVEL, names: &["initial_input_tokens"] },
         // Bedrock
         FieldGroup {
             class: Priced,

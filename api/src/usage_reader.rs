@@ -73,8 +73,12 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
 
 /// The object that has the usage. The stream events of some formats wrap it in a member.
 fn response_in(wire: Wire, event: JsonCursor<'_>) -> JsonCursor<'_> {
-    const WRAPPERS: [(Wire, &str); 3] =
-        [(Wire::Responses, "response"), (Wire::Messages, "message"), (Wire::CohereChat, "delta")];
+    const WRAPPERS: [(Wire, &str); 4] = [
+        (Wire::Responses, "response"),
+        (Wire::Messages, "message"),
+        (Wire::CohereChat, "delta"),
+        (Wire::Interactions, "interaction"),
+    ];
     match WRAPPERS.into_iter().find(|(format, _)| *format == wire) {
         Some((_, member)) => event.member(member).unwrap_or(event),
         None => event,

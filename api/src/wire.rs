@@ -27,6 +27,8 @@ pub(crate) enum Wire {
     Compact,
     Moderations,
     CreateCache,
+    Interactions,
+    Decisions,
     /// Amazon Bedrock's Converse API. Upstream only.
     Converse,
     /// Bedrock's token counting, for a Converse request or an Anthropic-format request.
@@ -64,6 +66,8 @@ impl Wire {
             Endpoint::Compact => Self::Compact,
             Endpoint::Moderations => Self::Moderations,
             Endpoint::CreateCache => Self::CreateCache,
+            Endpoint::Interactions => Self::Interactions,
+            Endpoint::Decisions => Self::Decisions,
         }
     }
 

@@ -47,6 +47,7 @@ mod guardrails;
 mod health;
 mod http_routes;
 mod inline_backends;
+mod interactions;
 mod isolation;
 mod item_references;
 mod journal;

@@ -162,7 +162,7 @@ pub(super) fn limit_calls(hosted: &mut [HostedTool], max: u64) {
 }
 
 /// Adds a tool, or adds its uses to those of an equal tool.
-fn add(hosted: &mut Vec<HostedTool>, kind: ToolKind, max_uses: Option<u64>) {
+pub(super) fn add(hosted: &mut Vec<HostedTool>, kind: ToolKind, max_uses: Option<u64>) {
     let overflow = || ToolKind::Call { model: Some(TOO_MANY_MODELS.to_owned()), max_tokens: None };
     let kind = if hosted.len() < MAX_TOOLS { kind } else { overflow() };
     match hosted.iter_mut().find(|tool| tool.kind == kind) {

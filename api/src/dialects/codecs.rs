@@ -6,9 +6,10 @@ use super::{
 };
 use crate::wire::Wire::{
     self, AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
-    CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Embeddings, GenerateContent,
-    GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations,
-    Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+    CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Decisions, Embeddings,
+    GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens,
+    Interactions, Messages, Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions,
+    Translations,
 };
 
 /// The codec for translating a format, if there is one.
@@ -24,7 +25,7 @@ pub(crate) fn codec(wire: Wire) -> Option<&'static Codec> {
         Completions | Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
         | CountContents | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings
         | CohereEmbeddings | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-        | SystemOne | Moderations | CreateCache => None,
+        | SystemOne | Moderations | CreateCache | Interactions | Decisions => None,
     }
 }
 
@@ -37,6 +38,7 @@ pub(crate) fn embeddings_codec(wire: Wire) -> Option<&'static embeddings::Codec>
         ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
         | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CohereChat | Speech
         | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | Compact
-        | Moderations | CreateCache | CountContents | Converse | CountConverse | CountInvoke => None,
+        | Moderations | CreateCache | Interactions | Decisions | CountContents | Converse | CountConverse
+        | CountInvoke => None,
     }
 }

@@ -51,9 +51,9 @@ const CONVERSE_FIELDS: &[&str] = &["messages", "system", "toolConfig"];
 pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
     use Wire::{
         AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
-        CreateCache, Embeddings, GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations,
-        ImageVariations, Messages, Moderations, Rerank, Responses, Speech, SystemOne, Transcriptions,
-        Translations,
+        CreateCache, Decisions, Embeddings, GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations,
+        ImageVariations, Interactions, Messages, Moderations, Rerank, Responses, Speech, SystemOne,
+        Transcriptions, Translations,
     };
     match wire {
         Wire::InputTokens => Some(&Envelope {
@@ -107,8 +107,8 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
         }),
         ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
         | ImageGenerations | Rerank | CohereChat | Speech | Transcriptions | Translations | ImageEdits
-        | ImageVariations | SystemOne | Compact | Moderations | CreateCache | Converse | GoogleEmbeddings
-        | AmazonEmbeddings | CohereEmbeddings => None,
+        | ImageVariations | SystemOne | Compact | Moderations | CreateCache | Interactions | Decisions
+        | Converse | GoogleEmbeddings | AmazonEmbeddings | CohereEmbeddings => None,
     }
 }
 

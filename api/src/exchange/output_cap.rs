@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::dialects::{ChatFields, MaxTokensField};
 use crate::edit::Draft;
-use crate::peek::{gemini, output_cap_fields};
+use crate::peek::{gemini, interactions, output_cap_fields};
 use crate::wire::Wire;
 
 /// The field in which to add a missing output cap. `None` if the field is nested or the upstream accepts none.
@@ -21,8 +21,11 @@ pub(super) fn default_cap_field(wire: Wire, fields: ChatFields) -> Option<&'stat
 /// Lowers every output cap in the body to `cap`, or adds one if there is none. `fields` says which of the two cap
 /// fields a Chat Completions upstream accepts.
 pub(super) fn cap_output(draft: &mut Draft, wire: Wire, fields: ChatFields, cap: u64) {
-    if wire == Wire::GenerateContent {
-        return cap_generation(draft, cap);
+    if is_for_agent(draft, wire) {
+        return;
+    }
+    if matches!(wire, Wire::GenerateContent | Wire::Interactions) {
+        return cap_generation(draft, wire, cap);
     }
     if wire == Wire::Converse {
         return cap_inference(draft, cap);
@@ -64,11 +67,24 @@ pub(super) fn cap_output(draft: &mut Draft, wire: Wire, fields: ChatFields, cap:
     }
 }
 
+/// Whether the request is an interaction with one of Google's agents, which take no output cap.
+pub(super) fn is_for_agent(draft: &Draft, wire: Wire) -> bool {
+    wire == Wire::Interactions && draft.value(interactions::AGENT).is_some_and(|agent| agent != "null")
+}
+
 /// Caps the output in Gemini's `generationConfig`. Google accepts both camel case and snake case.
-fn cap_generation(draft: &mut Draft, cap: u64) {
-    let field = gemini::spelling_in_use(gemini::CONFIG, |name| draft.value(name).is_some());
+fn cap_generation(draft: &mut Draft, wire: Wire, cap: u64) {
+    // A member that is added gets the spelling of the API's reference.
+    let spelling = |object: &Draft, [camel, snake]: gemini::Spellings| {
+        if wire == Wire::Interactions && object.value(camel).is_none() {
+            snake
+        } else {
+            gemini::spelling_in_use([camel, snake], |name| object.value(name).is_some())
+        }
+    };
+    let field = spelling(draft, gemini::CONFIG);
     let mut config = draft.nested(field);
-    let cap_field = gemini::spelling_in_use(gemini::OUTPUT_CAP, |name| config.value(name).is_some());
+    let cap_field = spelling(&config, gemini::OUTPUT_CAP);
     if exceeds_cap(&config, cap_field, cap) {
         config.set(cap_field, Bytes::from(cap.to_string()));
         draft.set(field, config.finish().concat());

@@ -13,7 +13,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::encode::encode_body;
-use super::output_cap::{cap_output, default_cap_field};
+use super::output_cap::{cap_output, default_cap_field, is_for_agent};
 use super::wire_choice::upstream_wire;
 use super::{Additions, ResponseContext, billing_line, fit, foreign};
 use crate::bound::media::MediaRequest;
@@ -30,6 +30,7 @@ use crate::gather::can_gather;
 use crate::model_rules::{Family, Hints, ModelRules};
 use crate::objects::items;
 use crate::peek::Peek;
+use crate::peek::interactions::AGENT;
 use crate::providers::{self, Address, Project};
 use crate::wire::Wire;
 
@@ -265,7 +266,8 @@ fn passthrough_draft(
 ) -> Result<Draft, Untranslatable> {
     let mut draft = Draft::read(body.clone());
     if peek.written_model() != target.model {
-        draft.set("model", json_string(target.model));
+        let field = if is_for_agent(&draft, wire) { AGENT } else { "model" };
+        draft.set(field, json_string(target.model));
     }
     if matches!(wire, Wire::Messages | Wire::CountTokens) {
         // Bedrock and Vertex AI reject the field, with an error that does not make clients fall back.

@@ -58,9 +58,9 @@ enum BodyState {
     Translate(Box<TranslatedStream>),
 }
 
-/// Like [`whole_response_stats`], for a stored response of the Responses API. `None` if it has no response ID.
-pub fn stored_response_stats(body: &Bytes) -> Option<ResponseStats> {
-    whole_response_stats(Endpoint::Responses, body).filter(|stats| stats.response_id.is_some())
+/// Like [`whole_response_stats`], for a stored response or interaction. `None` if it has no ID.
+pub fn stored_response_stats(endpoint: Endpoint, body: &Bytes) -> Option<ResponseStats> {
+    whole_response_stats(endpoint, body).filter(|stats| stats.response_id.is_some())
 }
 
 /// Reads the usage of an unstreamed response, such as one of a batch. Without usage, it counts as incomplete.

@@ -146,7 +146,10 @@ impl Search<'_> {
                 self.read_string(at..end);
                 return Some(end);
             }
-            b'{' if self.levels.last().is_some_and(|parent| is_user_data(parent, &self.key)) => {
+            // The top-level `input` of an interaction may be a single file.
+            b'{' if (self.levels.len(), &*self.key) != (1, "input")
+                && self.levels.last().is_some_and(|parent| is_user_data(parent, &self.key)) =>
+            {
                 return scan::value_end(self.text, at);
             }
             b'[' if USER_DATA_LISTS.contains(&&*self.key) => return scan::value_end(self.text, at),
@@ -189,7 +192,7 @@ impl Search<'_> {
 
         let Some(role) = role(string, &self.key, &self.levels, self.author) else { return };
         let Some(value) = unescape(string) else { return };
-        if !is_stored(&self.key, &value) {
+        if !is_stored(&self.key, &value, self.author) {
             return;
         }
         let field = Field { key: self.key.clone(), role, value, range };
@@ -229,7 +232,10 @@ fn check_limits(body: &[u8], depth: usize, fields: usize) -> Result<(), Malforme
 /// Whether the object in the member `key` of `parent` is a user's own data.
 fn is_user_data(parent: &Level<'_>, key: &str) -> bool {
     // Of a function's result, only `response` is skipped, because the `parts` next to it can name files.
-    let is_result = key == "response" && matches!(&*parent.key, "functionResponse" | "function_response");
+    let is_result = matches!(
+        (&*parent.key, key),
+        ("functionResponse" | "function_response", "response") | ("input", "result")
+    );
     !parent.is_array && (is_result || USER_DATA.contains(&key))
 }
 
@@ -267,26 +273,33 @@ fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Optio
     // wraps, as in `{"response": {…}}`, or an element of a list, as in `{"data": [{…}]}`.
     let is_own = match levels {
         [_] => true,
-        [_, event] => matches!(&*event.key, "response" | "message" | "file"),
+        [_, event] => matches!(&*event.key, "response" | "message" | "file" | "interaction"),
         [_, list, _] => list.is_array && matches!(&*list.key, "data" | "files" | "cachedContents"),
         _ => false,
     };
     // The pair is the name of the enclosing object or array, and the member's own name.
     Some(match (&*level.key, key) {
-        (_, "previous_response_id" | "conversation")
+        (
+            _,
+            "previous_response_id" | "previous_interaction_id" | "previousInteractionId" | "conversation",
+        )
         | ("conversation", "id")
         | ("thread", "previous_message_id") => Role::History,
         // Cache diagnostics compare the request with an earlier response, but do not continue it.
         ("prompt_cache_options", "comparison_response_id") | ("diagnostics", "previous_message_id") => {
             Role::Comparison
         }
-        (_, "id" | "first_id" | "last_id" | "response_id") if is_own && author == Author::Provider => {
+        (_, "id" | "first_id" | "last_id" | "response_id" | "interaction_id")
+            if is_own && author == Author::Provider =>
+        {
             Role::Own
         }
         (parent, key) if REFERENCES.contains(&key) || (parent, key) == ("container", "id") => Role::Reference,
+        // The sandbox of one of Google's interactions.
+        (_, "environment" | "environment_id") if is_own => Role::Reference,
         (_, "encrypted_content") => Role::Reasoning,
         // These may be URLs of uploads at Google, which translation turns into a `fileUri`. `is_stored` checks that.
-        (_, "url" | "image_url" | "file_url")
+        (_, "url" | "uri" | "image_url" | "file_url")
             if author == Author::Client && !string.starts_with(b"\"data:") =>
         {
             Role::Reference
@@ -301,14 +314,16 @@ fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Optio
 }
 
 /// Whether `value` can identify a stored object. Some members also take other values, such as `"container": "auto"`.
-fn is_stored(key: &str, value: &str) -> bool {
+fn is_stored(key: &str, value: &str, author: Author) -> bool {
     match key {
         _ if value.is_empty() => false,
         "container" => value != "auto",
+        "environment" => value != "remote",
         // A container's file is addressed through its container.
         "file_id" => !value.starts_with("cfile"),
         // Google also takes the URLs of web pages, videos and buckets.
         "fileUri" | "file_uri" | "url" | "image_url" | "file_url" => is_google_file(value),
+        "uri" => is_google_file(value) || author == Author::Provider,
         _ => true,
     }
 }

@@ -106,7 +106,7 @@ static ANTHROPIC: [Row; 7] = [
 ];
 
 #[rustfmt::skip]
-static GEMINI: [Row; 10] = [
+static GEMINI: [Row; 12] = [
     ("models/%/:batchGenerateContent", &[(POST, Action::CreateBatch)]),
     ("batches",          &[(GET, Action::List(100))]),
     ("batches/$",        &[(GET, Action::Batch), (DELETE, Action::Batch)]),
@@ -117,6 +117,8 @@ static GEMINI: [Row; 10] = [
     ("upload/files/$",   &[(POST, Action::ContinueUpload)]),
     ("cachedContents",   &[(GET, Action::List(1_000))]),
     ("cachedContents/$", &[(GET, Action::Object), (Method::PATCH, Action::Object), (DELETE, Action::Object)]),
+    ("interactions/$",   &[(GET, Action::Object), (DELETE, Action::Object)]),
+    ("interactions/$/cancel", &[(POST, Action::Object)]),
 ];
 
 /// Matches a path without its version prefix. Returns `None` for an unknown path. If only the method is wrong, the

@@ -6,7 +6,7 @@ use serde_json::error::Category;
 
 use super::choices::Chunk;
 use super::responses::Response;
-use super::{cohere, converse, generated, head_tail, media, reranked};
+use super::{cohere, converse, generated, head_tail, interactions, media, reranked};
 use crate::borrowed::{Text, TextBytes};
 use crate::error::{ApiError, Malformed};
 use crate::failure::HasError;
@@ -60,6 +60,7 @@ pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Resu
         | Wire::ImageEdits
         | Wire::ImageVariations
         | Wire::SystemOne
+        | Wire::Decisions
         | Wire::Compact => {
             serde_json::from_slice::<Response<'_>>(body).map(|response| response.record(body, stats))
         }
@@ -78,6 +79,7 @@ pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Resu
             serde_json::from_slice::<Message<'_>>(body).map(|response| response.record(body, stats))
         }
         Wire::GenerateContent => generated::record(body, stats),
+        Wire::Interactions => interactions::record(body, stats),
         Wire::CohereChat => {
             serde_json::from_slice::<cohere::ChatResponse<'_>>(body).map(|response| response.record(stats))
         }

@@ -18,6 +18,10 @@ pub(super) const PROVIDER: Provider = Provider {
 
 /// The service has no configurable prefix.
 fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
+    // This endpoint exists only in Azure's undated API.
+    if address.wire == Wire::Decisions {
+        return Ok(format!("/openai/v1{}", address.wire.path()));
+    }
     let version = address.version.filter(|version| !version.is_empty()).ok_or_else(|| {
         Untranslatable::new(
             "a backend with schema AzureOpenAI must set `version`, which is sent as api-version",

@@ -15,7 +15,7 @@ pub(super) const PROVIDER: Provider = Provider {
     body: |draft, address| {
         if address.wire == Wire::CreateCache {
             draft.set("model", serde_json::json!(format!("models/{}", address.model)).to_string().into());
-        } else {
+        } else if address.wire != Wire::Interactions {
             draft.remove("model"); // The path names the model.
         }
     },
@@ -29,20 +29,20 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
         Some(Wire::CountContents)
     } else if endpoint == Endpoint::Embeddings {
         Some(Wire::GoogleEmbeddings)
-    } else if endpoint == Endpoint::CreateCache {
-        Some(Wire::CreateCache)
+    } else if matches!(endpoint, Endpoint::CreateCache | Endpoint::Interactions) {
+        Some(Wire::of(endpoint))
     } else {
         None
     }
 }
 
-/// The URL path of a request. Except for a new cache, it ends in `models/MODEL:VERB`.
+/// The URL path of a request. Except for a new cache or an interaction, it ends in `models/MODEL:VERB`.
 fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
-    if address.wire == Wire::CreateCache {
+    if matches!(address.wire, Wire::CreateCache | Wire::Interactions) {
         return match (api(address.project, address.prefix), address.prefix) {
             (Api::Gemini, Some(prefix)) => Ok(address.prefixed_path(prefix)),
             _ => Err(Untranslatable::new(
-                "files and caches are supported at the Gemini API, but not at Vertex AI",
+                "files, caches and interactions are supported at the Gemini API, but not at Vertex AI",
             )),
         };
     }

@@ -27,6 +27,7 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
         | Endpoint::Responses
         | Endpoint::Compact
         | Endpoint::Moderations
+        | Endpoint::Decisions
         | Endpoint::ImageGenerations
         | Endpoint::InputTokens
         | Endpoint::Tokenize
@@ -35,7 +36,7 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
         | Endpoint::Translations
         | Endpoint::ImageEdits
         | Endpoint::ImageVariations => Some(Wire::of(endpoint)),
-        Endpoint::Rerank | Endpoint::SystemOne | Endpoint::CreateCache => None,
+        Endpoint::Rerank | Endpoint::SystemOne | Endpoint::CreateCache | Endpoint::Interactions => None,
         // The counting API of vLLM and compatible servers.
         Endpoint::CountTokens | Endpoint::CountContents => Some(Wire::Tokenize),
         // Every OpenAI-compatible server supports chat completions.

@@ -137,7 +137,8 @@ fn every_provider_is_complete() {
             }
             let address = Address { version: Some("v"), ..plain(wire) };
             let gemini_api = Address { project: None, prefix: Some("v1beta"), ..address };
-            let address = if wire == Wire::CreateCache { gemini_api } else { address };
+            let address =
+                if matches!(wire, Wire::CreateCache | Wire::Interactions) { gemini_api } else { address };
             assert!((provider.path)(&address).unwrap().starts_with('/'));
         }
         assert!((provider.headers)(None).iter().any(|(name, _)| name == "content-type"));

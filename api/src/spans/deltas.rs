@@ -80,6 +80,7 @@ impl Deltas {
             reader.candidate(candidate);
         }
         reader.typed_event(root, &root.at("type").text());
+        reader.interaction_event(root);
         if event.trim_ascii() == b"[DONE]" {
             reader.end(Ending::All);
         }
@@ -186,6 +187,25 @@ impl Reader<'_> {
             | "response.done" => self.end(Ending::All),
             "ping" | "keepalive" => self.deltas.is_ping = true,
             _ => self.openai_event(event, event_type),
+        }
+    }
+
+    /// Reads an event of Google's Interactions API.
+    fn interaction_event(&mut self, event: Node<'_>) {
+        match &*event.at("event_type").text() {
+            "step.start" => {
+                for part in event.at("step.content").items() {
+                    self.add(&event.index("index"), "text", TextKind::Plain, part.at("text"));
+                }
+            }
+            "step.delta" => {
+                self.add_to_block(event, "delta.text", TextKind::Plain);
+                self.add_to_block(event, "delta.content.text", TextKind::Plain);
+                self.add_to_block(event, "delta.arguments", TextKind::Arguments);
+            }
+            "step.stop" => self.end(Ending::Lane(event.index("index"))),
+            "interaction.completed" => self.end(Ending::All),
+            _ => {}
         }
     }
 

@@ -91,8 +91,10 @@ pub(super) fn is_file_object(name: &str, json: &[u8]) -> bool {
         }
         // Anthropic's sources have a type, and Bedrock's have none.
         "source" => kind().is_none_or(|kind| kind == br#""base64""#),
-        // These are MCP's content blocks.
-        "content" => kind().is_some_and(|kind| kind == br#""image""# || kind == br#""audio""#),
+        // These are the content blocks of MCP and of Google's interactions.
+        "content" | "input" | "result" => {
+            matches!(kind(), Some(br#""image""# | br#""audio""# | br#""video""# | br#""document""#))
+        }
         _ => false,
     }
 }

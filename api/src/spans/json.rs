@@ -25,16 +25,17 @@ const MAX_PART_DEPTH: usize = 5;
 const MAX_FILE_DEPTH: usize = 12;
 /// Members that hold signatures, IDs or keywords. A change would invalidate the request.
 #[rustfmt::skip]
-const OPAQUE: [&str; 18] = [
+const OPAQUE: [&str; 21] = [
     "model", "role", "type", "id", "call_id", "item_id", "tool_call_id", "tool_use_id", "toolUseId", "previous_response_id",
     "signature", "thoughtSignature", "thought_signature", "encrypted_content", "encrypted_index", "redactedContent", "obfuscation",
-    "embedding",
+    "embedding", "previous_interaction_id", "interaction_id", "continuation_token",
 ];
 /// Members whose strings are read, but are marked as keywords instead of prose.
 #[rustfmt::skip]
-const KEYWORDS: [&str; 18] = [
+const KEYWORDS: [&str; 20] = [
     "object", "status", "finish_reason", "finishReason", "stop_reason", "service_tier", "system_fingerprint", "modelVersion",
     "responseId", "response_id", "event_id", "jsonrpc", "method", "media_type", "mimeType", "tool_choice", "effort", "required",
+    "event_type", "mime_type",
 ];
 /// Members that repeat a response token by token.
 const LOGPROBS: [&str; 2] = ["logprobs", "logprobsResult"];
@@ -143,7 +144,8 @@ impl Place<'_> {
         // `input` and `response` are free-form only as a tool's arguments and a tool's result. Arguments are a nested
         // object, whereas the top-level `input` is the prompt.
         let is_arguments = name == "input" && self.depth > 1 && first_byte == Some(b'{');
-        let is_result = name == "response" && matches!(self.name, "functionResponse" | "function_response");
+        let is_result = (name == "response" && matches!(self.name, "functionResponse" | "function_response"))
+            || ((self.name, name) == ("input", "result") && first_byte == Some(b'{'));
         Place {
             name,
             depth: self.depth,
@@ -318,6 +320,8 @@ impl<'w, 'v> Walker<'w, 'v> {
         }
         // The `url` of a `source` names content that the provider fetches, and that the visitor cannot see.
         self.has_unreadable |= !place.is_free_form && (place.name, &*name) == ("source", "url");
+        // So does the `uri` of a file in one of Google's interactions.
+        self.has_unreadable |= !place.is_free_form && place.is_in_file && name == "uri";
         let first_byte = self.peek();
         self.value(place.member(&name, first_byte))
     }

@@ -1,9 +1,9 @@
 //! Identifiers for client endpoints, client dialects and upstream API schemas.
 
 use Endpoint::{
-    ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, CreateCache, Embeddings,
-    GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations,
-    Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+    ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, CreateCache, Decisions,
+    Embeddings, GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Interactions,
+    Messages, Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
 };
 
 /// The API family that a client uses. It determines the format of errors and headers.
@@ -66,11 +66,15 @@ pub enum Endpoint {
     Moderations,
     /// `POST /v1beta/cachedContents`
     CreateCache,
+    /// `POST /v1beta/interactions`
+    Interactions,
+    /// `POST /v1/decisions`
+    Decisions,
 }
 
 impl Endpoint {
     /// Every endpoint.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 24] = [
         ChatCompletions,
         Completions,
         Embeddings,
@@ -93,6 +97,8 @@ impl Endpoint {
         Compact,
         Moderations,
         CreateCache,
+        Interactions,
+        Decisions,
     ];
 
     /// The path after the version prefix. It is the same for clients and for providers of the same dialect.
@@ -121,6 +127,8 @@ impl Endpoint {
             Compact => "/responses/compact",
             Moderations => "/moderations",
             CreateCache => "/cachedContents",
+            Interactions => "/interactions",
+            Decisions => "/decisions",
         }
     }
 
@@ -129,9 +137,9 @@ impl Endpoint {
         match self {
             ChatCompletions | Completions | Embeddings | Responses | ImageGenerations | InputTokens
             | Tokenize | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-            | SystemOne | Compact | Moderations => Dialect::OpenAi,
+            | SystemOne | Compact | Moderations | Decisions => Dialect::OpenAi,
             Messages | CountTokens => Dialect::Anthropic,
-            GenerateContent | CountContents | CreateCache => Dialect::Gemini,
+            GenerateContent | CountContents | CreateCache | Interactions => Dialect::Gemini,
             Rerank | CohereChat => Dialect::Cohere,
         }
     }
@@ -159,16 +167,19 @@ impl Endpoint {
             Compact => "responses_compact",
             Moderations => "moderation",
             CreateCache => "create_cache",
+            Interactions => "interactions",
+            Decisions => "decisions",
         }
     }
 
     /// Whether the response is generated text of variable length. Images have a fixed size, and token counting is free.
     pub const fn has_output(self) -> bool {
         match self {
-            ChatCompletions | Completions | Responses | Messages | GenerateContent | CohereChat => true,
+            ChatCompletions | Completions | Responses | Messages | GenerateContent | CohereChat
+            | Interactions => true,
             Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CountContents
             | Speech | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | Compact
-            | Moderations | CreateCache => false,
+            | Moderations | CreateCache | Decisions => false,
         }
     }
 

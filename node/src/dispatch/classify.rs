@@ -75,7 +75,12 @@ impl Target {
             | Self::Models { query: ModelQuery::Info, .. }
             | Self::Model(
                 ModelTarget {
-                    endpoint: Endpoint::Compact | Endpoint::Moderations | Endpoint::CreateCache,
+                    endpoint:
+                        Endpoint::Compact
+                        | Endpoint::Moderations
+                        | Endpoint::CreateCache
+                        | Endpoint::Interactions
+                        | Endpoint::Decisions,
                     ..
                 }
                 | ModelTarget { adapter: Some(_), .. },
@@ -231,6 +236,8 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         "/images/edits" if dialect.is_none() => post(Endpoint::ImageEdits),
         "/images/variations" if dialect.is_none() => post(Endpoint::ImageVariations),
         "/cachedContents" if method == Method::POST && !anthropic => post(Endpoint::CreateCache),
+        "/interactions" if !anthropic => post(Endpoint::Interactions),
+        "/decisions" if dialect.is_none() => post(Endpoint::Decisions),
         "/messages" if !google => post(Endpoint::Messages),
         "/messages/count_tokens" if !google => post(Endpoint::CountTokens),
         "/key/info" => (Method::GET, Target::KeyInfo),

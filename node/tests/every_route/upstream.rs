@@ -167,7 +167,12 @@ fn model(request: &Request<String>) -> Option<Reply> {
         }
         "speech" => return Some(typed("audio/mpeg", "sound".to_owned())),
         "generations" | "edits" | "variations" | "transcriptions" | "translations" | "systemone"
-        | "moderations" => json!({"text": "Hi", "data": [{"b64_json": "AA=="}], "usage": usage()}),
+        | "moderations" | "decisions" => {
+            json!({"text": "Hi", "data": [{"b64_json": "AA=="}], "usage": usage()})
+        }
+        "interactions" => {
+            json!({"id": "v1_a", "status": "completed", "usage": {"total_input_tokens": 3, "total_output_tokens": 2}})
+        }
         "cachedContents" => json!({"name": "cachedContents/c1", "usageMetadata": {"totalTokenCount": 3}}),
         _ => return None,
     };

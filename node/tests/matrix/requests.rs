@@ -180,6 +180,16 @@ fn model(endpoint: Endpoint, content: &Content) -> TestRequest {
             "/v1beta/cachedContents",
             &json!({"model": "models/gemini-test", "contents": content.contents()}),
         ),
+        Endpoint::Interactions => {
+            post("/v1beta/interactions", &json!({"model": "gemini-test", "input": text}))
+        }
+        Endpoint::Decisions => {
+            let questions = json!([{"type": "predicate", "instructions": "Is it a fish?"}]);
+            post(
+                "/v1/decisions",
+                &json!({"model": "gpt-test", "input": text, "questions": questions, "safety_identifier": user}),
+            )
+        }
         Endpoint::Rerank => {
             post("/cohere/v2/rerank", &json!({"model": LISTED_MODEL, "query": text, "documents": ["a"]}))
         }

@@ -122,19 +122,19 @@ fn rate_limit(entry: Entry) -> Expectation {
 #[rustfmt::skip]
 fn end_user_budget(entry: Entry) -> Expectation {
     use Endpoint::{
-        ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, CreateCache, Embeddings,
-        GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations, Rerank,
-        Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+        ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, CreateCache, Decisions,
+        Embeddings, GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Interactions, Messages,
+        Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
     };
     match entry {
         Model(
             ChatCompletions | Completions | Embeddings | Responses | Messages | ImageGenerations | InputTokens
             | Tokenize | Speech | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | Compact
-            | Moderations,
+            | Moderations | Decisions,
         )
         | Cloud(Sdk::AzureChat | Sdk::AzureForm | Sdk::VertexMessages | Sdk::BedrockInvoke)
         | BatchLine(Batch::OpenAiFile | Batch::AnthropicInline) | ResponsesTurn => Applies,
-        Model(GenerateContent | CountContents | CreateCache | CountTokens | Rerank | CohereChat)
+        Model(GenerateContent | CountContents | CreateCache | Interactions | CountTokens | Rerank | CohereChat)
         | Cloud(Sdk::BedrockEmbedding | Sdk::BedrockConverse | Sdk::GeminiEmbedding) | BatchLine(Batch::GeminiInline)
         | RealtimeHandshake | RealtimeResponse | RealtimeAudio | Upload | ObjectWrite(_) | HttpRequest | HttpStream
         | TunnelHandshake | ToolCall | McpBatch

@@ -6,15 +6,22 @@ use crate::borrowed::Count;
 use crate::canonical::Usage;
 
 /// The prompt count includes cached tokens. Thinking tokens and the input of server-side tools are counted separately.
+/// The aliases are the names in the Interactions API.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[expect(clippy::struct_field_names, reason = "Google's API defines these names")]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct UsageRead {
+    #[serde(alias = "total_input_tokens")]
     prompt_token_count: Count,
+    #[serde(alias = "total_tool_use_tokens")]
     tool_use_prompt_token_count: Count,
+    #[serde(alias = "total_cached_tokens")]
     cached_content_token_count: Count,
+    #[serde(alias = "total_output_tokens")]
     candidates_token_count: Count,
+    #[serde(alias = "total_thought_tokens")]
     thoughts_token_count: Count,
+    #[serde(alias = "total_tokens")]
     total_token_count: Count,
 }
 

@@ -21,8 +21,8 @@ use crate::framing::json_list::JsonList;
 use crate::gather::Gather;
 use crate::objects::items;
 use crate::passthrough::{
-    ChoicesObserver, CohereObserver, GeminiObserver, Kind, MediaObserver, MessagesObserver,
-    PassthroughStream, ResponsesObserver, StreamObserver, UsageChunk,
+    ChoicesObserver, CohereObserver, GeminiObserver, InteractionsObserver, Kind, MediaObserver,
+    MessagesObserver, PassthroughStream, ResponsesObserver, StreamObserver, UsageChunk,
 };
 use crate::peek::Peek;
 use crate::stats::ResponseStats;
@@ -242,9 +242,10 @@ impl ResponseContext {
     pub(in crate::exchange) fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
         use Wire::{
             AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
-            CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Embeddings, GenerateContent,
-            GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages,
-            Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+            CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Decisions, Embeddings,
+            GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens,
+            Interactions, Messages, Moderations, Rerank, Responses, Speech, SystemOne, Tokenize,
+            Transcriptions, Translations,
         };
         let usage_chunk = if self.wants_usage { UsageChunk::Shown } else { UsageChunk::Hidden };
         match wire {
@@ -253,13 +254,14 @@ impl ResponseContext {
             Responses => Some(Box::new(ResponsesObserver::default())),
             Messages => Some(Box::new(MessagesObserver::default())),
             GenerateContent => Some(Box::new(GeminiObserver::default())),
+            Interactions => Some(Box::new(InteractionsObserver::default())),
             CohereChat => Some(Box::new(CohereObserver::default())),
             ImageGenerations | ImageEdits | Speech | Transcriptions | Translations => {
                 Some(Box::new(MediaObserver))
             }
             Embeddings | InputTokens | CountTokens | Tokenize | Rerank | CountContents | Converse
             | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings | CohereEmbeddings
-            | ImageVariations | SystemOne | Compact | Moderations | CreateCache => None,
+            | ImageVariations | SystemOne | Compact | Moderations | CreateCache | Decisions => None,
         }
     }
 }

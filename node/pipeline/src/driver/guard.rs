@@ -243,8 +243,8 @@ impl Admitted {
             Kind::Http => Protocol::Http,
             Kind::McpMessage | Kind::ToolCall => Protocol::Mcp,
             Kind::ObjectRead if is_download => Protocol::File,
-            // A call about stored objects has no endpoint. The only such object that can be streamed is a stored
-            // response, so the Responses API is assumed.
+            // A call about stored objects has no endpoint. The only such objects that can be streamed are responses
+            // and interactions.
             Kind::Model(_)
             | Kind::BatchLine(_)
             | Kind::Realtime
@@ -253,7 +253,10 @@ impl Admitted {
             | Kind::NewBatch
             | Kind::UploadPart
             | Kind::Lookup => Protocol::Model(ClientStream::new(
-                call.kind.endpoint().unwrap_or(Endpoint::Responses),
+                call.kind.endpoint().unwrap_or_else(|| {
+                    let is_interaction = call.uri.path().contains(Endpoint::Interactions.path());
+                    if is_interaction { Endpoint::Interactions } else { Endpoint::Responses }
+                }),
                 &call.peek,
             )),
         };

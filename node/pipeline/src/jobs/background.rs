@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
 use serde_json::Value;
-use tollgate_api::endpoint::Endpoint;
+use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::exchange::{self, ResponseStats};
 use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::timing::OutputTiming;
@@ -95,7 +95,7 @@ impl Poller {
 
         let cost = admission.as_job(&request.original_model)?;
         let spec =
-            JobSpec { kind: JobKind::Response, endpoint: Endpoint::Responses, owner: Some(origin.owner) };
+            JobSpec { kind: JobKind::Response, endpoint: endpoint_of(account), owner: Some(origin.owner) };
         let mut job = Job::new(gateway, spec, &cost, request);
         job.task.id = Some(gateway.cipher().encrypt(*origin, stats.response_id.as_ref()?));
         Some((job, cost))
@@ -105,7 +105,7 @@ impl Poller {
     /// ended.
     async fn final_stats(&mut self, id: Option<&str>) -> Option<ResponseStats> {
         let started = Instant::now();
-        let path = ["responses", id?];
+        let id = id?;
         while started.elapsed() < MAX_DURATION {
             // The pause grows with the response's age, so short responses are settled soon and long ones cost few
             // polls.
@@ -114,7 +114,7 @@ impl Poller {
             if latest.upstream(self.account.candidate()).is_some() {
                 self.account.config = latest; // The key may have been rotated.
             }
-            match self.account.get(&path, &[]).await.map(|body| exchange::stored_response_stats(&body)) {
+            match stored_stats(&self.account, id).await {
                 // The response is still being generated.
                 Ok(Some(stats)) if stats.in_background => {}
                 Ok(stats) => return stats,
@@ -129,6 +129,29 @@ impl Poller {
         }
         None
     }
+}
+
+/// The endpoint that creates the account's background responses. Google calls them interactions.
+fn endpoint_of(account: &AccountClient) -> Endpoint {
+    if account.candidate().backend.schema == Schema::GcpVertexAi {
+        Endpoint::Interactions
+    } else {
+        Endpoint::Responses
+    }
+}
+
+/// The path segment under which the account has them.
+fn collection(account: &AccountClient) -> &'static str {
+    endpoint_of(account).path().trim_start_matches('/')
+}
+
+/// Fetches the response with the provider's `id`. Returns `None` if the provider sends something else.
+pub(super) async fn stored_stats(
+    account: &AccountClient,
+    id: &str,
+) -> Result<Option<ResponseStats>, Refusal> {
+    let body = account.get(&[collection(account), id], &[]).await?;
+    Ok(exchange::stored_response_stats(endpoint_of(account), &body))
 }
 
 /// Reserves `cost` for the job, and returns whether that succeeded. The node still holds its own reservation, so the
@@ -156,9 +179,12 @@ pub(crate) enum State {
 /// Asks the provider for the state of the response with its `id`. `deletion` uses this and the functions below.
 pub(crate) async fn state(account: &AccountClient, id: &str) -> Result<State, Refusal> {
     let response: Value =
-        serde_json::from_slice(&account.get(&["responses", id], &[]).await?).unwrap_or_default();
+        serde_json::from_slice(&account.get(&[collection(account), id], &[]).await?).unwrap_or_default();
     Ok(match response["status"].as_str() {
-        _ if response["background"] != true => State::Foreground,
+        // An interaction does not say whether it ran in the background.
+        _ if endpoint_of(account) == Endpoint::Responses && response["background"] != true => {
+            State::Foreground
+        }
         Some("queued") => State::Queued,
         Some("in_progress") => State::Running,
         Some(_) | None => State::Ended,
@@ -167,7 +193,7 @@ pub(crate) async fn state(account: &AccountClient, id: &str) -> Result<State, Re
 
 /// Asks the provider to cancel a response. A failure is ignored, because the response may have ended already.
 pub(crate) async fn cancel(account: &AccountClient, id: &str) {
-    let segments = &["responses", id, "cancel"];
+    let segments = &[collection(account), id, "cancel"];
     let payload = Payload::Empty;
     let _may_have_ended =
         account.send(AccountRequest { method: Method::POST, segments, query: &[], payload }).await;

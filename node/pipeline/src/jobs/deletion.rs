@@ -19,7 +19,7 @@ const CONCURRENT_POLLS: usize = 8;
 /// Prepares the deletion of the object at `path`, which has the provider's IDs.
 pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> Result<(), Refusal> {
     match path {
-        ["responses", id] => {
+        [collection @ ("responses" | "interactions"), id] => {
             let state = background::state(account, id).await?;
             if state == State::Foreground {
                 return Ok(());
@@ -31,7 +31,8 @@ pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> 
             }
             let is_settled = match job {
                 Some(job) => job.settle_if_ended().await? == Polled::Settled,
-                None => false,
+                // Nearly all such interactions ran in the foreground.
+                None => *collection == "interactions" && state == State::Ended,
             };
             if !is_settled {
                 // Without a settled job, a node may still be polling this response for its usage.

@@ -31,7 +31,7 @@ use crate::steps::send::account::{AccountClient, AccountRequest, OVERSIZED_BATCH
 /// The max length of one line in a batch's results.
 const MAX_RESULT_BYTES: usize = 64 * 1024 * 1024;
 /// The endpoints that a job's requests can call. A task stores only the path, which is looked up here.
-const ENDPOINTS: [Endpoint; 7] = [
+const ENDPOINTS: [Endpoint; 8] = [
     Endpoint::ChatCompletions,
     Endpoint::Responses,
     Endpoint::Embeddings,
@@ -39,6 +39,7 @@ const ENDPOINTS: [Endpoint; 7] = [
     Endpoint::Moderations,
     Endpoint::Messages,
     Endpoint::GenerateContent,
+    Endpoint::Interactions,
 ];
 
 /// The state of a job after a poll.
@@ -125,7 +126,7 @@ impl Job {
             key: Some(account.key),
         };
         if !is_batch {
-            let stats = exchange::stored_response_stats(&account.get(&["responses", id], &[]).await?);
+            let stats = super::background::stored_stats(account, id).await?;
             let stats = stats.ok_or_else(|| account.invalid("it is not a response"))?;
             if stats.in_background {
                 return Ok(Reading::Running);

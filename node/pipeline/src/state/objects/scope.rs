@@ -96,7 +96,10 @@ impl Involvement {
             LazyLock::new(|| [ids::MARKER, "\"thread\"", "\"code_execution_"].map(Finder::new));
         let [marker, thread, code] = &*WORDS;
         let has = |word: &Finder<'_>| word.find(body).is_some();
-        if matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::CreateCache) {
+        if matches!(
+            endpoint,
+            Endpoint::Responses | Endpoint::Compact | Endpoint::CreateCache | Endpoint::Interactions
+        ) {
             return Some(Self::Response(OwnIds::Stored));
         }
         // Under `GatewayOnly`, every request is parsed, because the provider's IDs must be refused.

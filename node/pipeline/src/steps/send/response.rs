@@ -71,7 +71,7 @@ impl Attempt<'_> {
             .with_clock(|| clock::unix_ms() / 1_000)
             .with_headers(&head.headers);
         // Only these APIs have finish reasons for a failed generation.
-        if matches!(self.endpoint, Endpoint::GenerateContent | Endpoint::CohereChat)
+        if matches!(self.endpoint, Endpoint::GenerateContent | Endpoint::Interactions | Endpoint::CohereChat)
             && !self.failover.has_fallback()
         {
             response_context = response_context.without_fallback();
