@@ -127,12 +127,15 @@ impl ModelMetrics {
         let candidate = &rule.candidates[context.candidate];
         let failed = context.end != EndReason::Complete;
 
+        // Bedrock's Converse API names no model, so Envoy AI Gateway reports the requested one.
+        let is_converse = candidate.backend.schema == tollgate_api::endpoint::Schema::AwsBedrock;
+        let unnamed = if is_converse && !failed { context.request_model() } else { "" };
         let labels = Labels {
             operation: context.operation,
             provider: tollgate_api::providers::provider(candidate.backend.schema).name,
             original_model: context.original_model.as_str(),
             request_model: context.request_model(),
-            response_model: context.response_model.as_deref().unwrap_or_default(),
+            response_model: context.response_model.as_deref().unwrap_or(unnamed),
             backend_namespace: candidate.backend.name.namespace.as_str(),
             backend_name: candidate.backend.name.name.as_str(),
             failed,
