@@ -75,6 +75,22 @@ impl Provider {
         self.default_url?.split('/').nth(2)
     }
 
+    /// The day on which the service closed (karthink/gptel#1503, fixie-ai/ai-benchmarks#104, charmbracelet/catwalk#80).
+    /// Its name is still accepted, but no longer offered.
+    pub fn closed_on(&self) -> Option<&'static str> {
+        match self.name() {
+            "github" => Some("2026-07-30"),
+            "anyscale" => Some("2024-08-01"),
+            "lambda_ai" => Some("2025-09-25"),
+            _ => None,
+        }
+    }
+
+    /// Whether to suggest the provider as a backend's `provider`.
+    pub(crate) fn is_offered(&self) -> bool {
+        self.api.schema().is_some() && self.closed_on().is_none()
+    }
+
     /// Whether the server is known to stop generating when its client disconnects. Ollama cancels the request's context,
     /// vLLM aborts the request, and llama.cpp's server, on which the others are built, cancels its task.
     pub fn stops_on_disconnect(&self) -> bool {

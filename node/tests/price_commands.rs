@@ -219,3 +219,23 @@ async fn an_operators_list_named_fallback_is_not_overwritten() {
     expect_cli(&node, &format!("apply -f {}", file.path().display()), 0, &["created"]).await;
     expect_cli(&node, "prices fallback --input 2 --output 8", 1, &["without `layer: Fallback`"]).await;
 }
+
+#[tokio::test]
+async fn the_leader_imports_on_a_schedule_and_holds_back_what_is_implausible() {
+    let provider = provider().await;
+    // The built-in price of gpt-5 is a thousand times lower.
+    let prices = r#"[{"id": "openai", "models": [
+        {"id": "acme-1", "match": {"equals": "acme-1"}, "prices": {"input_mtok": 200, "output_mtok": 300}},
+        {"id": "gpt-5", "match": {"equals": "gpt-5"}, "prices": {"input_mtok": 1250, "output_mtok": 10000}}]}]"#;
+    let source = StubServer::start(move |_| (200, prices.to_owned())).await;
+    let url = format!("http://{}/prices.json", source.address);
+    let cluster =
+        Cluster::with(&manifest(&provider, &["gpt-5", "acme-1"]), &[("TOLLGATE_PRICES_FROM", &url)]).await;
+    for node in cluster.running() {
+        wait_for_cost(node, "acme-1", "0.0005").await;
+        wait_for_cost(node, "gpt-5", "0.00001125").await;
+        let report = node.admin_json("/v1/doctor").await;
+        assert!(report["catalog"]["days"].as_u64().unwrap() <= 1, "{report}");
+        assert!(report["warnings"].to_string().contains("openai gpt-5: input 1.25 -> 1250"), "{report}");
+    }
+}

@@ -403,6 +403,7 @@ fn backend(schema: Schema) -> Backend {
         cache_markers: crate::CacheMarkers::Auto,
         preset: None,
         on_disconnect: None,
+        price_region: crate::catalog::PriceRegion::Global,
     }
 }
 

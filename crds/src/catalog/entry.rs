@@ -13,6 +13,8 @@ use super::vendor::{OnDisconnect, Vendor};
 
 /// The max length of a PriceList entry's lists of long-input prices, service tiers and off-peak periods.
 const MAX_TIERS: usize = 16;
+/// A higher factor for a region is taken to be a mistake in the source.
+const MAX_SURCHARGE: f64 = 3.0;
 
 /// Prices in US dollars as decimal text, by their field name in a PriceList.
 pub(super) type PriceMap = BTreeMap<String, String>;
@@ -180,6 +182,21 @@ impl Entry {
         }
         self.service_tiers.sort_by(|one, other| one.name.cmp(&other.name));
         self
+    }
+
+    /// Adds the factor by which a region costs more, unless the entry has one. A discount is left out, because a client
+    /// could get it by naming the region as a service tier.
+    pub(super) fn add_surcharge(&mut self, region: &str, factor: f64) {
+        let is_listed = self.service_tiers.iter().any(|tier| tier.name == region);
+        if !is_listed && (1.0..=MAX_SURCHARGE).contains(&factor) {
+            let factor = decimal((factor * 1e3).round() / 1e3);
+            self.service_tiers.push(ServiceTier {
+                name: region.to_owned(),
+                factor,
+                ..ServiceTier::default()
+            });
+            self.service_tiers.sort_by(|one, other| one.name.cmp(&other.name));
+        }
     }
 
     /// Whether the number of tiers is within the limit of a PriceList.

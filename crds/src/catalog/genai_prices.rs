@@ -39,9 +39,13 @@ type Prices = Map<String, Value>;
 pub(super) fn read(providers: &[Value], today: &str) -> Import {
     let mut import = Import::default();
     for provider in providers {
-        // Vendor names have no hyphens, so `x-ai` becomes `xai`.
-        let id = provider["id"].as_str().unwrap_or_default().replace('-', "");
-        let vendor = Vendor::ALL.into_iter().find(|(_, name, _)| *name == id).map(|(vendor, ..)| vendor);
+        let vendor = Vendor::named(match provider["id"].as_str().unwrap_or_default() {
+            "x-ai" => "xai",
+            "fireworks" => "fireworks_ai",
+            "moonshotai" => "moonshot",
+            "voyageai" => "voyage",
+            id => id,
+        });
         for model in list(&provider["models"]) {
             import.add(vendor, |vendor| read_model(vendor, model, today));
         }
@@ -182,7 +186,8 @@ fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices
     // cannot express, and needs an audio price if it is an audio model.
     if prices.values().all(Value::is_null) {
         // For resellers, missing prices usually mean that they are unknown.
-        let is_free = id.ends_with(":free") || !matches!(vendor, Vendor::OpenRouter | Vendor::Together);
+        let is_free = id.ends_with(":free")
+            || !matches!(vendor, Vendor::OpenRouter | Vendor::Together | Vendor::Preset(_));
         if !is_free {
             return None;
         }

@@ -7,16 +7,18 @@ use serde_json::{Map, Value};
 
 use super::entry::{Entry, OffPeak, PriceMap, ServiceTier, TokenPrices, decimal};
 use super::vendor::Vendor;
-use super::{Import, Model};
+use super::{Import, Model, PriceRegion};
 
 /// The name prefixes of model families that do not support reasoning.
 const NON_REASONING: [&str; 7] = ["gpt-3", "gpt-4", "gpt-audio", "babbage", "davinci", "claude-3", "command"];
 
-/// LiteLLM's providers. If two of them list the same model for a vendor, the first one applies.
-const PROVIDERS: [(&str, Vendor); 19] = [
+/// LiteLLM's providers. If two of them list the same model for a vendor, the first one applies. All other providers
+/// have the name of their preset.
+const PROVIDERS: [(&str, Vendor); 21] = [
     ("openai", Vendor::OpenAi),
     ("text-completion-openai", Vendor::OpenAi),
     ("azure", Vendor::Azure),
+    ("azure_ai", Vendor::Azure),
     ("anthropic", Vendor::Anthropic),
     ("gemini", Vendor::Google),
     ("vertex_ai-language-models", Vendor::Google),
@@ -33,6 +35,7 @@ const PROVIDERS: [(&str, Vendor); 19] = [
     ("groq", Vendor::Groq),
     ("together_ai", Vendor::Together),
     ("openrouter", Vendor::OpenRouter),
+    ("fireworks_ai-embedding-models", Vendor::Preset("fireworks_ai")),
 ];
 
 /// The start of a price key, and its name in a PriceList. Longer keys come before their prefixes. `hourCacheInput` is
@@ -63,17 +66,45 @@ const TIER_SUFFIXES: [(&str, &str); 5] = [
 ];
 
 /// Converts all models that name their provider.
-pub(super) fn read(models: &Map<String, Value>) -> Import {
+pub(super) fn read(all: &Map<String, Value>) -> Import {
     let rank = |model: &Value| PROVIDERS.iter().position(|(name, _)| model["litellm_provider"] == *name);
-    let mut models: Vec<_> =
-        models.iter().filter(|(_, model)| model["litellm_provider"].is_string()).collect();
+    let mut models: Vec<_> = all.iter().filter(|(_, model)| model["litellm_provider"].is_string()).collect();
     models.sort_by_key(|(_, model)| rank(model));
     let mut import = Import::default();
     for (key, model) in models {
-        let provider = rank(model).map(|index| PROVIDERS[index]);
-        import.add(provider.map(|(_, vendor)| vendor), |vendor| read_model(vendor, key, model));
+        let preset = || Vendor::of_preset(model["litellm_provider"].as_str()?);
+        let vendor = rank(model).map(|index| PROVIDERS[index].1).or_else(preset);
+        import.add(vendor, |vendor| {
+            let mut read = read_model(vendor, key, model)?;
+            for (region, factor) in surcharges(all, vendor, key, &read.patterns[0]) {
+                read.entries[0].add_surcharge(region, factor);
+            }
+            Some(read)
+        });
     }
     import
+}
+
+/// The regions in which the model `name` costs more than under `key`, each with its factor.
+fn surcharges(all: &Map<String, Value>, vendor: Vendor, key: &str, name: &str) -> Vec<(&'static str, f64)> {
+    let number = |key: &str, member: &str| all.get(key)?[member].as_f64();
+    let factor = |region: &str| {
+        if vendor != Vendor::Azure {
+            return number(key, &format!("regional_processing_uplift_multiplier_{region}"));
+        }
+        // Azure's regions have entries of their own, such as `azure/eu/gpt-5.1`.
+        let regional = format!("{}/{region}/{name}", key.split_once('/')?.0);
+        let ratio =
+            |member| Some(number(&regional, member)? / number(key, member).filter(|price| *price > 0.0)?);
+        ["input_cost_per_token", "output_cost_per_token"].into_iter().filter_map(ratio).reduce(f64::max)
+    };
+    let mut found: Vec<_> =
+        PriceRegion::ALL.iter().filter_map(|(region, _)| Some((*region, factor(region)?))).collect();
+    if vendor == Vendor::Google {
+        let at_vertex = number(&format!("vertex_ai/{name}"), "regional_endpoint_uplift_multiplier");
+        found.extend(at_vertex.map(|factor| ("regional", factor)));
+    }
+    found
 }
 
 /// Converts one model. Returns `None` for a variant of a model, or if its prices are unknown or incomplete.
@@ -84,8 +115,7 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
     });
     let name = prefix.map_or(key, |(_, name)| name);
     // Except at resellers, a further slash marks a region, an image size or a commitment.
-    let is_plain =
-        !name.contains('/') || matches!(vendor, Vendor::Groq | Vendor::Together | Vendor::OpenRouter);
+    let is_plain = !name.contains('/') || vendor.is_reseller();
     // A transcription model without token prices is billed by the length of the audio.
     if model["mode"] == "audio_transcription" && model["input_cost_per_token"].is_null() {
         let price = decimal(model["input_cost_per_second"].as_f64()? * 60.0)?;

@@ -12,8 +12,11 @@
 
 mod entry;
 mod genai_prices;
+pub mod lists;
 mod litellm;
 mod names;
+mod plausibility;
+mod region;
 mod vendor;
 
 use std::collections::BTreeSet;
@@ -22,6 +25,7 @@ use serde_json::{Value, json};
 use tollgate_ratelimit::selector;
 
 use entry::Entry;
+pub use region::PriceRegion;
 pub use vendor::OnDisconnect;
 pub(crate) use vendor::Vendor;
 
@@ -91,7 +95,7 @@ impl Import {
         if import.catalog.models.is_empty() {
             let vendors = Vendor::ALL.map(|(_, name, _)| name).join(", ");
             return Err(format!(
-                "no usable prices found; expected the JSON of genai-prices or LiteLLM, with token prices for one of {vendors}"
+                "no usable prices found; expected the JSON of genai-prices or LiteLLM, with token prices for one of {vendors} or another preset"
             ));
         }
         Ok(import)
@@ -108,7 +112,9 @@ impl Import {
         // hosts serve them through the OpenAI API, at their own prices.
         let is_served = |name: &String| {
             let is_session = name.split(['-', '*']).any(|word| word == "live");
-            !(is_session || (vendor == Vendor::OpenAi && name.starts_with("gpt-oss")))
+            // The listed price of Azure's router is only a fee on top of the model that it chooses.
+            let is_router = vendor == Vendor::Azure && matches!(&**name, "model-router" | "model_router");
+            !(is_session || is_router || (vendor == Vendor::OpenAi && name.starts_with("gpt-oss")))
         };
         let is_supported = |model: &Model| {
             model.entries.iter().all(Entry::is_within_limits)
@@ -164,9 +170,24 @@ impl Catalog {
         self.models.iter().map(Model::to_entries).collect()
     }
 
+    /// The built-in catalog for the data of its two sources. The other presets are left to imports.
+    pub fn renewed(mut prices: Self, mut litellm: Self) -> Self {
+        prices.models.retain(|model| model.vendor.position().is_some());
+        prices.supplement(litellm.clone());
+        // Azure charges the prices of OpenAI and Anthropic for their models, and its own for those of other makers.
+        let is_listed = |name: &String| {
+            [Vendor::Azure, Vendor::OpenAi, Vendor::Anthropic]
+                .iter()
+                .any(|vendor| prices.find(*vendor, name).is_some())
+        };
+        litellm.models.retain(|model| model.vendor == Vendor::Azure && !model.patterns.iter().any(is_listed));
+        prices.models.append(&mut litellm.models);
+        prices
+    }
+
     /// Fills in what this catalog's models lack from a second source: limits, capabilities, off-peak hours, service
     /// tiers and OpenAI's `hourCacheInput` price. All other prices are unchanged.
-    pub fn supplement(&mut self, mut other: Self) {
+    fn supplement(&mut self, mut other: Self) {
         // First remove from `other` the prices that must not be copied. Its input and output prices stay, because
         // `complete` compares them to decide whether the other values can be copied.
         for Model { vendor, entries, .. } in &mut other.models {

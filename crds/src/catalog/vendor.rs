@@ -1,11 +1,14 @@
 //! The vendors that the model catalog has prices for.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Deserializer, Serialize, de};
+
+use crate::providers::{self, Api, PROVIDERS, Provider};
 
 /// A company that serves models. Several vendors can use the same API schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Vendor {
     OpenAi,
     Azure,
@@ -21,6 +24,8 @@ pub(crate) enum Vendor {
     Groq,
     Together,
     OpenRouter,
+    /// Any other hosted provider that has a preset, by the preset's name. Only an import has its prices.
+    Preset(&'static str),
 }
 
 /// What a vendor does with a response after the gateway closes the connection.
@@ -33,7 +38,7 @@ pub enum OnDisconnect {
 }
 
 impl Vendor {
-    /// Each vendor with its name and the domains of its API, in the order of the variants.
+    /// Each vendor of the built-in catalog with its name and the domains of its API, in the order of the variants.
     pub(crate) const ALL: [(Self, &str, &[&str]); 14] = [
         (Self::OpenAi, "openai", &["api.openai.com"]),
         (Self::Azure, "azure", &["openai.azure.com", "cognitiveservices.azure.com", "services.ai.azure.com"]),
@@ -51,9 +56,49 @@ impl Vendor {
         (Self::OpenRouter, "openrouter", &["openrouter.ai"]),
     ];
 
-    pub(crate) const fn name(self) -> &'static str {
-        let (_, name, _) = Self::ALL[self as usize];
+    pub(crate) fn name(self) -> &'static str {
+        let Self::Preset(name) = self else {
+            return self.position().map_or("", |position| Self::ALL[position].1);
+        };
         name
+    }
+
+    /// The vendor's position in [`Self::ALL`].
+    pub(crate) fn position(self) -> Option<usize> {
+        Self::ALL.iter().position(|(vendor, ..)| *vendor == self)
+    }
+
+    /// The vendor that bills for a preset with OpenAI's API, by any of the preset's names.
+    pub(crate) fn of_preset(name: &str) -> Option<Self> {
+        let provider = providers::named(name).filter(|provider| provider.api == Api::OpenAi)?;
+        Some(match provider.name() {
+            // A proxy has the prices of whatever is behind it.
+            "litellm_proxy" => return None,
+            "together_ai" => Self::Together,
+            "dashscope_intl" => Self::Preset("dashscope"),
+            name => Self::built_in(name).unwrap_or(Self::Preset(name)),
+        })
+    }
+
+    /// The vendor with this name in a PriceList.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        Self::built_in(name).or_else(|| Self::of_preset(name).filter(|vendor| vendor.name() == name))
+    }
+
+    fn built_in(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|(_, known, _)| *known == name).map(|(vendor, ..)| vendor)
+    }
+
+    /// The names of all vendors.
+    fn names() -> Vec<&'static str> {
+        let presets = PROVIDERS.iter().map(Provider::name);
+        let presets = presets.filter(|name| Self::of_preset(name) == Some(Self::Preset(name)));
+        Self::ALL.iter().map(|(_, name, _)| *name).chain(presets).collect()
+    }
+
+    /// Whether the vendor serves many makers' models, under names such as `meta-llama/llama-4`.
+    pub(super) const fn is_reseller(self) -> bool {
+        matches!(self, Self::Groq | Self::Together | Self::OpenRouter | Self::Preset(_))
     }
 
     /// What the vendor does after a disconnect, or `None` if that is unknown. Source:
@@ -70,7 +115,31 @@ impl Vendor {
             Self::Aws | Self::Google | Self::Vertex | Self::Groq | Self::Mistral | Self::OpenRouter => {
                 Some(OnDisconnect::Continues)
             }
-            Self::TypeSafe => None,
+            Self::TypeSafe | Self::Preset(_) => None,
         }
+    }
+}
+
+impl<'de> Deserialize<'de> for Vendor {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        let unknown = || format!("unknown variant `{name}`, expected one of {}", Self::names().join(", "));
+        Self::named(&name).ok_or_else(|| de::Error::custom(unknown()))
+    }
+}
+
+impl Serialize for Vendor {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+impl JsonSchema for Vendor {
+    fn schema_name() -> Cow<'static, str> {
+        "Vendor".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "string", "enum": Self::names()})
     }
 }

@@ -17,7 +17,7 @@ use super::edits::{self, Edits};
 use super::endpoints::{Upstream, UpstreamResolver};
 use super::index::{Entry, Index, pool_name};
 use super::pools;
-use crate::catalog::OnDisconnect;
+use crate::catalog::{OnDisconnect, PriceRegion};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::providers::Provider;
@@ -131,6 +131,7 @@ fn prepare_one<'a>(
     let is_chat_only = is_chat_only(loaded, schema, problems);
     let marker_choices = [("auto", CacheMarkers::Auto), ("never", CacheMarkers::Never)];
     let cache_markers = choice(loaded, "tollgate.dev/cache-markers", &marker_choices, problems);
+    let price_region = choice(loaded, "tollgate.dev/price-region", &PriceRegion::ALL, problems);
     let uses_version = matches!(schema, Schema::AzureOpenAi | Schema::AwsAnthropic | Schema::GcpAnthropic);
     if version.is_some() && !uses_version {
         let expected =
@@ -179,6 +180,7 @@ fn prepare_one<'a>(
         cache_markers,
         preset,
         on_disconnect,
+        price_region,
         ..prepared.backend
     };
     Some(PreparedBackend { loaded, backend, edits: edits?, fallback: prepared.fallback })

@@ -63,6 +63,7 @@ impl Upstream {
             cache_markers: crate::CacheMarkers::Auto,
             preset: None,
             on_disconnect: None,
+            price_region: crate::catalog::PriceRegion::Global,
         }
     }
 }

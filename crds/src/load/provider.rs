@@ -38,7 +38,7 @@ fn complete(
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<(), String> {
     let Some(provider) = providers::named(name) else {
-        let usable = PROVIDERS.iter().filter(|provider| provider.api.schema().is_some());
+        let usable = PROVIDERS.iter().filter(|provider| provider.is_offered());
         let names: Vec<_> = usable.map(providers::Provider::name).collect();
         return Err(format!("one of {}", names.join(", ")));
     };

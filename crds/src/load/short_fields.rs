@@ -71,7 +71,7 @@ pub(super) const SHORT_FIELDS: [ShortField; 6] = [
         replaces: &["backendRef", "schema"],
         usage: "the name of a provider",
         schema: || {
-            let usable = PROVIDERS.iter().filter(|provider| provider.api.schema().is_some());
+            let usable = PROVIDERS.iter().filter(|provider| provider.is_offered());
             json!({
                 "description": "A known provider, which gives the backend its URL, its API and the variable of its key.",
                 "type": "string",

@@ -60,16 +60,23 @@ pub struct Backend {
     pub preset: Option<&'static str>,
     /// What the server does after a disconnect, if its preset is known for that.
     pub on_disconnect: Option<crate::catalog::OnDisconnect>,
+    /// The region whose prices apply, as the operator states it.
+    pub price_region: crate::catalog::PriceRegion,
 }
 
 impl Backend {
-    /// Returns `regional` if the backend pays the surcharge for a regional Vertex AI endpoint, and otherwise an empty
-    /// value.
+    /// The service tier for the place where the backend processes data: `regional` at a regional endpoint of Vertex AI,
+    /// or that of its price region. It is empty for global processing.
     pub fn pricing_location(&self) -> TermValue {
-        let is_regional = |google: &Google| google.region != "global";
-        let has_surcharge =
-            self.schema == Schema::GcpAnthropic && self.google.as_ref().is_some_and(is_regional);
-        TermValue::new(if has_surcharge { "regional" } else { "" })
+        let is_regional = self.google.as_ref().is_some_and(|google| google.region != "global");
+        TermValue::new(if is_regional { "regional" } else { self.price_region.tier() })
+    }
+
+    /// The preset and the day on which its service closed, if the backend is at the address of such a preset.
+    pub fn closed_preset(&self) -> Option<(&'static str, &'static str)> {
+        let Endpoint::Host { host, .. } = self.endpoints.first()? else { return None };
+        let provider = crate::providers::at_host(host)?;
+        Some((provider.name(), provider.closed_on()?))
     }
 
     /// Whether the backend is Gemini on Vertex AI, in a project or in express mode. Express mode uses an API key

@@ -1860,6 +1860,198 @@ spec:
                       - AWSOpenAI
                       - TypeSafe
                       type: string
+                    rules:
+                      description: What the models accept in a request. These rules take precedence over the built-in ones.
+                      properties:
+                        acceptsImageDetail:
+                          description: Whether a Gemini model accepts a resolution for each image. Defaults to false.
+                          type: boolean
+                        acceptsImages:
+                          description: Whether a generated image in the history may be moved to a user message. Defaults to false.
+                          type: boolean
+                        acceptsPrefill:
+                          description: Whether a conversation may end with an assistant message. Defaults to true.
+                          type: boolean
+                        api:
+                          description: "Which of OpenAI's two APIs serves the model. Defaults to Any."
+                          enum:
+                          - Any
+                          - ResponsesForTools
+                          - Responses
+                          type: string
+                        cachePoints:
+                          description: "Where Bedrock's Converse API accepts cache points. Defaults to MessagesAndTools if the model ID names no vendor, and otherwise to Nowhere."
+                          enum:
+                          - Nowhere
+                          - Messages
+                          - MessagesAndTools
+                          type: string
+                        capField:
+                          description: The Chat Completions field for the output cap. Defaults to MaxTokens.
+                          enum:
+                          - MaxTokens
+                          - MaxCompletionTokens
+                          - Either
+                          type: string
+                        defaultCap:
+                          description: "The output cap for an API that requires one, if neither the request nor `maxOutputTokens` has one. Defaults to 32,000."
+                          format: int64
+                          maximum: 4294967295
+                          minimum: 1
+                          type: integer
+                        efforts:
+                          description: "The reasoning efforts that the model accepts. Any other becomes the nearest of these, and with an empty list none is sent. Defaults to all. At most 7."
+                          items:
+                            description: "OpenAI's `reasoning_effort`, Anthropic's `output_config.effort` and Google's `thinkingLevel`, in ascending order."
+                            enum:
+                            - none
+                            - minimal
+                            - low
+                            - medium
+                            - high
+                            - xhigh
+                            - max
+                            type: string
+                          maxItems: 7
+                          type: array
+                        family:
+                          description: "The model family, which decides about vendor-specific fields and the limits on JSON schemas."
+                          enum:
+                          - Claude
+                          - OpenAI
+                          - GptOss
+                          - Gemini
+                          - Nova
+                          - Other
+                          type: string
+                        generatesImages:
+                          description: Whether a Gemini model can return images. Defaults to false.
+                          type: boolean
+                        maxStopSequences:
+                          description: The max number of stop sequences. The gateway applies further ones itself. Defaults to no limit.
+                          format: int64
+                          maximum: 255
+                          minimum: 0
+                          type: integer
+                        needsCacheMarkers:
+                          description: "Whether the model caches a prompt only up to a marker, so that the gateway adds markers. Defaults to false."
+                          type: boolean
+                        needsSignatures:
+                          description: "Whether the model rejects an earlier tool call that lacks Google's thought signature. Defaults to false."
+                          type: boolean
+                        needsTruncation:
+                          description: "Whether the Responses API requires `truncation: auto`. Defaults to false."
+                          type: boolean
+                        reasoningReplay:
+                          description: "Whether earlier thinking is sent back as `reasoning_content`. Defaults to Never."
+                          enum:
+                          - Never
+                          - IfPresent
+                          - Always
+                          type: string
+                        reasonsByDefault:
+                          description: "Whether a model that accepts the effort `none` reasons if the request has no effort. Defaults to false."
+                          type: boolean
+                        rejectedFields:
+                          description: "The optional fields that the model rejects, by their names in Chat Completions. They are dropped and reported, except `stop`, which the gateway applies itself. At most 18."
+                          items:
+                            description: "An optional request field that a model can do without, by its name in Chat Completions."
+                            enum:
+                            - temperature
+                            - top_p
+                            - top_k
+                            - frequency_penalty
+                            - presence_penalty
+                            - seed
+                            - stop
+                            - user
+                            - safety_identifier
+                            - parallel_tool_calls
+                            - reasoning_effort
+                            - verbosity
+                            - store
+                            - metadata
+                            - prediction
+                            - prompt_cache_key
+                            - prompt_cache_options
+                            - prompt_cache_retention
+                            type: string
+                          maxItems: 18
+                          type: array
+                        samplers:
+                          description: Which sampling parameters the model accepts. Defaults to All.
+                          enum:
+                          - All
+                          - TemperatureOrTopP
+                          - NotWhileReasoning
+                          - None
+                          type: string
+                        storesResponses:
+                          description: "Whether the provider's Responses API stores responses and compacts conversations. If false, the gateway does both. Defaults to true."
+                          type: boolean
+                        systemMessages:
+                          description: Where Chat Completions accepts system messages. Defaults to First.
+                          enum:
+                          - First
+                          - Anywhere
+                          type: string
+                        thinking:
+                          description: "How the model's thinking is configured. By default, the client's settings are passed on."
+                          enum:
+                          - Never
+                          - Budget
+                          - BudgetOrAdaptive
+                          - Adaptive
+                          - Always
+                          - Level
+                          type: string
+                        thinkingBudget:
+                          description: "The range of a Gemini model's thinking budget."
+                          properties:
+                            max:
+                              description: The highest budget.
+                              format: int64
+                              maximum: 4294967295
+                              minimum: 0
+                              type: integer
+                            min:
+                              description: The lowest budget with which the model thinks.
+                              format: int64
+                              maximum: 4294967295
+                              minimum: 0
+                              type: integer
+                            "off":
+                              description: The budget that is closest to no thinking.
+                              format: int64
+                              maximum: 4294967295
+                              minimum: 0
+                              type: integer
+                          required:
+                          - min
+                          - max
+                          - "off"
+                          type: object
+                        toolCallIds:
+                          description: The form of tool call IDs in Chat Completions. Defaults to Any.
+                          enum:
+                          - Any
+                          - NineCharacters
+                          type: string
+                        webSearch:
+                          description: "Whether the provider can search the web for this model. By default, the search tool is sent if the API has one."
+                          enum:
+                          - Supported
+                          - WithoutFunctions
+                          - Required
+                          - Unsupported
+                          - Dropped
+                          type: string
+                      type: object
+                    rulesOf:
+                      description: "The name of a known model, such as `claude-opus-5`, whose built-in rules apply instead of those for the models' own names."
+                      maxLength: 256
+                      minLength: 1
+                      type: string
                     serviceTiers:
                       description: Prices for responses that the provider bills under another service tier. Unlisted tiers use the standard prices. At most 16.
                       items:
@@ -2169,6 +2361,50 @@ spec:
                       - groq
                       - together
                       - openrouter
+                      - databricks
+                      - codestral
+                      - perplexity
+                      - fireworks_ai
+                      - deepinfra
+                      - cerebras
+                      - sambanova
+                      - nvidia_nim
+                      - huggingface
+                      - github
+                      - dashscope
+                      - moonshot
+                      - zai
+                      - minimax
+                      - volcengine
+                      - modelscope
+                      - tencent
+                      - nebius
+                      - novita
+                      - anyscale
+                      - ai21
+                      - baseten
+                      - meta_llama
+                      - friendliai
+                      - featherless_ai
+                      - hyperbolic
+                      - inception
+                      - lambda_ai
+                      - morph
+                      - aiml
+                      - vercel_ai_gateway
+                      - jina_ai
+                      - voyage
+                      - scaleway
+                      - chutes
+                      - poe
+                      - nano-gpt
+                      - synthetic
+                      - veniceai
+                      - xiaomi_mimo
+                      - publicai
+                      - aihubmix
+                      - parasail
+                      - gmi
                       type: string
                   required:
                   - models
@@ -2179,7 +2415,7 @@ spec:
                   - message: vendor cannot be combined with backends or provider
                     rule: "!has(self.vendor) || !(has(self.backends) || has(self.provider))"
                   - message: perMillionTokens or perRequest is required
-                    rule: "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))"
+                    rule: "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens) || has(self.rules) || has(self.rulesOf))"
                   - message: "perMillionTokens.input is required, unless inherit is true"
                     rule: "!has(self.perMillionTokens) || has(self.perMillionTokens.input) || has(self.inherit) && self.inherit"
                 maxItems: 1024

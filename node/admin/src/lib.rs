@@ -43,6 +43,7 @@ mod offboard;
 mod openapi;
 mod params;
 pub mod port;
+pub mod prices;
 mod principal;
 mod pseudonymize;
 mod reconciliation;
@@ -115,6 +116,8 @@ pub struct Admin {
     pub join_secret: Option<JoinSecret>,
     /// Asks this node's Kubernetes watcher how its cluster's resources differ from the stored ones.
     pub differences: tollgate_kubernetes::DifferenceRequests,
+    /// Set by `--prices-from`.
+    pub price_imports: Option<prices::Schedule>,
     pub client_port: models::ClientPort,
     pub limits: ConcurrencyLimits,
     pub caches: Caches,
@@ -138,6 +141,9 @@ pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<(
     let port = admin.port.clone();
     let admin = Arc::new(admin);
     let router = router::new(Arc::clone(&admin));
+    if let Some(schedule) = admin.price_imports.clone() {
+        runtime.spawn(prices::run(Arc::clone(&admin), schedule));
+    }
     let handle = runtime.handle().clone();
     // This thread spreads and commits the key revocations that were made without a leader.
     std::thread::Builder::new()

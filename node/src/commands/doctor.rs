@@ -5,12 +5,15 @@ use std::process::ExitCode;
 
 use http::Method;
 use serde_json::{Value, json};
-use tollgate_admin_types::doctor::{Finding, Report};
+use tollgate_admin_types::doctor::{CatalogAge, Finding, Report};
 
 use super::admin_client::call_admin;
 use super::output::{parse_response, received_list};
 use super::{fail, print};
 use crate::settings::DoctorArgs;
+
+/// Providers change some price about this often.
+const OLD_CATALOG_DAYS: u32 = 30;
 
 pub(crate) fn run(args: &DoctorArgs) -> ExitCode {
     doctor(args).unwrap_or_else(|reason| fail(&reason))
@@ -30,10 +33,10 @@ fn doctor(DoctorArgs { ignore, query_args }: &DoctorArgs) -> Result<ExitCode, St
         let pairs = report.findings.iter().zip(received_list(&response, "findings")?);
         let received: Vec<Value> =
             pairs.filter(|(finding, _)| is_reported(finding)).map(|(_, received)| received).collect();
-        let Report { passed, warnings, .. } = &report;
+        let Report { passed, warnings, catalog, .. } = &report;
         format!(
             "{:#}\n",
-            json!({"checks": checks, "passed": passed, "findings": received, "warnings": warnings})
+            json!({"checks": checks, "passed": passed, "findings": received, "warnings": warnings, "catalog": catalog})
         )
     } else {
         format_report(&report, &findings)
@@ -50,6 +53,15 @@ fn format_report(report: &Report, findings: &[&Finding]) -> String {
     }
     for warning in &report.warnings {
         let _infallible = writeln!(text, "warning: {warning}\n");
+    }
+    if let Some(CatalogAge { date, days }) = &report.catalog {
+        let advice = if *days > OLD_CATALOG_DAYS {
+            " Run `tollgate prices import`, or set --prices-from."
+        } else {
+            ""
+        };
+        let _infallible =
+            writeln!(text, "The catalog's prices are from {date} (age in days: {days}).{advice}\n");
     }
     let passed: Vec<String> = report.passed.iter().map(ToString::to_string).collect();
     let _infallible = writeln!(text, "Findings: {}. Passed: {}", findings.len(), passed.join(", "));

@@ -1,9 +1,13 @@
-//! Arguments of `tollgate prices`.
+//! Arguments of `tollgate prices`, and those of `tollgate run` that schedule imports.
+
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use tollgate_ratelimit::money::parse_usd;
 
-use super::AdminArgs;
+use tollgate_admin::prices::Schedule;
+
+use super::{AdminArgs, values};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PricesCommand {
@@ -37,6 +41,37 @@ pub(crate) struct FallbackArgs {
     pub(crate) output: String,
     #[command(flatten)]
     pub(crate) target: AdminArgs,
+}
+
+/// The arguments of `tollgate run` that schedule imports.
+#[derive(Debug, Args)]
+pub(crate) struct ScheduledImportArgs {
+    /// While this node is the leader, import prices from this URL of genai-prices' or LiteLLM's JSON. Implausible changes
+    /// are held back. Use the same URL on all voters.
+    #[arg(long, value_name = "URL", env = "TOLLGATE_PRICES_FROM", hide_env_values = true, value_parser = parse_url)]
+    prices_from: Option<String>,
+    /// Time between two scheduled imports, such as 6h or 7d.
+    #[arg(long, value_name = "DURATION", default_value = "1d", requires = "prices_from", value_parser = values::retention)]
+    prices_interval: Duration,
+}
+
+impl ScheduledImportArgs {
+    /// The schedule, or `None` without `--prices-from`.
+    pub(crate) fn schedule(&self) -> Option<Schedule> {
+        let url = self.prices_from.clone().filter(|url| !url.is_empty())?;
+        Some(Schedule { url, interval: self.prices_interval })
+    }
+}
+
+/// An empty value, as of an empty variable, means no URL.
+fn parse_url(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    let is_web = |uri: http::Uri| matches!(uri.scheme_str(), Some("http" | "https"));
+    if text.is_empty() || text.parse().is_ok_and(is_web) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected an http or https URL")
+    }
 }
 
 /// Returns the number of a price such as `2.50` or `2.50 USD`.

@@ -214,6 +214,9 @@ pub(crate) struct Run {
     pub(crate) backups: super::backup::ScheduledBackupArgs,
 
     #[command(flatten)]
+    pub(crate) prices: super::prices::ScheduledImportArgs,
+
+    #[command(flatten)]
     pub(super) logs: requests::LogArgs,
 }
 

@@ -136,6 +136,7 @@ impl Node {
             backups,
             data: settings.data()?,
             differences,
+            price_imports: settings.prices.schedule(),
             client_port: client_port(settings, &listener)?,
             limits: admin::ConcurrencyLimits::default(),
             caches: admin::Caches::default(),

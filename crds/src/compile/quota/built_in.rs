@@ -10,9 +10,9 @@ use crate::snapshot::PriceRows;
 
 /// Returns the rows of a vendor, or with `None` those that apply to all vendors.
 pub(super) fn rows(vendor: Option<Vendor>) -> &'static PriceRows {
-    static ROWS: [OnceLock<PriceRows>; Vendor::ALL.len() + 1] = [const { OnceLock::new() }; _];
-    // Slot 0 holds the rows for all vendors.
-    let slot = vendor.map_or(0, |vendor| vendor as usize + 1);
+    static ROWS: [OnceLock<PriceRows>; Vendor::ALL.len() + 2] = [const { OnceLock::new() }; _];
+    // Slot 0 holds the rows for all vendors. The last stays empty, for the vendors that only imports have.
+    let slot = vendor.map_or(0, |vendor| vendor.position().unwrap_or(Vendor::ALL.len()) + 1);
     ROWS[slot].get_or_init(|| {
         // Each line is a JSON object. Its first field is the vendor, if it has one.
         let start = match vendor {

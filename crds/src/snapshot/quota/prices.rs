@@ -18,7 +18,7 @@ use tollgate_ratelimit::selector;
 
 use super::model::ModelFacts;
 use super::patterns::PatternIndex;
-use super::price::Price;
+use super::price::{Price, PriceOverride};
 use super::price_change::PriceChange;
 use super::rules::EntryRules;
 use super::vendors;
@@ -88,6 +88,8 @@ pub enum OwnPrices {
 struct Query<'a> {
     backend: &'a Backend,
     vendors: &'a [Vendor],
+    /// A further vendor, which comes before `vendors`.
+    preset: Option<Vendor>,
     model: &'a str,
     /// `None` matches any day.
     day: Option<u32>,
@@ -135,7 +137,7 @@ impl PriceTable {
 
     /// Returns the limits and capabilities of a model. Each comes from the most specific row that has it.
     pub fn facts(&self, backend: &Backend, model: &str, day: u32) -> ModelFacts {
-        let query = Query { backend, vendors: vendors::of(backend), model, day: Some(day) };
+        let query = Query::new(backend, model, Some(day));
         let merge = |facts: ModelFacts, row: &PriceRow| facts.or(row.facts);
         let facts = self.rows_for(backend, model, day).fold(ModelFacts::default(), merge);
 
@@ -147,7 +149,9 @@ impl PriceTable {
         } else {
             &[]
         };
-        let at_maker = self.in_catalog(Query { vendors: makers, model: name, ..query }).map(|(row, _)| row);
+        let at_maker = self
+            .in_catalog(Query { vendors: makers, preset: None, model: name, ..query })
+            .map(|(row, _)| row);
         // What happens after a disconnect depends on who serves the model, so it is not taken from the maker.
         facts.or(ModelFacts {
             on_disconnect: backend.on_disconnect,
@@ -162,7 +166,7 @@ impl PriceTable {
         model: &str,
         day: u32,
     ) -> impl Iterator<Item = &PriceRow> {
-        let query = Query { backend, vendors: vendors::of(backend), model, day: Some(day) };
+        let query = Query::new(backend, model, Some(day));
         let in_catalog = self.in_catalog(query).map(|(row, _)| row);
         self.overrides
             .matching(query.own_vendor())
@@ -197,7 +201,7 @@ impl PriceTable {
         counts: impl Fn(&PriceScope) -> bool,
     ) -> Vec<&str> {
         // Only scopes are compared here, so the model is left empty.
-        let query = Query { backend, vendors, model: "", day: None };
+        let query = Query { vendors, ..Query::new(backend, "", None) };
         let rows = self
             .rows()
             .filter(|row| !row.model.contains('*') && counts(&row.scope) && row.scope.applies_to(query));
@@ -222,7 +226,7 @@ impl PriceTable {
         day: Option<u32>,
     ) -> Option<FoundPrice<'m>> {
         // Each lookup below fills in the model.
-        let query = Query { backend, vendors: vendors::of(backend), model: "", day };
+        let query = Query::new(backend, "", day);
         let mut patches = Vec::new();
         let mut discount = None;
         let mut found = None;
@@ -248,8 +252,9 @@ impl PriceTable {
         // The catalog's price, with the discount applied.
         let listed = || {
             let (price, model) = self.list_price(query, catalog_names)?;
+            let price = with_azure_surcharge(price, query);
             Some(FoundPrice {
-                price: discount.map_or_else(|| Arc::clone(price), |one| one.apply(price).into()),
+                price: discount.map_or_else(|| Arc::clone(&price), |one| one.apply(&price).into()),
                 model,
             })
         };
@@ -290,7 +295,7 @@ impl PriceTable {
             let start = found.len();
             found.extend(self.imported.matching(query).map(|row| (row, false)));
             // `None` selects the built-in rows that apply to every vendor.
-            for vendor in query.vendors.iter().copied().map(Some).chain([None]) {
+            for vendor in query.all_vendors().map(Some).chain([None]) {
                 if let Some(built_in) = self.built_in {
                     found.extend(built_in(vendor).matching(query).map(|row| (row, true)));
                 }
@@ -298,7 +303,7 @@ impl PriceTable {
             // The longest match comes first, then the earlier vendor, then an exact name before a pattern. The sort is
             // stable, so imported rows win ties.
             let position = |row: &PriceRow| {
-                query.vendors.iter().position(|vendor| row.scope == PriceScope::Vendor(*vendor))
+                query.all_vendors().position(|vendor| row.scope == PriceScope::Vendor(vendor))
             };
             found[start..].sort_by_key(|(row, _)| {
                 let (is_pattern, length) = row.name_rank();
@@ -314,7 +319,28 @@ impl PriceTable {
     }
 }
 
-impl Query<'_> {
+/// A catalog price with Azure's usual surcharge for the backend's region, unless the model has one of its own.
+fn with_azure_surcharge(price: &Arc<Price>, Query { backend, vendors, .. }: Query<'_>) -> Arc<Price> {
+    let tier = backend.pricing_location();
+    match backend.price_region.usual_azure_factor() {
+        Some(factor) if vendors[0] == Vendor::Azure && !price.has_term(tier) => {
+            let mut price = Price::clone(price);
+            price.overrides.push((tier, PriceOverride::Times(factor)));
+            price.into()
+        }
+        Some(_) | None => Arc::clone(price),
+    }
+}
+
+impl<'a> Query<'a> {
+    fn new(backend: &'a Backend, model: &'a str, day: Option<u32>) -> Self {
+        Self { backend, vendors: vendors::of(backend), preset: vendors::of_preset(backend), model, day }
+    }
+
+    fn all_vendors(self) -> impl Iterator<Item = Vendor> {
+        self.preset.into_iter().chain(self.vendors.iter().copied())
+    }
+
     /// Keeps only the backend's own vendor. An operator's entry for a vendor does not apply to resellers of that
     /// vendor's models.
     fn own_vendor(self) -> Self {
@@ -374,7 +400,7 @@ impl PriceScope {
         }
     }
 
-    fn applies_to(&self, query @ Query { backend, vendors, .. }: Query<'_>) -> bool {
+    fn applies_to(&self, query @ Query { backend, .. }: Query<'_>) -> bool {
         match self {
             Self::Tenant(namespace, inner) => backend.name.namespace == *namespace && inner.applies_to(query),
             Self::Backends(patterns) => {
@@ -384,7 +410,7 @@ impl PriceScope {
                 };
                 patterns.iter().any(is_match)
             }
-            Self::Vendor(vendor) => vendors.contains(vendor),
+            Self::Vendor(vendor) => query.all_vendors().any(|own| own == *vendor),
             Self::Providers(schemas) => schemas.contains(&backend.schema),
             Self::Any => true,
         }

@@ -36,6 +36,7 @@ fn backend(name: &str, schema: Schema) -> Backend {
         cache_markers: crate::CacheMarkers::Auto,
         preset: None,
         on_disconnect: None,
+        price_region: crate::catalog::PriceRegion::Global,
     }
 }
 
@@ -178,12 +179,12 @@ fn vertex_has_prices_of_its_own() {
 }
 
 #[test]
-fn claude_costs_more_in_a_region_of_google() {
+fn models_cost_more_in_a_region_of_google() {
     #[rustfmt::skip]
     let rows = [
         (Schema::GcpAnthropic, "global",   "",         "everywhere"),
         (Schema::GcpAnthropic, "us-east5", "regional", "in one region"),
-        (Schema::GcpVertexAi,  "us-east5", "",         "Gemini costs the same"),
+        (Schema::GcpVertexAi,  "us-east5", "regional", "Gemini too, if its price has that tier"),
     ];
     for (schema, region, want, why) in rows {
         let google = Google {

@@ -27,6 +27,11 @@ pub(super) fn of(backend: &Backend) -> &'static [Vendor] {
     }
 }
 
+/// The vendor of the backend's preset, unless [`of`] starts with it. Its prices come before all of those.
+pub(super) fn of_preset(backend: &Backend) -> Option<Vendor> {
+    Vendor::of_preset(backend.preset?).filter(|vendor| *vendor != Vendor::OpenAi && *vendor != of(backend)[0])
+}
+
 /// Whether the backend is known to be its first vendor. Many other servers have OpenAI's or Anthropic's schema.
 pub(super) fn is_certain(backend: &Backend) -> bool {
     // It is known if its schema is neither of those two, if it is recognized, or if it is named after the vendor.
@@ -61,7 +66,8 @@ fn recognize(backend: &Backend) -> Option<&'static Vendor> {
             .clone()
             .any(|host| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
     };
-    let by_name = || VENDORS[Vendor::Xai as usize..].iter().find(|(_, name, _)| **name == *backend.name.name);
+    let by_name =
+        || VENDORS.iter().find(|(vendor, name, _)| *vendor >= Vendor::Xai && **name == *backend.name.name);
     VENDORS
         .iter()
         .find(|(_, _, domains)| domains.iter().any(is_at))

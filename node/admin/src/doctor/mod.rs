@@ -72,12 +72,14 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
         action,
     });
     let checks = Check::ALL.map(Extensible::Known).into();
-    Json(Report {
-        checks,
-        passed,
-        findings: findings.collect(),
-        warnings: config.snapshot.unmetered_routes(),
-    })
+    let (catalog, held_back) = super::prices::status(&config.view.resources);
+    let mut warnings = config.snapshot.unmetered_routes();
+    warnings.extend(held_back);
+    warnings.extend(config.snapshot.backends.iter().filter_map(|backend| {
+        let (preset, day) = backend.closed_preset()?;
+        Some(format!("the backend {} uses {preset}, whose service closed on {day}", backend.name))
+    }));
+    Json(Report { checks, passed, findings: findings.collect(), warnings, catalog: Some(catalog) })
 }
 
 impl Finding {

@@ -34,6 +34,18 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// What may be a mistake, but fails no check.
     pub warnings: Vec<String>,
+    /// Nodes of release 0.2.0 do not report it.
+    pub catalog: Option<CatalogAge>,
+}
+
+/// How old the catalog's prices are.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct CatalogAge {
+    /// The day of the last import, or of the built-in prices if they are newer.
+    pub date: String,
+    /// The days since then.
+    pub days: u32,
 }
 
 /// A failed check.
