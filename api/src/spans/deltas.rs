@@ -8,6 +8,7 @@ use std::ops::Range;
 
 pub use tollgate_api_types::spans::deltas::TextKind;
 
+use super::citations::{self, Unit};
 use crate::scan;
 
 /// What one event adds to a stream's texts.
@@ -17,6 +18,8 @@ pub struct Deltas {
     pub fragments: Vec<Fragment>,
     /// The texts that are complete after the fragments.
     pub ends: Vec<Ending>,
+    /// The offsets of citations into texts that earlier events have begun.
+    pub offsets: Vec<Offset>,
     /// The position of a JSON string with audio.
     pub audio: Option<Range<usize>>,
     /// Whether the event only keeps the connection open.
@@ -32,6 +35,17 @@ pub struct Fragment {
     pub range: Range<usize>,
     /// The content of that string. Never empty.
     pub text: String,
+}
+
+/// Where a citation starts or ends in a text.
+#[derive(Debug)]
+pub struct Offset {
+    /// The text.
+    pub of: TextId,
+    /// The position of its JSON number.
+    pub range: Range<usize>,
+    /// What it counts.
+    pub unit: Unit,
 }
 
 /// Identifies a text within a stream.
@@ -114,6 +128,7 @@ impl Reader<'_> {
         for name in ["content", "refusal", "reasoning_content", "reasoning", "audio.transcript"] {
             self.add(&lane, name, Plain, delta.at(name));
         }
+        self.cite(&lane, "content", delta.at("annotations"), Unit::Chars);
         self.add(&lane, "function", Arguments, delta.at("function_call.arguments"));
         for call in delta.at("tool_calls").items() {
             self.add(&lane, &call.index("index"), Arguments, call.at("function.arguments"));
@@ -147,6 +162,7 @@ impl Reader<'_> {
                 self.add(&lane, &path, TextKind::Plain, argument.at("stringValue"));
             }
         }
+        self.cite(&lane, "text", candidate.at("groundingMetadata"), Unit::Bytes);
         if !candidate.at("finishReason").text().is_empty() {
             self.end(Ending::Lane(lane));
         }
@@ -177,6 +193,10 @@ impl Reader<'_> {
             "content_block_stop" | "content-end" | "tool-call-end" => {
                 self.end(Ending::Lane(event.index("index")));
             }
+            "response.output_text.annotation.added" => {
+                let name = event.part_name("response.output_text");
+                self.cite(&event.item(), &name, event.at("annotation"), Unit::Chars);
+            }
             "response.output_item.done" => self.end(Ending::Lane(event.item())),
             "message_delta"
             | "message_stop"
@@ -202,6 +222,7 @@ impl Reader<'_> {
                 self.add_to_block(event, "delta.text", TextKind::Plain);
                 self.add_to_block(event, "delta.content.text", TextKind::Plain);
                 self.add_to_block(event, "delta.arguments", TextKind::Arguments);
+                self.cite(&event.index("index"), "text", event.at("delta.annotations"), Unit::Bytes);
             }
             "step.stop" => self.end(Ending::Lane(event.index("index"))),
             "interaction.completed" => self.end(Ending::All),
@@ -229,8 +250,7 @@ impl Reader<'_> {
         let delta = event.at("delta");
         // An audio delta is base64, not text.
         let is_audio = name.ends_with("audio");
-        // One output item can have several content parts or summaries, and each is a text of its own.
-        let name = format!("{name} {} {}", event.index("content_index"), event.index("summary_index"));
+        let name = event.part_name(name);
         match last {
             "delta" if is_audio && !delta.json.is_empty() => {
                 self.deltas.audio = Some(scan::range(self.event, delta.json));
@@ -238,6 +258,14 @@ impl Reader<'_> {
             "delta" => self.add(&lane, &name, kind, delta),
             "done" | "completed" | "failed" => self.end(Ending::Text(TextId { lane, name, kind })),
             _ => {}
+        }
+    }
+
+    /// Adds the offsets in `cited`, which count in the plain text `name` of `lane`.
+    fn cite(&mut self, lane: &str, name: &str, cited: Node<'_>, unit: Unit) {
+        for offset in citations::offsets(cited.json) {
+            let of = TextId { lane: lane.to_owned(), name: name.to_owned(), kind: TextKind::Plain };
+            self.deltas.offsets.push(Offset { of, range: scan::range(self.event, offset), unit });
         }
     }
 
@@ -277,6 +305,11 @@ impl<'a> Node<'a> {
             Ok("") | Err(_) => "0".to_owned(),
             Ok(index) => index.to_owned(),
         }
+    }
+
+    /// The name of a text in one of OpenAI's items, which can have several content parts or summaries.
+    fn part_name(self, name: &str) -> String {
+        format!("{name} {} {}", self.index("content_index"), self.index("summary_index"))
     }
 
     /// The lane of the output item that an event is about. It includes the response's ID, because a Realtime session

@@ -13,9 +13,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 
 use super::inline_file::{self, Encoding, InlineFile};
-use super::{Replacement, Span, Visited, Visitor, escaped, splice};
-use crate::objects::summary;
+use super::{Replacement, Span, Visited, Visitor, citations, escaped, splice};
 use crate::scan::{self, unescape};
+use crate::objects::summary;
 
 /// The max nesting depth of a body, which bounds the recursion.
 const MAX_DEPTH: usize = 128;
@@ -99,7 +99,9 @@ struct Walker<'w, 'v> {
 /// Visits the texts of a known API's body. Returns `None` if the body is not JSON. Some of its texts may have been
 /// visited by then.
 pub(super) fn visit_api(body: &str, skipped: &[Range<usize>], visit: &mut Visitor<'_>) -> Option<Visited> {
-    Walker::run(body, Place::default(), skipped, visit).ok().map(Walker::finish)
+    let mut walker = Walker::run(body, Place::default(), skipped, visit).ok()?;
+    walker.replacements.extend(citations::moved(body, &walker.replacements));
+    Some(walker.finish())
 }
 
 /// Like [`visit_api`], for the body of an unknown API. No member is opaque, so IDs are read too.

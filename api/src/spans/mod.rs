@@ -3,6 +3,7 @@
 //! The visitor gets the same spans in the same order whatever it replaces, so a second visit can apply what a first has
 //! found.
 
+pub mod citations;
 pub mod deltas;
 pub mod files;
 mod inline_file;

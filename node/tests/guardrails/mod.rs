@@ -1,5 +1,6 @@
 //! Guardrails on real nodes. `matrix` shows that every entry point has them.
 
+mod citations;
 mod claude_code;
 mod content;
 mod policy;

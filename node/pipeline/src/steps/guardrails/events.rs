@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tollgate_api::spans::deltas::{Deltas, Fragment, TextId, TextKind};
+use tollgate_api::spans::citations::Moves;
+use tollgate_api::spans::deltas::{Deltas, Fragment, Offset, TextId, TextKind};
 use tollgate_api::spans::{self, Format, Replacement, Span};
 use tollgate_guardrails::service::Text;
 use tollgate_guardrails::{Finding, Phase, StreamedText};
@@ -38,6 +39,8 @@ const ALL_CLEARED: usize = usize::MAX;
 pub(crate) struct EventFilter<T> {
     pub(crate) guard: Arc<Guard>,
     texts: BTreeMap<TextId, OpenText>,
+    /// How the replacements have moved the offsets in each recent text. Its citations may follow its end.
+    moves: BTreeMap<TextId, Moves>,
     held: VecDeque<Held<T>>,
     /// Events are numbered in order of arrival. This is the number of the first one in `held`.
     first: usize,
@@ -74,6 +77,7 @@ struct Held<T> {
     data: Bytes,
     /// Whether the rules have changed `data` outside its fragments.
     is_changed: bool,
+    has_citations: bool,
     /// The number of fragments that are not final.
     open: usize,
     /// The new text of each fragment that has changed, by its index in the event.
@@ -82,7 +86,15 @@ struct Held<T> {
 
 impl<T> EventFilter<T> {
     pub(crate) fn new(guard: Arc<Guard>) -> Self {
-        Self { guard, texts: BTreeMap::new(), held: VecDeque::new(), first: 0, bytes: 0, ping: None }
+        Self {
+            guard,
+            texts: BTreeMap::new(),
+            moves: BTreeMap::new(),
+            held: VecDeque::new(),
+            first: 0,
+            bytes: 0,
+            ping: None,
+        }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -119,6 +131,7 @@ impl<T> EventFilter<T> {
             carrier,
             data,
             is_changed,
+            has_citations: !deltas.offsets.is_empty(),
             open: deltas.fragments.len(),
             fragments: BTreeMap::new(),
         });
@@ -162,11 +175,11 @@ impl<T> EventFilter<T> {
         if let Some(ping) = self.ping.take() {
             return Some((ping, None));
         }
-        let Held { carrier, data, is_changed, fragments, .. } =
+        let Held { carrier, data, is_changed, has_citations, fragments, .. } =
             self.held.pop_front_if(|held| held.open == 0)?;
         self.first += 1;
         self.bytes -= data.len();
-        if fragments.is_empty() {
+        if fragments.is_empty() && !has_citations {
             return Some((carrier, is_changed.then_some(data)));
         }
         // Write the changed fragments into the event as JSON strings. Log probabilities are removed, because their
@@ -174,8 +187,14 @@ impl<T> EventFilter<T> {
         let replace = |(index, Fragment { range, .. }): (usize, Fragment)| {
             Some(Replacement { range, text: format!("\"{}\"", spans::escaped(fragments.get(&index)?)) })
         };
-        let replacements: Vec<_> =
-            Deltas::read(&data).fragments.into_iter().enumerate().filter_map(replace).collect();
+        let deltas = Deltas::read(&data);
+        let mut replacements: Vec<_> = deltas.fragments.into_iter().enumerate().filter_map(replace).collect();
+        let moved = |Offset { of, range, unit }| self.moves.get(&of)?.apply(&data, range, unit);
+        replacements.extend(deltas.offsets.into_iter().filter_map(moved));
+        if replacements.is_empty() {
+            return Some((carrier, is_changed.then_some(data)));
+        }
+        replacements.sort_by_key(|replacement| replacement.range.start);
         let new = spans::splice(&String::from_utf8_lossy(&data), &replacements);
         Some((carrier, Some(spans::without_logprobs(&new).into())))
     }
@@ -204,7 +223,14 @@ impl<T> EventFilter<T> {
         let span = Span { text, message: None, is_signed: id.kind == TextKind::Signed, is_keyword: false };
         // `decide` refuses the response, or returns the replacements for `text`, and `replace` makes it final with
         // them. Text that the provider has signed cannot be changed.
-        open.text.replace(text.len(), self.guard.decide(Phase::Response, span, findings)?);
+        let replacements = self.guard.decide(Phase::Response, span, findings)?;
+        if id.kind == TextKind::Plain {
+            if self.moves.len() > MAX_TEXTS {
+                self.moves.retain(|other, _| *other == id);
+            }
+            self.moves.entry(id.clone()).or_default().push(text, &replacements);
+        }
+        open.text.replace(text.len(), replacements);
 
         // Each fragment that is now final goes back into its event. `take` returns the fragment with its replacements,
         // or `None` if a part of it is still pending.
