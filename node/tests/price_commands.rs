@@ -10,6 +10,8 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::mock::{Mock, Script};
+use tollgate_harness::python::Venv;
+use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::stub::{self, StubServer};
 use tollgate_harness::{Gateway, Process, TestRequest, until};
 
@@ -238,4 +240,40 @@ async fn the_leader_imports_on_a_schedule_and_holds_back_what_is_implausible() {
         assert!(report["catalog"]["days"].as_u64().unwrap() <= 1, "{report}");
         assert!(report["warnings"].to_string().contains("openai gpt-5: input 1.25 -> 1250"), "{report}");
     }
+}
+
+#[tokio::test]
+async fn doctor_reports_a_scheduled_import_that_fails() {
+    let source = StubServer::start(|_| (200, "<html>".to_owned())).await;
+    let arguments = &["--prices-from", &format!("http://{}/prices.json", source.address)];
+    let node =
+        Gateway::with(Settings { manifest: &manifest(&source, &["gpt-5"]), arguments, variables: &[] }).await;
+    until("the finding", async || {
+        node.admin_json("/v1/doctor").await["findings"].to_string().contains("got an HTML page").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_real_file_of_litellm_prices_a_preset() {
+    let venv = match Venv::prepare("litellm") {
+        Ok(venv) => venv,
+        Err(reason) => return skip(&reason, PYTHON),
+    };
+    let find = "import importlib.util; print(importlib.util.find_spec('litellm').submodule_search_locations[0], end='')";
+    let package = Command::new(venv.program("python")).args(["-c", find]).output().unwrap().stdout;
+    let file = format!("{}/model_prices_and_context_window_backup.json", String::from_utf8(package).unwrap());
+
+    let provider = provider().await;
+    let backend = format!(
+        "---\nkind: AIServiceBackend\nmetadata: {{name: a}}\nspec: {{provider: cerebras, url: 'http://{}/v1', apiKey: k}}\n",
+        provider.address
+    );
+    let node = Gateway::start(
+        &[GATEWAY, &backend, &route("all", "", &rule("gpt-oss-120b", "{name: a}", ""))].concat(),
+    )
+    .await;
+    expect_cli(&node, &format!("prices import {file}"), 0, &["added cerebras gpt-oss-120b", "\napplied"])
+        .await;
+    wait_for_cost(&node, "gpt-oss-120b", "0.0000011").await;
 }

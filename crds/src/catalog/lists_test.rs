@@ -37,7 +37,8 @@ fn input_usd(manifests: &str, annotations: &str, spec: &str, model: &str) -> Opt
     );
     let (loaded, problems) = parse("a.yaml", &(backend + manifests), &|_| None);
     assert!(problems.is_empty(), "{problems:?}");
-    let (snapshot, _) = compile(&loaded);
+    let (snapshot, problems) = compile(&loaded);
+    assert!(problems.iter().all(|problem| !problem.resource.contains("imported")), "{problems:?}");
     let backend = &snapshot.backends[0];
     let price = snapshot.quota.prices.find(backend, model, parse_unix_day(TODAY).unwrap())?;
     let terms =
@@ -66,7 +67,7 @@ fn every_hosted_preset_gets_its_own_price() {
 
 #[test]
 fn a_region_costs_what_azure_lists_or_its_usual_surcharge() {
-    let models = [("azure_ai/comet-9", 2.0), ("azure_ai/eu/comet-9", 2.4)];
+    let models = [("azure_ai/comet-9", 2.0), ("azure_ai/eu/comet-9", 2.4), ("azure_ai/global/comet-9", 2.0)];
     let manifests = import(&models, &[], Trust::AllChanges, TODAY).manifests.unwrap();
     for (region, model, usd) in [
         ("global", "comet-9", "2.000"),

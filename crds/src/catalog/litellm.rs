@@ -98,8 +98,8 @@ fn surcharges(all: &Map<String, Value>, vendor: Vendor, key: &str, name: &str) -
             |member| Some(number(&regional, member)? / number(key, member).filter(|price| *price > 0.0)?);
         ["input_cost_per_token", "output_cost_per_token"].into_iter().filter_map(ratio).reduce(f64::max)
     };
-    let mut found: Vec<_> =
-        PriceRegion::ALL.iter().filter_map(|(region, _)| Some((*region, factor(region)?))).collect();
+    let regions = PriceRegion::ALL.iter().filter(|(_, region)| *region != PriceRegion::Global);
+    let mut found: Vec<_> = regions.filter_map(|(region, _)| Some((*region, factor(region)?))).collect();
     if vendor == Vendor::Google {
         let at_vertex = number(&format!("vertex_ai/{name}"), "regional_endpoint_uplift_multiplier");
         found.extend(at_vertex.map(|factor| ("regional", factor)));

@@ -1,6 +1,6 @@
 //! Imports prices on a schedule while this node is the leader, and reports how old the catalog is.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -35,6 +35,21 @@ pub struct Schedule {
     pub interval: Duration,
 }
 
+/// Why a scheduled import has changed nothing.
+#[derive(Debug, thiserror::Error)]
+enum ImportError {
+    #[error("the download did not finish within {DOWNLOAD_TIMEOUT:?}")]
+    Timeout,
+    #[error("cannot download the source: {0}")]
+    Download(String),
+    #[error("cannot read the source: {0}")]
+    Source(String),
+    #[error("cannot compare the prices: {0}")]
+    Comparison(#[from] tokio::task::JoinError),
+    #[error("cannot store the prices: {0}")]
+    Store(String),
+}
+
 /// The current day, as the catalog writes it.
 pub fn today() -> String {
     clock::now().strftime("%Y-%m-%d").to_string()
@@ -49,7 +64,14 @@ pub(super) async fn run(admin: Arc<Admin>, Schedule { url, interval }: Schedule)
         if Instant::now() < due || !*admin.is_serving.borrow() || !admin.gateway.member.node.is_leader() {
             continue;
         }
-        if let Err(reason) = import(&admin, &url).await {
+        let failure = import(&admin, &url).await.err().map(|error| error.to_string());
+        admin
+            .exposure
+            .price_import_failure
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone_from(&failure);
+        if let Some(reason) = failure {
             tracing::warn!("the scheduled price import failed, so the prices stay as they are: {reason}");
             due = Instant::now() + retry_delay.min(interval);
             retry_delay = (retry_delay * 2).min(MAX_RETRY_DELAY);
@@ -60,27 +82,25 @@ pub(super) async fn run(admin: Arc<Admin>, Schedule { url, interval }: Schedule)
     }
 }
 
-async fn import(admin: &Admin, url: &str) -> Result<(), String> {
+async fn import(admin: &Admin, url: &str) -> Result<(), ImportError> {
     let download = timeout(DOWNLOAD_TIMEOUT, tollgate_upstream::download(url, MAX_SOURCE_BYTES)).await;
-    let bytes =
-        download.map_err(|_elapsed| format!("the download did not finish within {DOWNLOAD_TIMEOUT:?}"))??;
+    let bytes = download.map_err(|_elapsed| ImportError::Timeout)?.map_err(ImportError::Download)?;
 
     let view = admin.store.view();
     let revision = view.revision;
     let compare = move || {
         let today = today();
-        let new = Import::from_bytes(&bytes, &today)?.catalog;
+        let new = Import::from_bytes(&bytes, &today).map_err(ImportError::Source)?.catalog;
         let stored = stored_lists(&view.resources);
-        Ok::<_, String>(lists::update(new, &stored, Trust::PlausibleChanges, &today, MAX_LIST_BYTES))
+        Ok::<_, ImportError>(lists::update(new, &stored, Trust::PlausibleChanges, &today, MAX_LIST_BYTES))
     };
-    let Update { changes, held_back, manifests } =
-        tokio::task::spawn_blocking(compare).await.map_err(|error| error.to_string())??;
+    let Update { changes, held_back, manifests } = tokio::task::spawn_blocking(compare).await??;
     if let Some(text) = manifests {
         // The revision ensures that an operator's concurrent import is not undone.
         let request = ChangeRequest::Apply(Manifests::Text { name: "prices".to_owned(), text });
         change(admin, &request, ChangeOptions::at_revision(revision), AUTHOR)
             .await
-            .map_err(|error| error.message)?;
+            .map_err(|error| ImportError::Store(error.message))?;
     }
     for line in &held_back {
         tracing::warn!("held back an implausible price, which `tollgate prices import` would apply: {line}");

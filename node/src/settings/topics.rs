@@ -22,7 +22,7 @@ pub(super) const COMMANDS: [(&str, &[&str]); 7] = [
 /// Each topic with the prefixes of its options. The longest prefix decides.
 #[rustfmt::skip]
 const RUN_OPTIONS: [(&str, &[&str]); 10] = [
-    ("Configuration",     &["file", "mcp-config", "data"]),
+    ("Configuration",     &["file", "mcp-config", "data", "prices-"]),
     ("Client port",       &["listen", "host", "port", "gateway-ports", "trusted-proxy", "path-prefix", "client-url"]),
     ("Admin port",        &["admin"]),
     ("Cluster",           &["cluster", "advertise", "join", "voters", "learner", "node", "keep-format", "leave-on-stop",
@@ -31,7 +31,7 @@ const RUN_OPTIONS: [(&str, &[&str]); 10] = [
     ("Kubernetes",        &["kubernetes", "controller-name", "platform-namespaces", "gateway-service", "service-per-gateway",
                             "pod", "join-secret", "bootstrap-node", "admin-token-secret"]),
     ("Limits",            &["max-", "workers", "body-memory", "client-timeout", "backend-ack-timeout",
-                            "admission-wait", "drain-timeout"]),
+                            "admission-wait", "drain-timeout", "kept-turns-size"]),
     ("Logs and metrics",  &["access-log", "metric-", "request-log", "content-"]),
     ("Ledger and alerts", &["ledger-", "budget-webhook", "spend-alert", "health-alerts"]),
     ("Backups",           &["backup-"]),

@@ -94,5 +94,6 @@ pub(super) fn exposure(settings: &Run, admin_port: &AdminPort) -> Exposure {
         admin: settings.admin,
         has_admin_token,
         admin_port: admin_port.clone(),
+        price_import_failure: std::sync::Arc::default(),
     }
 }

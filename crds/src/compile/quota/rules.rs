@@ -1,7 +1,7 @@
 //! Compiles the rules that a PriceList entry has for its models' requests.
 
 use tollgate_api_types::endpoint::Schema;
-use tollgate_api_types::model_rules::ModelRules;
+use tollgate_api_types::model_rules::{BudgetRange, ModelRules};
 
 use crate::problem::{FieldError, excerpt};
 use crate::resources::PriceEntry;
@@ -16,6 +16,31 @@ pub(super) fn read(entry: &PriceEntry) -> Result<Option<EntryRules>, FieldError>
         let expected = "the name of a model that has built-in rules, such as claude-opus-5 or gpt-5.2";
         return Err(FieldError::new(".rulesOf", excerpt(model), expected));
     }
+    if let Some(BudgetRange { min, max, .. }) = entry.rules.and_then(|rules| rules.thinking_budget)
+        && min > max
+    {
+        return Err(FieldError::new(".rules.thinkingBudget.min", min.to_string(), "at most max"));
+    }
     let has_rules = entry.rules.is_some() || rules_of.is_some();
     Ok(has_rules.then(|| EntryRules { own: entry.rules.unwrap_or_default(), rules_of }))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn rules_that_cannot_apply_are_refused() {
+        for (entry, field) in [
+            (json!({"models": ["m"], "rulesOf": "nonsense"}), ".rulesOf"),
+            (
+                json!({"models": ["m"], "rules": {"thinkingBudget": {"min": 9, "max": 1, "off": 0}}}),
+                ".rules.thinkingBudget.min",
+            ),
+        ] {
+            assert_eq!(read(&serde_json::from_value(entry).unwrap()).unwrap_err().field, field);
+        }
+    }
 }

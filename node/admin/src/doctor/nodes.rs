@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde_json::json;
@@ -16,7 +17,7 @@ use super::Finding;
 use crate::port::AdminPort;
 use crate::tls::CertificateFiles;
 
-/// How a node's ports can be reached.
+/// What a node checks about itself, such as how its ports can be reached.
 #[derive(Clone)]
 pub struct Exposure {
     /// The address of the port for clients.
@@ -25,6 +26,8 @@ pub struct Exposure {
     pub admin: SocketAddr,
     pub has_admin_token: bool,
     pub admin_port: AdminPort,
+    /// Why this node's last scheduled import of prices has failed, if it has.
+    pub price_import_failure: Arc<Mutex<Option<String>>>,
 }
 
 impl Exposure {
@@ -34,7 +37,7 @@ impl Exposure {
     }
 
     /// Checks this node for client listeners without TLS, and for an admin API that lacks authentication or TLS, or
-    /// whose certificate expires soon.
+    /// whose certificate expires soon. Also reports a failed import of prices.
     pub(super) fn findings(&self, gateway: &Gateway) -> Vec<Finding> {
         let config = gateway.config.latest();
         let node = &gateway.member.node.member().name;
@@ -54,6 +57,13 @@ impl Exposure {
         let action =
             "Use HTTPS listeners. If a proxy on a private network terminates TLS, ignore this check.";
         findings.extend(Finding::listing(Check::ClientTls, &problem, names, action));
+
+        if let Some(reason) = &*self.price_import_failure.lock().unwrap_or_else(PoisonError::into_inner)
+            && gateway.member.node.is_leader()
+        {
+            let problem = format!("the scheduled import of prices on the node {node} fails: {reason}");
+            findings.push(Finding::new(Check::Prices, problem, "Correct --prices-from, or the source."));
+        }
 
         // `sign_in_issuers` has an entry for every SignIn, valid or not.
         if !self.has_admin_token && config.snapshot.sign_in_issuers.is_empty() {
