@@ -3,6 +3,9 @@
 //!
 //! `deploy/test clients` also runs the ignored tests, and uses the newest version of each client.
 
+mod codex;
+mod presets;
+
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -13,7 +16,7 @@ use tempfile::TempDir;
 use tollgate_harness::install::{newest, run_with_timeout};
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route};
 use tollgate_harness::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
-use tollgate_harness::python::Venv;
+use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
@@ -64,7 +67,7 @@ struct Client<'a> {
 
 struct Fixture {
     gateway: Gateway,
-    _provider: MockProvider,
+    provider: MockProvider,
 }
 
 impl Fixture {
@@ -83,7 +86,7 @@ impl Fixture {
             .send(&TestRequest::chat(MODELS[0]).header("authorization", "Bearer key-of-spent"))
             .await
             .expect(200);
-        Self { gateway, _provider: provider }
+        Self { gateway, provider }
     }
 
     /// Runs the client in an empty home directory. Returns its exit status and output, and its model calls.
@@ -110,7 +113,8 @@ impl Fixture {
         self.gateway.log().into_iter().filter(|line| line["method"] == "POST").collect()
     }
 
-    async fn check(&self, client: &Client<'_>) {
+    /// Runs a tool loop with each model.
+    async fn check_loops(&self, client: &Client<'_>) {
         for model in MODELS {
             let (is_ok, text, calls) = self.run(client, "alice", model).await;
             assert!(is_ok && text.contains(client.sign), "{text}\n{calls:#?}");
@@ -122,6 +126,11 @@ impl Fixture {
                 "{text}\n{calls:#?}"
             );
         }
+    }
+
+    /// Like `check_loops`, and the client must also stop at an exhausted budget.
+    async fn check(&self, client: &Client<'_>) {
+        self.check_loops(client).await;
         let (_, text, calls) = self.run(client, "spent", MODELS[0]).await;
         assert!(text.contains("allowance"), "the user does not learn the reason: {text}");
         // An agent may ask for a title besides its answer.
@@ -159,7 +168,10 @@ fn install() {
     for pinned in [SDKS, OPENCODE, GEMINI_CLI] {
         assert!(packages(pinned).is_some());
     }
-    assert!(venv("openai-agents").is_some() && venv("pydantic-ai").is_some());
+    assert!(codex::install().is_some());
+    for name in ["openai-agents", "pydantic-ai", "agent-framework", "google-genai", "presets"] {
+        assert!(venv(name).is_some(), "{name}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -246,6 +258,33 @@ async fn pydantic_ai() {
             |_: &Path, model: &str| with_args(venv.command("pydantic_ai_loop.py"), &[provider, model]);
         fixture.check(&Client { section: "Official SDKs", command: &command, sign: TOOL_RAN }).await;
     }
+}
+
+/// By default, the framework sends a tool's result with `previous_response_id` and nothing else.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by `deploy/test clients`"]
+async fn microsoft_agent_framework() {
+    let Some(venv) = venv("agent-framework") else { return };
+    let command = |_: &Path, model: &str| with_args(venv.command("agent_framework_loop.py"), &[model]);
+    Fixture::start()
+        .await
+        .check(&Client { section: "Official SDKs", command: &command, sign: TOOL_RAN })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by `deploy/test clients`"]
+async fn google_interactions() {
+    let Some(venv) = venv("google-genai") else { return };
+    let (_google, gateway) = crate::interactions::start("").await;
+    let url = format!("http://{}", gateway.client.address);
+    let script = Script {
+        name: "gemini_interactions.py",
+        environment: &[("GOOGLE_GEMINI_BASE_URL", &url)],
+        timeout: TIMEOUT,
+    };
+    venv.run(&script).unwrap_or_else(|output| panic!("{output}"));
+    gateway.ledger_row("gemini-3.5-flash", 3).await;
 }
 
 /// Other tests run these clients in depth. This one checks only their settings in the manual.
