@@ -83,6 +83,18 @@ async fn a_failed_generation_is_an_error_and_is_charged() {
     for backend in ["chat", "responses", "gemini", "cohere"] {
         let model = format!("{backend}/fails");
         for client in Format::CONVERSATIONS {
+            // A client of the provider's own API knows these finish reasons, and there is no fallback to try.
+            let own_reasons =
+                [(Format::Gemini, "gemini", "MALFORMED_FUNCTION_CALL"), (Format::Cohere, "cohere", "ERROR")];
+            if let Some((.., reason)) =
+                own_reasons.iter().find(|(api, name, _)| (*api, *name) == (client, backend))
+            {
+                for stream in [false, true] {
+                    let response = gateway.send(&client.request(&model, "hi", stream)).await.expect(200);
+                    assert!(response.text().contains(reason), "{response:?}");
+                }
+                continue;
+            }
             gateway.send(&client.request(&model, "hi", false)).await.expect(502);
             let streamed = gateway.send(&client.request(&model, "hi", true)).await.expect(200);
             assert!(!looks_complete(&streamed), "{client:?} {model}: {streamed:?}");

@@ -215,6 +215,7 @@ async fn an_error_with_status_200_and_an_unsupported_field_go_to_the_fallback() 
     for stream in [false, true] {
         assert_eq!(setup.served(Format::Chat, "gpt/error-body", stream).await, "spare");
     }
-    let with_stop = TestRequest::messages("gpt/gpt-5").with("stop_sequences", ["end"]);
+    // The model takes no stop sequences, and these are more than the gateway applies.
+    let with_stop = TestRequest::messages("gpt/gpt-5").with("stop_sequences", vec!["end"; 33]);
     assert_eq!(Format::Messages.payload(&setup.gateway.send(&with_stop).await.expect(200)), "spare");
 }
