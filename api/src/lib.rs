@@ -28,6 +28,7 @@ pub mod peek;
 pub mod providers;
 pub mod searches;
 pub mod spans;
+pub mod summary;
 pub mod transcript;
 pub mod usage_details;
 

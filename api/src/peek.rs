@@ -48,6 +48,8 @@ pub struct Peek {
     pub wants_usage: bool,
     /// The body has `modalities`, with which a chat request asks for images.
     pub has_modalities: bool,
+    /// The body has `web_search_options`, with which a chat request asks for a search.
+    pub has_search_options: bool,
     /// A checksum of the reasoning settings, or 0 without any. Requests that differ in it differ in how long the model
     /// is silent.
     pub reasoning: u32,
@@ -196,6 +198,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         background,
         wants_usage,
         has_modalities: fields.has_modalities,
+        has_search_options: fields.has_search_options,
         reasoning: fields.reasoning,
         terms,
         end_user,
@@ -275,6 +278,7 @@ const FIELDS: [&str; 15] = [
 struct Fields<'a> {
     values: [Option<&'a str>; FIELDS.len()],
     has_modalities: bool,
+    has_search_options: bool,
     reasoning: u32,
     /// The first ambiguous field and its error message.
     ambiguous: Option<(&'static str, String)>,
@@ -359,6 +363,7 @@ impl<'a> Fields<'a> {
     /// Stores a top-level member if it is one of `FIELDS`, and records the first one that is ambiguous.
     fn insert(&mut self, key: &str, value: &'a str) {
         self.has_modalities |= key == "modalities";
+        self.has_search_options |= key == "web_search_options";
         self.reasoning ^= reasoning::checksum(key, value);
         let Some(index) = FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field)) else { return };
         let field = FIELDS[index];

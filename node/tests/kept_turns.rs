@@ -137,6 +137,18 @@ async fn one_caller_cannot_evict_the_conversations_of_another() {
     }
     ask(&gateway, "alice", "And?", &alice).await;
     assert_unknown(&gateway, "bob", &bob).await;
+
+    // A conversation that outgrows the room is told so, and each turn before that can be continued.
+    let mut previous = Value::Null;
+    for number in 0.. {
+        let request = turn("bob", "claude", &"long ".repeat(4_000), &previous);
+        let mut response = gateway.send(&request).await.expect(200).json();
+        if response["store"] == false {
+            assert!(number > 3, "{number}");
+            break;
+        }
+        previous = response["id"].take();
+    }
 }
 
 #[tokio::test]

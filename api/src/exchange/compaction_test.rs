@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::pairs_test::{BACKENDS, Backend, received, stream_of};
 use crate::endpoint::Endpoint::{Compact, Responses};
 use crate::endpoint::Schema;
-use crate::objects::summary;
+use crate::summary;
 
 const CHAT: Backend = Backend::chat_only("qwen3");
 

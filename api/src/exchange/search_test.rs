@@ -126,6 +126,14 @@ fn each_client_gets_the_search_of_each_provider() {
             assert_eq!(backend.sent(client, &asking(client, false))["tools"], json!([tool]), "{client:?}");
         }
     }
+    let chat = asking(ChatCompletions, false);
+    assert_eq!(
+        Backend::new(Schema::OpenAi, "gpt-5").sent(ChatCompletions, &chat)["tools"],
+        json!([{"type": "web_search"}])
+    );
+    assert!(
+        !Backend::new(Schema::OpenAi, "gpt-5-search-api").prepare(ChatCompletions, &chat).unwrap().translated
+    );
     // A request with `web_search_options` reserves the fee of one search.
     assert_eq!(CLAUDE.sent(ChatCompletions, &asking(ChatCompletions, false))["tools"][0]["max_uses"], 1);
 }

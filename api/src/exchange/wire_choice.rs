@@ -3,12 +3,14 @@
 //! A `Wire` is the format of one API's requests and responses. `Peek` holds the few fields of the client's request that
 //! the gateway has already read, and `Target` describes the upstream and its model.
 
-use super::{ApiSupport, Target, counting};
+use super::{ApiSupport, Target, counting, fit};
 use crate::dialects::openai_chat;
 use crate::endpoint::Endpoint;
-use crate::objects::summary;
+use crate::model_rules::WebSearchRule;
 use crate::peek::Peek;
 use crate::providers;
+use crate::searches::always_searches;
+use crate::summary;
 use crate::wire::Wire;
 
 /// Whether [`prepare`](super::prepare) may decode the body, which takes up to
@@ -28,7 +30,8 @@ pub fn needs_translation(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -
         || is_stateless(wire, target)
         || (wire == Wire::ChatCompletions && peek.is_adapted)
         || (has_both_apis(wire, target)
-            && openai_chat::may_need_responses(&target.rules(), || peek.has_modalities))
+            && (openai_chat::may_need_responses(&target.rules(), || peek.has_modalities)
+                || moves_chat_search(peek, target)))
 }
 
 /// The upstream's format for a request to `endpoint`, or `None` if the upstream does not support the endpoint.
@@ -47,9 +50,15 @@ pub(super) fn upstream_wire(
             || (client == Wire::GenerateContent && memchr::memmem::find(body, b"odalities\"").is_some())
     };
     let rules = target.rules();
+    let may_search = || {
+        if client == Wire::ChatCompletions {
+            moves_chat_search(peek, target)
+        } else {
+            openai_chat::may_search(&rules, body)
+        }
+    };
     let needs_responses = has_both_apis(wire, target)
-        && (openai_chat::may_need_responses(&rules, has_modalities)
-            || openai_chat::may_search(&rules, client, body))
+        && (openai_chat::may_need_responses(&rules, has_modalities) || may_search())
         && openai_chat::needs_responses(&rules, client, body);
     if is_stateless(wire, target) && summary::is_requested(body) {
         return Some(Wire::ChatCompletions);
@@ -78,6 +87,15 @@ fn has_both_apis(wire: Wire, target: &Target<'_>) -> bool {
     wire == Wire::ChatCompletions
         && target.api_support == ApiSupport::Responses
         && (providers::provider(target.schema).wire)(Endpoint::Responses) == Some(Wire::Responses)
+}
+
+/// Whether a chat request's search needs the Responses API. Only OpenAI's search models search through Chat Completions,
+/// which a client that names the model knows.
+fn moves_chat_search(peek: &Peek, target: &Target<'_>) -> bool {
+    peek.has_search_options
+        && !fit::names_model(peek, target.model)
+        && !always_searches(target.model)
+        && target.rules().web_search == Some(WebSearchRule::Supported)
 }
 
 /// Whether `wire` is the Responses API of a server that neither stores nor compacts conversations.

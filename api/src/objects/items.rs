@@ -158,7 +158,7 @@ pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
 
 /// Lets `keep` edit each input item, and removes those for which it returns false. `keep` makes its edits through the
 /// `Splice`, which records changes to the text of `input`.
-pub(super) fn edit_input(draft: &mut Draft, keep: impl FnMut(&mut Splice<'_>, &[u8]) -> bool) {
+fn edit_input(draft: &mut Draft, keep: impl FnMut(&mut Splice<'_>, &[u8]) -> bool) {
     let input = draft.value("input").unwrap_or_default();
     let mut splice = Splice::new(&input);
     splice.retain(scan::elements(&input), keep);

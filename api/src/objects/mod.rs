@@ -8,6 +8,5 @@ pub mod list;
 pub mod names;
 pub mod routes;
 pub mod session;
-pub mod summary;
 pub mod turns;
 pub mod upload;

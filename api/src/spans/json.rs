@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 use super::inline_file::{self, Encoding, InlineFile};
 use super::{Replacement, Span, Visited, Visitor, citations, escaped, splice};
 use crate::scan::{self, unescape};
-use crate::objects::summary;
+use crate::summary;
 
 /// The max nesting depth of a body, which bounds the recursion.
 const MAX_DEPTH: usize = 128;

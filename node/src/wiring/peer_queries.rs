@@ -8,7 +8,7 @@ use tollgate_cluster::run::PeerQueryHandler;
 use tollgate_kubernetes::DifferenceRequests;
 use tollgate_mcp::{self as mcp, McpGateway};
 use tollgate_pipeline::state::peer::PeerRequest;
-use tollgate_pipeline::state::{capacity, kept};
+use tollgate_pipeline::state::{capacity, kept_peers};
 
 /// Handles the requests of other nodes.
 pub(super) fn peer_handler(
@@ -39,8 +39,8 @@ pub(super) fn peer_handler(
         }
         Ok(PeerRequest::Session(agent)) => gateway.lineage.respond(&agent),
         Ok(PeerRequest::Doctor) => exposure.respond(&gateway),
-        Ok(PeerRequest::Items(query)) => kept::peers::respond_with_items(&gateway, &query),
-        Ok(PeerRequest::Kept(request)) => kept::peers::respond(&gateway, request),
+        Ok(PeerRequest::Items(query)) => kept_peers::respond_with_items(&gateway, &query),
+        Ok(PeerRequest::Kept(request)) => kept_peers::respond(&gateway, request),
         Ok(PeerRequest::KubernetesDifference) => {
             serde_json::to_vec(&differences.request().map_err(|error| error.to_string())).unwrap_or_default()
         }

@@ -14,12 +14,10 @@ pub(crate) fn may_need_responses(rules: &ModelRules, has_modalities: impl FnOnce
         || (has_modalities() && rules.is(Family::OpenAi))
 }
 
-/// Whether the model can search the web through the Responses API, and `body` may ask for that. A chat client names a
-/// model that searches through Chat Completions.
-pub(crate) fn may_search(rules: &ModelRules, client: Wire, body: &[u8]) -> bool {
+/// Whether the model can search the web through the Responses API, and the `body` of another API may ask for that.
+pub(crate) fn may_search(rules: &ModelRules, body: &[u8]) -> bool {
     let tools: [&[u8]; 3] = [b"\"web_search_20", b"\"googleSearch\"", b"\"google_search\""];
-    client != Wire::ChatCompletions
-        && rules.web_search == Some(WebSearchRule::Supported)
+    rules.web_search == Some(WebSearchRule::Supported)
         && tools.iter().any(|tool| memchr::memmem::find(body, tool).is_some())
 }
 

@@ -1,5 +1,5 @@
 //! Compacts a conversation with a model whose provider cannot: the model writes a summary, which the client gets as a
-//! `compaction` item. [`crate::objects::summary`] turns that item back into a message.
+//! `compaction` item. [`crate::summary`] turns that item back into a message.
 //!
 //! A client asks with a final `compaction_trigger` item, or at `/responses/compact`.
 
@@ -10,7 +10,7 @@ use super::{CODEC, decode_request};
 use crate::canonical::{Block, Content, Reply, Request, Retained, Role, StopReason, ToolChoice, Turn};
 use crate::dialects::{Codec, writer};
 use crate::error::Untranslatable;
-use crate::objects::summary;
+use crate::summary;
 
 const INSTRUCTION: &str = "Stop working on the task. The conversation so far will be replaced by a summary that you \
     write now, and you will continue from that summary alone. State what the user asked for and every constraint, what \

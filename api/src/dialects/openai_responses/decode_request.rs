@@ -16,7 +16,7 @@ use crate::dialects::fields::{Fields, TextOrParts};
 use crate::dialects::openai_chat::{json_schema, output_format, tier, tool_choice, user};
 use crate::dialects::{extensions, thinking, web_search};
 use crate::error::Untranslatable;
-use crate::objects::summary;
+use crate::summary;
 
 /// Provider hints, limits on server-side tools, and settings for state stored at OpenAI.
 const HINTS: &[&str] = &[
@@ -92,7 +92,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
 
 /// Refuses fields that no other format supports, unless they have their default value.
 fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
-    const NOT_STORED: &str = "it is stored at another provider; send the whole conversation as `input`.";
+    const NOT_STORED: &str = "it is not stored for this backend; send the whole conversation as `input`.";
     fields.allow_only("previous_response_id", &[], NOT_STORED)?;
     fields.allow_only("conversation", &[], NOT_STORED)?;
     fields.allow_only("background", &["false"], "background mode is not supported.")?;

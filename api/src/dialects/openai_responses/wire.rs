@@ -20,8 +20,8 @@ use crate::dialects::openai_chat::{InputDetailsWritten, OutputDetailsWritten};
 use crate::dialects::{non_empty, signature_envelope};
 use crate::error::ApiError;
 use crate::failure::HasError;
-use crate::objects::summary;
 use crate::provider_usage::OpenAiTokens;
+use crate::summary;
 
 /// The response object, as a body or inside a stream event.
 #[derive(Deserialize)]

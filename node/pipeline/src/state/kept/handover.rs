@@ -23,10 +23,10 @@ const OFFER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The encoded entries of this node, once it has begun to pass them on.
 #[derive(Default)]
-pub(super) struct Outgoing(OnceLock<Vec<Bytes>>);
+pub(crate) struct Outgoing(OnceLock<Vec<Bytes>>);
 
 impl Outgoing {
-    pub(super) fn page(&self, offset: usize) -> Vec<u8> {
+    pub(crate) fn page(&self, offset: usize) -> Vec<u8> {
         self.0.get().map(|parts| wire::page(parts, offset)).unwrap_or_default()
     }
 }

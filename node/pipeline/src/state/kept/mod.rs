@@ -4,14 +4,13 @@
 //! - A *turn* is a request with its response, which a client may continue with `previous_response_id`. It is kept as
 //!   two *parts*, the input and the output. Each part names the one before it, so a conversation is a chain.
 //!
-//! An ID names the node that issued it. Other nodes fetch what they need and keep copies ([`peers`]), and a node that
+//! An ID names the node that issued it. Other nodes fetch what they need and keep copies (`kept_peers`), and a node that
 //! stops passes everything to a peer ([`handover`]).
 
 pub(crate) mod handover;
-pub mod peers;
 pub(crate) mod recorder;
 mod shelf;
-mod wire;
+pub(super) mod wire;
 
 use std::sync::Arc;
 
@@ -32,7 +31,7 @@ const MAX_AGE_MS: u64 = 30 * 24 * HOUR_MS;
 pub(crate) struct Kept {
     pub(crate) items: Shelf,
     pub(crate) turns: Shelf,
-    handover: handover::Outgoing,
+    pub(super) handover: handover::Outgoing,
 }
 
 /// An item, or a part of a turn.
@@ -73,7 +72,7 @@ impl Kept {
     }
 
     /// Removes a turn of one of `owners` with its items, and returns whether this node had the turn.
-    fn delete(&self, owners: &[Owner], id: &str) -> bool {
+    pub(super) fn delete(&self, owners: &[Owner], id: &str) -> bool {
         // The IDs of a turn's input and items have its stem between underscores.
         let stem = format!("{}_", id.trim_start_matches("resp"));
         let mut had_turn = false;

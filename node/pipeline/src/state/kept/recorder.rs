@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tollgate_api::objects::items;
 use tollgate_api::objects::turns::{self, Label};
-use tollgate_api::objects::{items, summary};
+use tollgate_api::summary;
 
 use super::{Author, Entry, Kept, input_id};
 use crate::state::objects::ids::Owner;
@@ -15,6 +16,8 @@ pub(crate) struct NewTurn {
     pub(crate) body: Bytes,
     /// The kept turn that it continues.
     pub(crate) previous: Option<String>,
+    /// The size of the conversation up to this request.
+    pub(crate) conversation_bytes: usize,
 }
 
 /// Keeps what belongs to one response.
@@ -39,14 +42,17 @@ impl Recorder {
         id: String,
         turn: NewTurn,
     ) -> Option<Self> {
-        let NewTurn { body, previous } = turn;
+        let NewTurn { body, previous, conversation_bytes } = turn;
         if !items::may_store(&body) {
             return None;
         }
         let author = Arc::new(author);
         let input =
             Entry { json: turns::input(&body)?, previous: previous.clone(), author: Arc::clone(&author) };
-        let label = kept.turns.insert(owner, input_id(&id), input).then_some(Label { id, previous });
+        // A conversation that evicts its own turns could not be continued.
+        let is_kept =
+            kept.turns.has_room_for(conversation_bytes) && kept.turns.insert(owner, input_id(&id), input);
+        let label = is_kept.then_some(Label { id, previous });
         let is_compaction = summary::is_requested(&body);
         Some(Self { kept: Arc::clone(kept), owner, author, label, is_compaction, needs_input: false })
     }

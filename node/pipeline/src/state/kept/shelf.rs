@@ -37,9 +37,14 @@ impl Shelf {
         Self { max_bytes, contents: Mutex::default() }
     }
 
-    /// Returns whether the entry is kept. It is not if it would take more than half of the room.
+    /// Whether an entry or a conversation of this size may be kept. It may take half of the room.
+    pub(super) const fn has_room_for(&self, bytes: usize) -> bool {
+        bytes.saturating_add(ENTRY_BYTES) <= self.max_bytes / 2
+    }
+
+    /// Returns whether the entry is kept.
     pub(crate) fn insert(&self, owner: Owner, id: String, entry: Entry) -> bool {
-        if size(&entry) > self.max_bytes / 2 {
+        if !self.has_room_for(entry.json.len()) {
             return false;
         }
         let mut contents = self.lock();

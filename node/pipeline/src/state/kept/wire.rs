@@ -11,13 +11,13 @@ use super::{Author, Entry};
 use crate::state::objects::ids::Owner;
 
 /// A shorter page is the last.
-pub(super) const PAGE_BYTES: usize = 512 * 1024;
+pub(crate) const PAGE_BYTES: usize = 512 * 1024;
 
 /// An entry with its place on a shelf.
-pub(super) struct Placed {
-    pub(super) owner: Owner,
-    pub(super) id: String,
-    pub(super) entry: Entry,
+pub(crate) struct Placed {
+    pub(crate) owner: Owner,
+    pub(crate) id: String,
+    pub(crate) entry: Entry,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -30,14 +30,14 @@ struct Head<A> {
 }
 
 impl Placed {
-    pub(super) fn encode(self) -> [Bytes; 2] {
+    pub(crate) fn encode(self) -> [Bytes; 2] {
         let Entry { json, previous, author } = self.entry;
         let head = Head { owner: self.owner.0, id: self.id, previous, author: &*author, bytes: json.len() };
         [format!("{}\n", serde_json::json!(head)).into(), json]
     }
 
     /// Decodes the first entry of `rest`, and advances past it. Returns `None` if `rest` has no whole entry.
-    pub(super) fn decode(rest: &mut &[u8]) -> Option<Self> {
+    pub(crate) fn decode(rest: &mut &[u8]) -> Option<Self> {
         let end = memchr::memchr(b'\n', rest)?;
         let head: Head<Author> = serde_json::from_slice(&rest[..end]).ok()?;
         let (json, after) = rest[end + 1..].split_at_checked(head.bytes)?;
@@ -52,7 +52,7 @@ impl Placed {
 }
 
 /// The page of the joined `parts` that starts at `offset`.
-pub(super) fn page(parts: &[Bytes], offset: usize) -> Vec<u8> {
+pub(crate) fn page(parts: &[Bytes], offset: usize) -> Vec<u8> {
     let mut page = Vec::new();
     let mut skipped = offset;
     for part in parts {

@@ -8,15 +8,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
-use tollgate_api::objects::{items, summary, turns};
+use tollgate_api::objects::{items, turns};
+use tollgate_api::summary;
 
 use crate::call::kind::Kind;
 use crate::call::plan::Plan;
 use crate::call::{Call, CallContent, Ingress};
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
+use crate::state::kept::ENTRY_BYTES;
 use crate::state::kept::recorder::NewTurn;
-use crate::state::kept::{ENTRY_BYTES, peers};
+use crate::state::kept_peers;
 use crate::state::objects::ids::Owner;
 use crate::state::objects::scope::Scope;
 use crate::steps::content;
@@ -46,7 +48,9 @@ pub(crate) async fn expand(
     }
 
     if call.kind == Kind::Model(Endpoint::Responses) {
-        plan.turn = Some(Box::new(NewTurn { body: body.clone(), previous }));
+        let conversation_bytes =
+            body.len() + earlier.iter().map(|part| part.len() + ENTRY_BYTES).sum::<usize>();
+        plan.turn = Some(Box::new(NewTurn { body: body.clone(), previous, conversation_bytes }));
     }
     if !earlier.is_empty() {
         let wrong_type =
@@ -84,8 +88,9 @@ impl Lookup<'_> {
             if !found.contains_key(id) {
                 match self.gateway.history.kept.items.get(&self.owners, id) {
                     Some((_, item)) => found.extend([(id.clone(), item.json)]),
-                    None => found
-                        .extend(peers::fetch_items(self.gateway, &self.owners, &ids[index..], &author).await),
+                    None => found.extend(
+                        kept_peers::fetch_items(self.gateway, &self.owners, &ids[index..], &author).await,
+                    ),
                 }
             }
             self.count(found.get(id).ok_or_else(|| Refusal::unknown_item(id))?.len())?;
@@ -101,7 +106,7 @@ impl Lookup<'_> {
         while let Some(id) = next {
             let local = self.gateway.history.kept.turns.get(&self.owners, &id).map(|(_, part)| part);
             if local.is_none() && !fetched.contains_key(&id) {
-                fetched = peers::fetch_parts(self.gateway, &self.owners, &id).await;
+                fetched = kept_peers::fetch_parts(self.gateway, &self.owners, &id).await;
             }
             let part = local.or_else(|| fetched.remove(&id));
             let part = part.ok_or_else(|| Refusal::unknown_object(last, Some(turns::PREVIOUS)))?;

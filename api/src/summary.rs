@@ -7,8 +7,7 @@ use bytes::Bytes;
 use memchr::memmem;
 use serde_json::json;
 
-use super::items::edit_input;
-use crate::edit::Draft;
+use crate::edit::{Draft, Splice};
 use crate::scan;
 
 /// What marks the content of the gateway's items. OpenAI's own content is base64, and has no colon.
@@ -31,13 +30,15 @@ pub fn is_requested(body: &[u8]) -> bool {
 pub fn expand(body: &Bytes) -> Option<Bytes> {
     memmem::find(body, PREFIX.as_bytes())?;
     let mut draft = Draft::read(body.clone());
-    edit_input(&mut draft, |splice, item| {
+    let input = draft.value("input")?;
+    let mut splice = Splice::new(&input);
+    for item in scan::elements(&input) {
         let content = scan::member(item, "encrypted_content").and_then(scan::text);
         if let Some(summary) = content.as_deref().and_then(|content| content.strip_prefix(PREFIX)) {
             let message = json!({"role": "user", "content": format!("{INTRODUCTION}\n{summary}")});
             splice.replace(item, message.to_string().into());
         }
-        true
-    });
-    draft.is_changed().then(|| draft.finish().concat())
+    }
+    draft.set("input", splice.changed()?);
+    Some(draft.finish().concat())
 }

@@ -1,4 +1,4 @@
-//! Fetches items and turns from other nodes, deletes them there, and responds to such queries.
+//! Fetches [kept](super::kept) items and turns from other nodes, deletes them there, and responds to such queries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use serde_json::value::RawValue;
 use tollgate_api::objects::items;
 use tollgate_cluster::run::Node;
 
-use super::wire::{self, PAGE_BYTES, Placed};
-use super::{Author, Entry};
+use super::kept::wire::{self, PAGE_BYTES, Placed};
+use super::kept::{Author, Entry};
 use crate::state::gateway::Gateway;
 use crate::state::objects::ids::Owner;
 use crate::state::peer::{ItemQuery, KeptRequest, PeerRequest};
