@@ -76,6 +76,7 @@ impl Vendor {
             "litellm_proxy" => return None,
             "together_ai" => Self::Together,
             "dashscope_intl" => Self::Preset("dashscope"),
+            "nebius_token_factory" => Self::Preset("nebius"),
             name => Self::built_in(name).unwrap_or(Self::Preset(name)),
         })
     }
