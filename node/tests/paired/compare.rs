@@ -78,9 +78,10 @@ fn compare_team(control: &TeamResult, changed: &TeamResult, allowed: Harm) -> Ve
     }
     if mean_wait(changed) > mean_wait(control) + allowed.wait + WAIT_NOISE {
         findings.push(format!(
-            "waited {:?} on average instead of {:?}",
+            "waited {:?} on average instead of {:?}: {}",
             mean_wait(changed),
-            mean_wait(control)
+            mean_wait(control),
+            late_calls(control, changed)
         ));
     }
     if other_responses.len() > allowed.responses {
@@ -92,6 +93,18 @@ fn compare_team(control: &TeamResult, changed: &TeamResult, allowed: Harm) -> Ve
 fn mean_wait(result: &TeamResult) -> Duration {
     let total: Duration = result.calls.iter().map(|call| call.wait).sum();
     total / u32::try_from(result.calls.len()).unwrap()
+}
+
+/// Lists the calls that took clearly longer with the changes.
+fn late_calls(control: &TeamResult, changed: &TeamResult) -> String {
+    let mut late = Vec::new();
+    for (before, after) in control.calls.iter().zip(&changed.calls) {
+        let delay = after.wait.saturating_sub(before.wait);
+        if delay > WAIT_NOISE {
+            late.push(format!("call {} on node {} was {delay:.1?} late", after.call.number, after.node));
+        }
+    }
+    late.join(", ")
 }
 
 fn describe(result: &CallResult) -> String {

@@ -37,7 +37,7 @@ pub(super) struct CallResult {
     pub(super) error_body: String,
     pub(super) wait: Duration,
     pub(super) billed_tokens: u64,
-    node: usize,
+    pub(super) node: usize,
     /// The call's machine was lost, during the call or later.
     pub(super) was_on_lost_machine: bool,
 }
@@ -58,6 +58,8 @@ pub(super) struct Run {
     deployment: Deployment,
     provider: Provider,
     disks: SlowDisks,
+    /// The manifests of `Change::LargeApply`, if the run has it.
+    large_change: Option<String>,
     /// The team and number of each call that has ended.
     ended: RefCell<BTreeSet<(Team, usize)>>,
     _link: Option<SlowLink>,
@@ -80,11 +82,14 @@ impl Run {
             let link = link.insert(SlowLink::start(port, FAR_BYTES_PER_SECOND).await);
             deployment.add(port, &["--learner", "--advertise", &link.address.to_string()]).await;
         }
+        // This takes seconds on a busy machine. During the traffic it would stop the provider, which shares the thread.
+        let large_change = changes.contains(&Change::LargeApply).then(manifest::large_change);
         let run = Self {
             changes: changes.to_vec(),
             deployment,
             provider,
             disks,
+            large_change,
             ended: RefCell::default(),
             _link: link,
         };
@@ -159,8 +164,8 @@ impl Run {
             sleep(STALL).await;
             self.delay_disks(Duration::ZERO);
         }
-        if has(Change::LargeApply) {
-            self.deployment.apply("large.yaml", &manifest::large_change()).await;
+        if let Some(large_change) = &self.large_change {
+            self.deployment.apply("large.yaml", large_change).await;
         }
         if has(Change::Restart) {
             self.deployment.restart().await;
