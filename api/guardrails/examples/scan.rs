@@ -3,12 +3,12 @@
 
 use std::time::{Duration, Instant};
 
-use tollgate_guardrails::Detector::{CreditCard, Email, Iban, IpAddress, Phone, Secrets, UsSsn};
+use tollgate_guardrails::Detector::{CreditCard, Email, Iban, IpAddress, Passwords, Phone, Secrets, UsSsn};
 use tollgate_guardrails::{Finding, Rule, Scanner};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let scanner = Scanner::new(&[Rule {
-        detectors: vec![Secrets, Email, Phone, CreditCard, Iban, UsSsn, IpAddress],
+        detectors: vec![Secrets, Passwords, Email, Phone, CreditCard, Iban, UsSsn, IpAddress],
         ..Rule::default()
     }])?;
     let mut bytes = 0;

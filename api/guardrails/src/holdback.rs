@@ -11,7 +11,8 @@ use regex_automata::{Anchored, hybrid::LazyStateID};
 
 use crate::detect::CONTEXT_BYTES;
 use crate::escapes;
-use crate::scanner::{Finding, Scanner};
+use crate::scanner::{self, Finding, Scanner};
+use crate::tables::{MAX_LINE_BYTES, Tables};
 
 /// The max size of the held text. Above it, the held text is scanned and released as if no more were coming.
 const MAX_HELD_BYTES: usize = 64 << 10;
@@ -38,6 +39,9 @@ pub(crate) struct Holdback {
     resume: Vec<usize>,
     /// The findings in the held text.
     findings: Vec<Finding>,
+    tables: Tables,
+    /// The last line, which has not ended yet. It stops growing once it is too long for a table.
+    line: String,
 }
 
 /// A saved position of the DFA, which avoids reading a long candidate again for every chunk.
@@ -71,12 +75,22 @@ impl Holdback {
             progress: None,
             resume: Vec::new(),
             findings: Vec::new(),
+            tables: Tables::default(),
+            line: String::new(),
         }
     }
 
     /// Adds a chunk, and returns the text that no longer needs to be held.
     pub(crate) fn push(&mut self, chunk: &str) -> Released {
-        self.buffer.push_str(chunk);
+        for piece in chunk.split_inclusive('\n') {
+            self.buffer.push_str(piece);
+            if self.scanner.reads_tables() && self.line.len() <= MAX_LINE_BYTES {
+                self.line.push_str(piece);
+            }
+            if piece.ends_with('\n') {
+                self.end_line();
+            }
+        }
 
         // Advance to the first offset at which a match could still depend on text that has not arrived.
         let from = self.decided;
@@ -93,9 +107,20 @@ impl Holdback {
 
     /// Ends the text, and returns all that was held.
     pub(crate) fn finish(&mut self) -> Released {
+        self.end_line();
         let from = self.decided;
         self.decided = self.buffer.len();
         self.release(from)
+    }
+
+    /// Reads the last line as a part of a table.
+    fn end_line(&mut self) {
+        if self.line.len() <= MAX_LINE_BYTES {
+            // The start of a line may have been released, but then the line is no row.
+            let start = self.buffer.len().saturating_sub(self.line.len());
+            self.scanner.scan_line(&mut self.tables, &self.line, start, &mut self.findings);
+        }
+        self.line.clear();
     }
 
     /// Whether more text could change what matches at `decided`.
@@ -139,15 +164,22 @@ impl Holdback {
 
     /// Scans the candidates that start between `from` and `decided`, and releases as much text as possible.
     fn release(&mut self, from: usize) -> Released {
-        if from == self.decided {
+        if self.released == self.decided {
             return Released::default();
         }
-        self.findings.extend(self.scanner.scan_range(&self.buffer, from..self.decided, &mut self.resume));
-        self.findings.sort_by_key(Finding::sort_key);
+        if from < self.decided {
+            self.findings.extend(self.scanner.scan_range(&self.buffer, from..self.decided, &mut self.resume));
+        }
+        scanner::sort(&mut self.findings);
+
+        // A row is held until it ends, because only then are its columns known.
+        let mut end = self.decided;
+        if self.tables.is_open() && self.line.len() <= MAX_LINE_BYTES {
+            end = end.min(self.buffer.len() - self.line.len());
+        }
 
         // A finding is never split. If one reaches past `end`, then `end` moves back to its start. That may split an
         // earlier, overlapping finding, so the findings are visited from last to first.
-        let mut end = self.decided;
         for finding in self.findings.iter().rev() {
             if finding.range.end > end {
                 end = end.min(finding.range.start);

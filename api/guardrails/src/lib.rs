@@ -10,15 +10,19 @@
 mod detect;
 mod escapes;
 mod holdback;
+mod line_numbers;
 mod masks;
+mod patterns;
 mod scanner;
 pub mod service;
 mod streamed_text;
+mod tables;
 mod unescaper;
 
 pub use detect::Detector;
 pub use masks::{Masks, add_repeats};
-pub use scanner::{Finding, InvalidRule, Rule, Scanner};
+pub use patterns::{CUSTOM_LABEL, InvalidRule, Rule};
+pub use scanner::{Finding, Scanner};
 pub use service::Phase;
 pub use streamed_text::StreamedText;
 

@@ -114,7 +114,7 @@ impl Masks {
 
 /// Sorts findings, and merges those that overlap. A merged value may be restored only if all its parts may.
 fn merge_overlaps(findings: &mut Vec<(Finding, bool)>) {
-    findings.sort_by_key(|(finding, _)| finding.sort_key());
+    findings.sort_by(|(one, _), (other, _)| one.sort_key().cmp(&other.sort_key()));
     // Returning true removes `next`, which has then been merged into the finding before it.
     findings.dedup_by(|(next, may_restore_next), (merged, may_restore_merged)| {
         if next.range.start >= merged.range.end {

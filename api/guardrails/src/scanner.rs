@@ -1,40 +1,28 @@
 //! Runs all rules over a text: the operator's patterns in one pass, and the built-in ones only where they can match.
 //!
-//! A match of a pattern is a *candidate*. The pattern's [`Check`] decides which part of it, if any, is a *value*: the
+//! A match of a pattern is a *candidate*. The pattern's check decides which part of it, if any, is a *value*: the
 //! sensitive text that is reported as a [`Finding`]. An *escape* is a sequence such as the two characters `\n`, which
 //! occurs when a text contains source code or JSON.
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::ops::Range;
 
 use regex_automata::hybrid::dfa::DFA;
 use regex_automata::meta::Regex;
-use regex_automata::nfa::thompson::{self, WhichCaptures};
-use regex_automata::{Anchored, Input, MatchKind};
+use regex_automata::{Anchored, Input};
 
-use crate::detect::{CONTEXT_BYTES, Candidate, Check, Detector, hints};
+use crate::detect::{CONTEXT_BYTES, Candidate, hints, labels};
 use crate::escapes;
+use crate::patterns::{self, InvalidRule, Keywords, Pattern, PatternSet, Rule, Search};
+use crate::tables::{self, Tables};
 
-/// The label of an operator's patterns and words.
-const CUSTOM_LABEL: &str = "REDACTED";
-const MAX_AUTOMATON_BYTES: usize = 32 << 20;
+/// A longer candidate of a pattern with keywords is not searched for further ones, so that the time stays linear.
+const MAX_NESTING_BYTES: usize = 512;
 /// How far an operator's pattern is tried after an escape. Without a bound, many escapes would take quadratic time.
 const CUSTOM_BYTES_AFTER_ESCAPE: usize = 1 << 10;
-/// [`Scanner::scan_named`] skips a JSON member whose text is longer than this.
+/// [`Scanner::scan_named`] skips a value that is longer than this.
 const MAX_NAMED_BYTES: usize = 4 << 10;
-
-/// What one rule looks for.
-#[derive(Clone, Debug, Default)]
-pub struct Rule {
-    /// Built-in detectors.
-    pub detectors: Vec<Detector>,
-    /// Regular expressions.
-    pub patterns: Vec<String>,
-    /// Whole words or phrases, in any case.
-    pub words: Vec<String>,
-    /// Regular expressions. A value that one of them matches in full is not reported.
-    pub exceptions: Vec<String>,
-}
 
 /// A value in a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,29 +37,13 @@ pub struct Finding {
     pub replacement: Option<String>,
 }
 
-/// Why rules cannot be compiled.
-#[derive(Debug, thiserror::Error)]
-pub enum InvalidRule {
-    /// One expression or word is at fault.
-    #[error("rule {rule}: `{text}`: {reason}")]
-    Pattern {
-        /// The index of the rule.
-        rule: usize,
-        /// The expression or word.
-        text: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// The automaton exceeds its limit.
-    #[error("the rules are too large: {0}")]
-    TooLarge(String),
-}
-
 /// Compiled rules.
 #[derive(Debug)]
 pub struct Scanner {
-    /// The patterns of the built-in detectors, if any rule has one.
-    built_in: Option<PatternSet>,
+    /// The built-in patterns that are tried near hints, if any rule has one.
+    hinted: Option<PatternSet>,
+    /// The keywords of the other built-in patterns.
+    keywords: Vec<Keywords>,
     /// The operator's patterns and words, if any rule has some.
     custom: Option<PatternSet>,
     /// Tells whether a text is the start of a possible match. A stream holds such text back until more arrives.
@@ -84,63 +56,24 @@ pub struct Scanner {
     exceptions: Vec<Regex>,
 }
 
-/// Patterns that are searched together in one pass.
-#[derive(Debug)]
-struct PatternSet {
-    regex: Regex,
-    /// The patterns' indexes in [`Scanner::patterns`].
-    indexes: Vec<usize>,
-}
-
-/// A pattern before it is compiled.
-struct PatternSource {
-    expression: String,
-    rule: usize,
-    label: &'static str,
-    check: Check,
-}
-
-/// One compiled pattern of a rule.
-#[derive(Debug)]
-struct Pattern {
-    regex: Regex,
-    /// The index of the rule.
-    rule: usize,
-    label: &'static str,
-    check: Check,
-    has_word_boundary: bool,
-}
-
 impl Scanner {
     /// Compiles rules. Word boundaries in expressions are ASCII.
     pub fn new(rules: &[Rule]) -> Result<Self, InvalidRule> {
-        let mut sources = Vec::new();
+        let mut patterns = Vec::new();
         let mut exceptions = Vec::new();
         for (index, rule) in rules.iter().enumerate() {
-            sources.extend(rule.pattern_sources(index)?);
+            patterns.extend(rule.compile_patterns(index)?);
             exceptions.push(rule.compile_exceptions(index)?);
         }
-        let patterns = sources.iter().map(PatternSource::compile).collect::<Result<Vec<_>, _>>()?;
-
-        let (custom, built_in) = (0..patterns.len()).partition(|index| patterns[*index].is_custom());
-        let built_in = PatternSet::compile(&sources, built_in)?;
-        let custom = PatternSet::compile(&sources, custom)?;
-
-        let expressions: Vec<&str> = sources.iter().map(|source| &*source.expression).collect();
-        let nfa_config = thompson::Config::new()
-            .which_captures(WhichCaptures::None)
-            .nfa_size_limit(Some(MAX_AUTOMATON_BYTES));
-        let prefixes = DFA::builder()
-            .configure(DFA::config().match_kind(MatchKind::All).skip_cache_capacity_check(true))
-            .thompson(nfa_config)
-            .build_many(&expressions)
-            .map_err(|error| too_large(&error))?;
-
-        let min_lengths = expressions
-            .iter()
-            .filter_map(|expression| regex_syntax::parse(expression).ok()?.properties().minimum_len());
-        let min_bytes = min_lengths.min().unwrap_or(0);
-        Ok(Self { built_in, custom, prefixes, patterns, min_bytes, exceptions })
+        Ok(Self {
+            hinted: PatternSet::compile(&patterns, |pattern| matches!(pattern.search, Search::NearHints(_)))?,
+            keywords: Keywords::compile(&patterns)?,
+            custom: PatternSet::compile(&patterns, Pattern::is_custom)?,
+            prefixes: patterns::prefixes(&patterns)?,
+            min_bytes: patterns.iter().filter_map(Pattern::min_bytes).min().unwrap_or(0),
+            patterns,
+            exceptions,
+        })
     }
 
     /// The findings in order of their start. Those of different rules may overlap.
@@ -148,28 +81,77 @@ impl Scanner {
         if text.len() < self.min_bytes {
             return Vec::new();
         }
-        self.scan_range(text, 0..text.len(), &mut Vec::new())
+        let mut resume = Vec::new();
+        let Scan { mut findings, mut table_signs, .. } = self.run(text, 0..text.len(), &mut resume);
+        table_signs.sort_unstable();
+        self.scan_tables(text, &table_signs, &mut findings);
+        sort(&mut findings);
+        findings
     }
 
-    /// Scans the text `value` of a JSON member with the member's name as context, as in `"phone": "5552671"`. The
+    /// Adds what the labelled cells of tables have. Only the paragraphs around `signs` are read, up to a table's end.
+    fn scan_tables(&self, text: &str, signs: &[usize], findings: &mut Vec<Finding>) {
+        let mut tables = Tables::default();
+        let mut start = 0;
+        for &sign in signs {
+            if sign < start {
+                continue;
+            }
+            start += text[start..sign].rfind("\n\n").unwrap_or(0);
+            while start < text.len() && (start <= sign || tables.is_open()) {
+                let length =
+                    memchr::memchr(b'\n', &text.as_bytes()[start..]).map_or(text.len() - start, |at| at + 1);
+                self.scan_line(&mut tables, &text[start..start + length], start, findings);
+                start += length;
+            }
+        }
+    }
+
+    /// Scans `value` with the name of its JSON member or its column as context, as in `"phone": "5552671"`. The
     /// findings have offsets in `value`.
     pub fn scan_named(&self, name: &str, value: &str) -> Vec<Finding> {
-        // A name helps to recognize numbers, such as phone numbers, so a value without digits is skipped.
-        if value.len() > MAX_NAMED_BYTES
-            || name.len() > CONTEXT_BYTES
-            || !value.contains(|c: char| c.is_ascii_digit())
-        {
+        if value.len() > MAX_NAMED_BYTES || name.len() > CONTEXT_BYTES {
             return Vec::new();
         }
+        // A name helps to recognize credentials and numbers. Quotes show that a credential is no expression.
+        let quote = if !self.keywords.is_empty() && labels::CREDENTIAL.is_any_in(name) {
+            "\""
+        } else if value.contains(|c: char| c.is_ascii_digit()) {
+            ""
+        } else {
+            return Vec::new();
+        };
 
-        let value_start = name.len() + ": ".len();
+        let text = format!("{name}: {quote}{value}{quote}");
+        let value_start = text.len() - value.len() - quote.len();
         // Makes a finding relative to the value, and drops one that starts in the name.
         let within_value = |finding: Finding| {
             let start = finding.range.start.checked_sub(value_start)?;
-            let end = finding.range.end - value_start;
-            Some(Finding { range: start..end, ..finding })
+            let end = value.len().min(finding.range.end - value_start);
+            (start < end).then_some(Finding { range: start..end, ..finding })
         };
-        self.scan(&format!("{name}: {value}")).into_iter().filter_map(within_value).collect()
+        self.scan_range(&text, 0..text.len(), &mut Vec::new()).into_iter().filter_map(within_value).collect()
+    }
+
+    /// Whether the header of a column can lead to a finding.
+    pub(crate) const fn reads_tables(&self) -> bool {
+        self.hinted.is_some() || !self.keywords.is_empty()
+    }
+
+    /// Passes the next line to `tables`, and adds what its labelled cells have. `start` is the line's offset.
+    pub(crate) fn scan_line(
+        &self,
+        tables: &mut Tables,
+        line: &str,
+        start: usize,
+        findings: &mut Vec<Finding>,
+    ) {
+        tables.read(line, |header, cell| {
+            let found = self.scan_named(header, &line[cell.clone()]);
+            let has_found = !found.is_empty();
+            findings.extend(found.into_iter().map(|finding| finding.moved_by(start + cell.start)));
+            has_found
+        });
     }
 
     /// Checks the candidates that start in `range`.
@@ -182,22 +164,38 @@ impl Scanner {
         range: Range<usize>,
         resume: &mut Vec<usize>,
     ) -> Vec<Finding> {
-        let mut scan = Scan { scanner: self, text, starts_before: range.end, resume, findings: Vec::new() };
-        if let Some(built_in) = &self.built_in {
-            // Built-in patterns can match only near cheap signs of a value, such as a few digits close together.
+        let mut findings = self.run(text, range, resume).findings;
+        sort(&mut findings);
+        findings
+    }
+
+    fn run<'a>(&'a self, text: &'a str, range: Range<usize>, resume: &'a mut Vec<usize>) -> Scan<'a> {
+        let mut scan = Scan {
+            scanner: self,
+            text,
+            starts_before: range.end,
+            resume,
+            findings: Vec::new(),
+            table_signs: Vec::new(),
+        };
+        if let Some(hinted) = &self.hinted {
+            // These patterns can match only near cheap signs of a value, such as a few digits close together.
             for part in hints::parts(text, range.start).take_while(|part| part.start < range.end) {
-                scan.search(built_in, part);
+                scan.search(hinted, part);
             }
         }
+        scan.search_keywords(range.start);
         if let Some(custom) = &self.custom {
             scan.search(custom, range.start..text.len());
         }
-
-        let mut findings = scan.findings;
-        findings.sort_by_key(Finding::sort_key);
-        findings.dedup();
-        findings
+        scan
     }
+}
+
+/// Sorts findings, and removes those that two patterns of a rule have in common.
+pub(crate) fn sort(findings: &mut Vec<Finding>) {
+    findings.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
+    findings.dedup_by(|next, kept| next.rule == kept.rule && next.range == kept.range);
 }
 
 /// The state of one call of [`Scanner::scan_range`].
@@ -208,6 +206,8 @@ struct Scan<'a> {
     starts_before: usize,
     resume: &'a mut Vec<usize>,
     findings: Vec<Finding>,
+    /// The offsets of what may belong to a table with a labelled column: a rejected number, or a keyword in a header.
+    table_signs: Vec<usize>,
 }
 
 impl Scan<'_> {
@@ -241,6 +241,47 @@ impl Scan<'_> {
         }
     }
 
+    /// Checks the candidates that start at a keyword, in their order.
+    fn search_keywords(&mut self, from: usize) {
+        let Self { scanner, text, starts_before, .. } = *self;
+        self.resume.resize(scanner.patterns.len(), 0);
+        let find = |set: usize, at: usize| {
+            let found = scanner.keywords.get(set)?.finder.find(aho_corasick::Input::new(text).range(at..))?;
+            (found.start() < starts_before).then_some((found.start(), set, found.pattern(), found.end()))
+        };
+
+        let mut next_by_set: [_; Keywords::MAX_SETS] = std::array::from_fn(|set| find(set, from));
+        while let Some(&(start, set, keyword, end)) = next_by_set.iter().flatten().min() {
+            for &index in &scanner.keywords[set].indexes[keyword.as_usize()] {
+                self.check_at_keyword(index, start);
+            }
+            if tables::may_end_header_name(&text[end..]) {
+                self.table_signs.push(start);
+            }
+            next_by_set[set] = find(set, start + 1);
+        }
+    }
+
+    fn check_at_keyword(&mut self, index: usize, start: usize) {
+        let pattern = &self.scanner.patterns[index];
+        let Search::AtKeywords { check, .. } = pattern.search else { return };
+        if start < self.resume[index] {
+            return;
+        }
+        let input = Input::new(self.text).range(start..).anchored(Anchored::Yes);
+        let Some(found) = pattern.regex.search_half(&input) else { return };
+
+        let candidate =
+            Candidate { before: context(self.text, start), text: &self.text[start..found.offset()] };
+        for value in check(candidate) {
+            self.resume[index] = start + value.end;
+            self.report(pattern, start + value.start..start + value.end);
+        }
+        if candidate.text.len() > MAX_NESTING_BYTES {
+            self.resume[index] = found.offset();
+        }
+    }
+
     /// Tries the pattern with this index at the start of `input`.
     fn check_at(&mut self, index: usize, input: &Input<'_>) {
         let pattern = &self.scanner.patterns[index];
@@ -251,8 +292,11 @@ impl Scan<'_> {
 
         let start = found.start();
         let candidate = Candidate { before: context(self.text, start), text: &self.text[found.range()] };
-        let Some(value) = (pattern.check)(candidate) else {
+        let Some(value) = pattern.value(candidate) else {
             self.resume[index] = found.end();
+            if self.table_signs.last() != Some(&start) {
+                self.table_signs.push(start);
+            }
             return;
         };
 
@@ -282,7 +326,7 @@ impl Scan<'_> {
         // The context ends with the escape's first byte, so that the `n` of `\n` is not read as part of a word.
         let candidate =
             Candidate { before: context(self.text, escape.start + 1), text: &rest[..found.end()] };
-        if let Some(value) = (pattern.check)(candidate) {
+        if let Some(value) = pattern.value(candidate) {
             self.report(pattern, escape.end + value.start..escape.end + value.end);
         }
     }
@@ -302,126 +346,14 @@ fn context(text: &str, end: usize) -> &str {
 }
 
 impl Finding {
-    /// Orders findings by start, then by rule, then by end.
-    pub(crate) const fn sort_key(&self) -> (usize, usize, usize) {
-        (self.range.start, self.rule, self.range.end)
-    }
-}
-
-impl Rule {
-    /// The patterns of the rule's detectors, followed by the operator's own. `rule` is the rule's index.
-    fn pattern_sources(&self, rule: usize) -> Result<Vec<PatternSource>, InvalidRule> {
-        let mut sources = Vec::new();
-        for detector in &self.detectors {
-            for &(pattern, check) in detector.patterns() {
-                let expression = format!("(?-u:{pattern})");
-                sources.push(PatternSource { expression, rule, label: detector.label(), check });
-            }
-        }
-
-        let accept_all: Check = |candidate| candidate.whole_if(true);
-        for pattern in self.patterns.iter().cloned().chain(word_pattern(&self.words)) {
-            let expression = validate_pattern(rule, &pattern)?;
-            sources.push(PatternSource { expression, rule, label: CUSTOM_LABEL, check: accept_all });
-        }
-        Ok(sources)
+    /// Orders findings by start, then by rule, then by end. For one value, `SECRET` comes before `PASSWORD`.
+    pub(crate) fn sort_key(&self) -> (usize, usize, usize, Reverse<&str>) {
+        (self.range.start, self.rule, self.range.end, Reverse(&self.label))
     }
 
-    /// Compiles the exceptions so that they match only whole values. `rule` is the rule's index.
-    fn compile_exceptions(&self, rule: usize) -> Result<Regex, InvalidRule> {
-        let mut expressions = Vec::new();
-        for pattern in &self.exceptions {
-            expressions.push(format!("^(?:{})$", validate_pattern(rule, pattern)?));
-        }
-        Regex::new_many(&expressions).map_err(|error| too_large(&error))
+    /// The same finding in a text that has `bytes` more before it.
+    #[must_use]
+    pub fn moved_by(self, bytes: usize) -> Self {
+        Self { range: self.range.start + bytes..self.range.end + bytes, ..self }
     }
-}
-
-impl PatternSource {
-    fn compile(&self) -> Result<Pattern, InvalidRule> {
-        Ok(Pattern {
-            regex: compile_regex(&[&self.expression])?,
-            rule: self.rule,
-            label: self.label,
-            check: self.check,
-            has_word_boundary: self.expression.contains(r"\b"),
-        })
-    }
-}
-
-impl Pattern {
-    /// Whether the operator wrote this pattern.
-    fn is_custom(&self) -> bool {
-        self.label == CUSTOM_LABEL
-    }
-}
-
-impl PatternSet {
-    /// Compiles the `sources` at `indexes` into one regex. Returns `None` if there are no indexes.
-    fn compile(sources: &[PatternSource], indexes: Vec<usize>) -> Result<Option<Self>, InvalidRule> {
-        if indexes.is_empty() {
-            return Ok(None);
-        }
-        let expressions: Vec<&str> = indexes.iter().map(|index| &*sources[*index].expression).collect();
-        Ok(Some(Self { regex: compile_regex(&expressions)?, indexes }))
-    }
-}
-
-fn compile_regex(expressions: &[&str]) -> Result<Regex, InvalidRule> {
-    let config = Regex::config()
-        .which_captures(WhichCaptures::Implicit)
-        .nfa_size_limit(Some(MAX_AUTOMATON_BYTES))
-        .hybrid_cache_capacity(MAX_AUTOMATON_BYTES);
-    Regex::builder().configure(config).build_many(expressions).map_err(|error| too_large(&error))
-}
-
-fn too_large(error: &dyn std::error::Error) -> InvalidRule {
-    InvalidRule::TooLarge(error.source().unwrap_or(error).to_string())
-}
-
-/// One expression that matches any of `words`, and prefers the longest. Returns `None` if there are no words.
-fn word_pattern(words: &[String]) -> Option<String> {
-    if words.is_empty() {
-        return None;
-    }
-    let mut words: Vec<&str> = words.iter().map(|word| word.trim()).collect();
-    words.sort_by_key(|word| std::cmp::Reverse(word.len()));
-    // `\b` is useful only next to a letter or digit. After the `+` of `C++`, it would require a letter to follow.
-    let boundary = |c: Option<char>| if c.is_some_and(|c| c.is_ascii_alphanumeric()) { r"\b" } else { "" };
-    let pattern = |word: &&str| {
-        let parts: Vec<_> = word.split_whitespace().map(regex_syntax::escape).collect();
-        [boundary(word.chars().next()), &parts.join(r"\s+"), boundary(word.chars().next_back())].concat()
-    };
-    let alternatives: Vec<String> = words.iter().map(pattern).collect();
-    Some(format!("(?i:{})", alternatives.join("|")))
-}
-
-/// Validates an operator's expression, and returns it with ASCII word boundaries, because a DFA cannot match Unicode
-/// ones.
-fn validate_pattern(rule: usize, pattern: &str) -> Result<String, InvalidRule> {
-    let invalid =
-        |reason: String| InvalidRule::Pattern { rule, text: pattern.chars().take(100).collect(), reason };
-    let parsed = regex_syntax::parse(pattern)
-        .map_err(|error| invalid(error.to_string().lines().last().unwrap_or_default().to_owned()))?;
-    if parsed.properties().minimum_len() == Some(0) {
-        return Err(invalid("it matches the empty text".to_owned()));
-    }
-
-    let mut result = String::new();
-    let mut chars = pattern.chars();
-    while let Some(next) = chars.next() {
-        if next != '\\' {
-            result.push(next);
-            continue;
-        }
-        match chars.next() {
-            Some('b') => result.push_str(r"(?-u:\b)"),
-            Some('B') => result.push_str(r"(?-u:\B)"),
-            escaped => {
-                result.push('\\');
-                result.extend(escaped);
-            }
-        }
-    }
-    Ok(result)
 }

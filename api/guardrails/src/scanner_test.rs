@@ -7,7 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tollgate_api_types::spans::deltas::TextKind;
 use tollgate_api_types::spans::splice;
 
-use super::Detector::{CreditCard, Email, Iban, IpAddress, Phone, Secrets, UsSsn};
+use super::Detector::{CreditCard, Email, Iban, IpAddress, Passwords, Phone, Secrets, UsSsn};
 use super::holdback::Holdback;
 use super::*;
 
@@ -19,7 +19,7 @@ static SCANNER: LazyLock<Arc<Scanner>> = LazyLock::new(|| {
         ..Rule::default()
     };
     let built_in = Rule {
-        detectors: vec![Secrets, Email, Phone, CreditCard, Iban, UsSsn, IpAddress],
+        detectors: vec![Secrets, Passwords, Email, Phone, CreditCard, Iban, UsSsn, IpAddress],
         ..Rule::default()
     };
     Scanner::new(&[built_in, own]).unwrap().into()
@@ -53,6 +53,31 @@ const TEXTS: &[(&str, &str)] = &[
     ("SSN", "row 17 «536-22-1234» 1980"),
     ("PHONE", "order 12345 «415-555-2671» 2"),
     ("", "4111.1111 1111.1111, 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32 33 020 7946 0958"),
+    // Private keys as tools show them.
+    ("SECRET", "1 | -----BEGIN PRIVATE KEY-----\n2 | «§§»\n3 | «§§»\n4 | «Ab1+cD==»\n5 | -----END PRIVATE KEY-----"),
+    ("SECRET", "id_rsa:1:-----BEGIN DSA PRIVATE KEY-----\nid_rsa:2:«§§»\n\n"),
+    ("SECRET", "  7\t-----BEGIN EC PRIVATE KEY-----\n  8\t«§§»\n  9\t-----END EC PRIVATE KEY-----"),
+    ("SECRET", "\"-----BEGIN PRIVATE KEY-----\\n\" +\n\"«§§»\\n\" +\n\"-----END PRIVATE KEY-----\""),
+    ("SECRET", "tail: «MHcCAQEEI§\n§§» and client-key-data: «LS0tLS1CRUdJTiBSU0EgUFJJVkFURSBLRVktLS0tLQpN§§»"),
+    ("", "certificate-authority-data: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCk1J§§"),
+    // Kubernetes
+    ("SECRET", "kind: Secret\ndata:\n  user: YWRtaW4x\n  url: «§»\n---\nkind: ConfigMap\ndata:\n  a: §\n\n"),
+    ("SECRET", " 1\tapiVersion: v1\n 2\tdata:\n 3\t  a: \"«§»\"\n 4\tkind: Secret\n\n"),
+    ("SECRET", "- name: AWS_SECRET_ACCESS_KEY\n  value: \"«§»\"\nAZURE_STORAGE_KEY=«§§==»"),
+    // URLs and vendors
+    ("SECRET", "postgres://app:«t7Qm2x/w9RbK»@db:5432 redis://:«§»@cache «dckr_pat_§» «4820175936:AAq7Lr2Vx9Tb4Nc8Kd1Mf6Pg3Hs5Jw0Yz-_»"),
+    ("", "postgres://user:password@db postgres://a:${DB_PW_1}@db http://host:8080/users/@me re_match_object_with_Groups_2"),
+    // Generic credentials
+    ("PASSWORD", "DB_PASSWORD=«x9$Lq,7w»\npassword: \"«Winter2031!»\" --password «k3Jx8Qw1Zp» <password>«h7$kq2Lm»</password>"),
+    ("PASSWORD", "Authorization: Bearer «§», ?api_key=«§»&q=1 curl -u ann:«r8#Tq2Lx» x; mysql -p«r8Tq2Lx0» db"),
+    ("", "password = args.password2 password: &[u8]) token=${GH_TOKEN_1} nextPageToken: \"§\" KEY_ID=§ password: \"example-123\""),
+    // Tables
+    ("PHONE", "\n\nid,name,Phone,reference_of_the_order\n1,\"Lee, Ann\",«5552671»,7654321\n2,Bo,«5552672»,7654322\n\n3,Cy,5552673,1\n"),
+    ("SSN", "\n\n| Name | SSN |\n|---|---|\n| Ann | «536221234» |\n| Bo | «536221235» |\n\n"),
+    ("CARD", "\n\n 1\tcard;the_total_amount_of_the_whole_order\n 2\t«100000000008»;100000000016\n\n"),
+    ("PASSWORD", "\n\nuser\tpassword\tcity\nann\t«Winter2031!»\tParis2024!\nbo\t«qZ#xTw&Lp»\tRome\n\n"),
+    ("SECRET", "\n\nAccess key ID,Secret access key\nA,«§»\n\n"),
+    ("PHONE", "Téléphone : «0241002693», 电话«18837225294», Телефон «4951234567», «07209/611599», «(11) 91234-5678»"),
     // The fewest hints that a value can have.
     ("SECRET", "a{«AKIAQWERTYUIOPASDFGH»};«-----BEGIN PRIVATE KEY-----\n§\n-----END PRIVATE KEY-----»"),
     ("IP", "[«fd00::a:1»],«1.2.3.4»"),
@@ -283,5 +308,18 @@ fn labels_are_whole_words() {
         for context in contexts {
             assert_eq!(SCANNER.scan(&format!("{context} {value}")).len(), found, "{context} {value}");
         }
+    }
+}
+
+/// Each text would take minutes if its time were quadratic.
+#[test]
+fn texts_that_repeat_a_keyword_or_a_row_are_scanned_once() {
+    #[rustfmt::skip]
+    let units = [
+        "key=", "password: ", "://a:b", "-----BEGIN PRIVATE KEY-----", "-----BEGIN PRIVATE KEY-----\n", "kind: Secret\n", "curl ",
+        "apiVersion: v1\n", "phone,key\n", "1234567,", "1234567\n", "TOKEN\n", "a-", "keykey", "0/0 ",
+    ];
+    for unit in units {
+        assert_eq!(SCANNER.scan(&unit.repeat((128 << 10) / unit.len())), [], "{unit}");
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct GuardrailRuleSpec {
     pub(crate) name: NameText,
     /// Built-in detectors.
     #[serde(default)]
-    #[schemars(length(max = 7), extend("x-kubernetes-list-type" = "set"))]
+    #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "set"))]
     pub(crate) detect: Vec<DetectorName>,
     /// Regular expressions. At most 256.
     #[serde(default)]
@@ -76,6 +76,8 @@ pub(crate) struct GuardrailRuleSpec {
 pub(crate) enum DetectorName {
     /// Credentials of common vendors, and private keys.
     Secrets,
+    /// Passwords and keys that only their name shows to be one.
+    Passwords,
     /// E-mail addresses.
     Email,
     /// Phone numbers.

@@ -1,23 +1,53 @@
 //! Finds the words that say what a number is. Labels are whole words: `tel` is in `telNo`, but not in `tell`.
 
+use std::sync::LazyLock;
+
+use aho_corasick::{AhoCorasick, AhoCorasickKind};
+
 use super::CONTEXT_BYTES;
 
-/// A space in a label stands for an optional separator.
 #[rustfmt::skip]
-pub(super) const PHONE: &[&str] = &[
-    "phone", "phoned", "phonebook", "tel", "telephone", "telefon", "telefone", "telefono", "teléfono", "telefoon", "telefax",
-    "call", "called", "calling", "caller", "caller id", "callback number", "callback phone", "callback at", "callback on",
-    "mobile", "mobilephone", "cell", "cellphone", "cellular", "cellulare", "fax", "faxed",
-    "contact", "contacted", "contacting", "contactphone", "whatsapp", "whatsapp id", "sms",
-];
+pub(super) static PHONE: LazyLock<Labels> = LazyLock::new(|| Labels::new(
+    &[
+        "phone", "phoned", "phonebook", "tel", "call", "called", "calling", "caller", "caller id", "callback number",
+        "callback phone", "callback at", "callback on", "mobile", "mobilephone", "cell", "cellphone", "cellular", "fax", "faxed",
+        "contact", "contacted", "contacting", "contactphone", "whatsapp", "whatsapp id", "sms", "landline", "hotline", "dial",
+        "msisdn", "reach me", "reach us", "reach him", "reach her", "reach them", "reached at", "reached on", "text me", "my number",
+        // German, Dutch and the Nordic languages
+        "handy", "mobil", "rufnummer", "festnetz", "durchwahl", "anrufen", "rufen sie", "ruf mich", "erreichbar", "erreichen",
+        "mobiel", "gsm", "bel me", "bel mij", "bellen", "tlf", "ring meg", "ring mig",
+        // The Romance languages
+        "tél", "portable", "appelez", "appeler", "appelle", "joindre", "joignable", "móvil", "movil", "celular", "cel", "llame",
+        "llamar", "llámame", "llámeme", "contacto", "contato", "ligue", "ligar", "fone", "cellulare", "chiama", "chiamami",
+        "chiamare", "recapito",
+        // Others
+        "komórka", "zadzwoń", "puh", "ponsel", "no hp", "nomor hp", "sđt", "тел", "моб", "τηλ",
+    ],
+    &[
+        "telephone", "telefo", "teléfo", "telèfo", "téléphone", "telefax", "telemóvel", "telepon", "puhelin", "tālru", "điện thoại",
+        "телефон", "мобильн", "звонит", "τηλέφων", "κινητό", "电话", "電話", "手机", "手機", "携帯", "連絡先", "联系方式", "전화", "휴대폰",
+        "연락처", "هاتف", "جوال", "تلفن", "موبايل", "טלפון", "נייד", "फ़ोन", "फोन", "मोबाइल", "ফোন", "โทร", "ტელეფონ",
+    ],
+));
 #[rustfmt::skip]
-pub(super) const CARD: &[&str] = &[
-    "card", "card id", "cardholder", "credit", "creditcard", "debit", "debitcard", "visa", "visacard", "master", "mastercard",
-    "amex", "payment", "paymentcard",
-];
-pub(super) const SSN: &[&str] = &["ssn", "ssn id", "social", "social id", "socialsecurity"];
+pub(super) static CARD: LazyLock<Labels> = LazyLock::new(|| Labels::new(
+    &[
+        "card", "card id", "cardholder", "credit", "creditcard", "debit", "debitcard", "visa", "visacard", "master", "mastercard",
+        "amex", "payment", "paymentcard",
+    ],
+    &[],
+));
+pub(super) static SSN: LazyLock<Labels> =
+    LazyLock::new(|| Labels::new(&["ssn", "ssn id", "social", "social id", "socialsecurity"], &[]));
 /// Labels of dotted numbers that are not IP addresses, as in `version 1.2.3.4`.
-pub(super) const VERSION: &[&str] = &["version", "section"];
+pub(super) static VERSION: LazyLock<Labels> = LazyLock::new(|| Labels::new(&["version", "section"], &[]));
+/// The names that may be those of credentials. The detectors decide whether they are.
+pub(crate) static CREDENTIAL: LazyLock<Labels> = LazyLock::new(|| {
+    Labels::new(
+        &[],
+        &["pass", "pwd", "secret", "token", "key", "credential", "kennwort", "senha", "contrase"],
+    )
+});
 
 /// These endings may be joined to a label, as in `phones` and `cardnumber`.
 const ENDINGS: [&str; 9] = ["", "s", "number", "numbers", "num", "nbr", "no", "nr", "nummer"];
@@ -25,19 +55,82 @@ const ENDINGS: [&str; 9] = ["", "s", "number", "numbers", "num", "nbr", "no", "n
 const OTHER_VALUES: [&str; 9] =
     ["id", "ids", "count", "time", "timeout", "timestamp", "duration", "interval", "size"];
 
-/// Whether `context` has one of the labels, in upper or lower case. `context` is up to `CONTEXT_BYTES` of the text
-/// before the number that is being checked.
-pub(super) fn is_any_in(labels: &[&str], context: &str) -> bool {
-    // A context of full length may start within a word, such as `hotel`.
-    let mut is_in_word = context.len() >= CONTEXT_BYTES;
-    for (at, character) in context.char_indices() {
-        let starts_word = character.is_alphabetic() && !is_in_word;
-        if starts_word && labels.iter().any(|label| starts_with_label(&context[at..], label)) {
-            return true;
+/// The labels of one kind of value.
+pub(crate) struct Labels {
+    /// The labels in each spelling that `finder` looks for.
+    spelled: Vec<Label>,
+    /// Finds the first word of each label.
+    finder: AhoCorasick,
+}
+
+#[derive(Clone, Copy)]
+enum Label {
+    /// Whole words. A space stands for an optional separator.
+    Words(&'static str),
+    /// A part of a word, for languages that inflect their words or do not separate them.
+    Stem,
+}
+
+impl Labels {
+    /// Takes labels in lowercase.
+    fn new(words: &[&'static str], stems: &[&'static str]) -> Self {
+        let words = words.iter().map(|words| (words.split(' ').next().unwrap_or(words), Label::Words(words)));
+        let stems = stems.iter().map(|stem| (*stem, Label::Stem));
+        let mut spelled = Vec::new();
+        let mut patterns = Vec::new();
+        for (pattern, label) in words.chain(stems) {
+            // The finder ignores the case of ASCII letters only.
+            let spellings =
+                if pattern.is_ascii() { vec![pattern.to_owned()] } else { super::spellings(pattern) };
+            spelled.extend(spellings.iter().map(|_| label));
+            patterns.extend(spellings);
         }
-        is_in_word = character.is_alphabetic();
+        let mut builder = AhoCorasick::builder();
+        builder.ascii_case_insensitive(true).kind(Some(AhoCorasickKind::DFA));
+        Self { spelled, finder: builder.build(patterns).expect("the lists are short") }
     }
-    false
+
+    /// Whether `context` has one of the labels, in upper or lower case. `context` is up to `CONTEXT_BYTES` of the text
+    /// before the value that is being checked.
+    pub(crate) fn is_any_in(&self, context: &str) -> bool {
+        self.finder.find_overlapping_iter(context).any(|found| {
+            match self.spelled[found.pattern().as_usize()] {
+                Label::Words(words) => {
+                    let (before, rest) = context.split_at(found.start());
+                    // Words also start within `homePhone`. Short ones, as in `getCell`, are seldom labels there.
+                    let is_in_name =
+                        before.ends_with(char::is_lowercase) && rest.starts_with(char::is_uppercase);
+                    (starts_word(before, rest) || (is_in_name && words.len() > 4))
+                        && starts_with_label(rest, words)
+                }
+                Label::Stem => true,
+            }
+        })
+    }
+}
+
+/// The labels that a column's header can have.
+fn of_columns() -> [&'static Labels; 4] {
+    [&PHONE, &CARD, &SSN, &CREDENTIAL]
+}
+
+/// A quick test for [`is_label`] in all parts of a line.
+pub(crate) fn may_be_in(line: &str) -> bool {
+    of_columns().iter().any(|labels| labels.finder.is_match(line))
+}
+
+/// Whether `name` says what kind of value it names.
+pub(crate) fn is_label(name: &str) -> bool {
+    of_columns().iter().any(|labels| labels.is_any_in(name))
+}
+
+/// Whether a word starts between `before` and `rest`.
+fn starts_word(before: &str, rest: &str) -> bool {
+    match before.chars().next_back() {
+        Some(last) => !last.is_alphabetic(),
+        // A context of full length may start within a word, such as `hotel`.
+        None => rest.len() < CONTEXT_BYTES,
+    }
 }
 
 /// Whether `text` starts with `label` as a whole word, with one of the optional [`ENDINGS`].

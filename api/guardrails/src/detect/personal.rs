@@ -23,6 +23,8 @@ pub(super) const EMAIL: &str =
 /// The whole run is matched so that no part of a longer number is taken for a value. Its length is bounded so that a
 /// stream of numbers is not held back forever.
 pub(super) const NUMBER: &str = r"(?:\+|\(\+?|\b)[0-9](?:(?:[ .-]|(?u:[\xa0\u202f\u2011])|\)(?:[ .-]|(?u:\xa0))?|[ .-]?\()?[0-9]){6,47}(?: ?(?:x|ext\.? ?)[0-9]{1,6})?\b";
+/// A phone number with a slash after its area code, such as `030/1234567`.
+pub(super) const SLASHED_PHONE: &str = r"(?:\+[0-9]+[ -]?|\b0)[0-9]+ ?/ ?[0-9]+(?:[ /-][0-9]+){0,3}\b";
 /// A country code, two check digits, and the account in blocks of four, such as `DE89 3704 0044 0532 0130 00`.
 pub(super) const IBAN: &str = r"\b[A-Za-z]{2}[0-9]{2}(?:(?u:[ \xa0\u202f-])?[A-Za-z0-9]{4}){2,7}(?:(?u:[ \xa0\u202f-])?[A-Za-z0-9]{1,3})?\b";
 /// Four or more numbers between dots. A longer sequence is matched whole, so that [`ipv4`] rejects all of it.
@@ -177,7 +179,7 @@ fn is_card_number(text: &str, candidate: Candidate<'_>) -> bool {
             | ([b'3', ..], 14..=16)
             | ([b'5' | b'6', ..] | [b'2', b'2'..=b'7', ..], 16)
     );
-    let is_labelled = candidate.follows(labels::CARD) && (12..=19).contains(&digits.len());
+    let is_labelled = candidate.follows(&labels::CARD) && (12..=19).contains(&digits.len());
     (has_known_issuer || is_labelled) && has_luhn_digit(&digits)
 }
 
@@ -202,7 +204,7 @@ fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = skip_parenthesis(candidate.text);
     let text = &candidate.text[start..];
     let groups = groups(text);
-    let is_named = candidate.follows(labels::SSN);
+    let is_named = candidate.follows(&labels::SSN);
     let has_shape = match shape(&groups)[..] {
         [3, 2, 4] => is_named || text.matches(['-', '\u{2011}']).count() == 2,
         [9] => is_named,
@@ -228,6 +230,16 @@ pub(super) fn phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
     whole_or_word(candidate, whole_phone)
 }
 
+/// Accepts a number with a slash if it has a country code, a label or a full length, because paths have slashes too.
+pub(super) fn slashed_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
+    let digit_count = groups(candidate.text).concat().len();
+    let is_announced = candidate.text.starts_with('+') || candidate.follows(&labels::PHONE);
+    let has_area_code = groups(candidate.text)[0].len() >= 3 && (10..=13).contains(&digit_count);
+    let has_one_slash = candidate.text.matches('/').count() == 1;
+    let is_phone = (8..=15).contains(&digit_count) && has_one_slash && (is_announced || has_area_code);
+    candidate.whole_if(is_phone && !candidate.is_attached())
+}
+
 /// Accepts a candidate that is exactly one phone number, with an optional extension.
 fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let has_unmatched_parenthesis = candidate.text.starts_with('(') && !candidate.text.contains(')');
@@ -237,7 +249,7 @@ fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let number = candidate.text[start..].split(['x', 'e']).next()?;
 
     let is_phone = if number.trim_start_matches('(').starts_with('+') {
-        is_international_phone(number)
+        is_international_phone(number, candidate)
     } else {
         is_national_phone(number, candidate)
     };
@@ -248,11 +260,11 @@ fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
 }
 
 /// Whether a number that starts with `+` conforms to E.164.
-fn is_international_phone(number: &str) -> bool {
+fn is_international_phone(number: &str, candidate: Candidate<'_>) -> bool {
     let groups = groups(number);
     let digit_count = groups.concat().len();
     // Without separators the text may be just a signed number, so more digits are required.
-    let min_digits = if groups.len() == 1 { 11 } else { 8 };
+    let min_digits = if groups.len() == 1 && !candidate.follows(&labels::PHONE) { 11 } else { 8 };
     let is_decimal = groups.len() == 2 && number.contains('.');
     (min_digits..=15).contains(&digit_count) && !groups[0].starts_with('0') && !is_decimal
 }
@@ -271,18 +283,26 @@ fn is_national_phone(number: &str, candidate: Candidate<'_>) -> bool {
         return false;
     }
 
-    // Such as `415-555-2671` or `1 (415) 555 2671`. Spaces alone are not enough.
-    let is_american =
-        matches!(shape[..], [3, 3, 4] | [1 | 3, 3, 3, 4]) && number.contains(['-', '\u{2011}', '.', '(']);
-    // Many countries dial a 0 before the area code, as in `020 7946 0958`.
+    // Such as `415-555-2671` or `1 (415) 555 2671`. With spaces alone, the area code and the exchange must be possible.
+    let is_american = matches!(shape[..], [3, 3, 4] | [1 | 3, 3, 3, 4])
+        && (number.contains(['-', '\u{2011}', '.', '('])
+            || (shape.len() == 3 && groups[..2].iter().all(|group| !group.starts_with(['0', '1']))));
+    // Many countries dial a 0 before the area code, as in `020 7946 0958`, and 00 before a country code.
     let has_trunk_prefix = groups[0].starts_with('0')
         && groups[0].bytes().any(|digit| digit != b'0')
         && (2..=5).contains(&shape.len())
-        && (10..=12).contains(&digit_count)
+        && (10..=if shape.len() > 2 { 14 } else { 12 }).contains(&digit_count)
         && shape.iter().all(|length| *length > 1);
+    // Such as `(11) 91234-5678` or `8 (912) 345-67-89`.
+    let has_area_code = number.contains(") ")
+        && (10..=12).contains(&digit_count)
+        && matches!(shape[..], [2..=4, 3..=5, 4] | [1, 3, 3, 2, 2]);
     // After a label, any length from a local number to the maximum of E.164 is enough.
     let has_phone_length = (7..=15).contains(&digit_count);
-    is_american || has_trunk_prefix || (has_phone_length && candidate.follows(labels::PHONE))
+    is_american
+        || has_trunk_prefix
+        || has_area_code
+        || (has_phone_length && candidate.follows(&labels::PHONE))
 }
 
 /// Finds the shortest valid IBAN (ISO 13616) at the start of the candidate, because the pattern may also have matched
@@ -300,7 +320,7 @@ pub(super) fn iban(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>
 /// Rejects version numbers, and what identifies nobody: netmasks, and unspecified and loopback addresses.
 pub(super) fn ipv4(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let address: Ipv4Addr = candidate.text.parse().ok()?;
-    let is_version = candidate.follows(labels::VERSION) || candidate.before.ends_with('.');
+    let is_version = candidate.follows(&labels::VERSION) || candidate.before.ends_with('.');
     candidate.whole_if(!matches!(address.octets()[0], 0 | 127 | 255) && !is_version)
 }
 

@@ -160,6 +160,7 @@ fn scanner(specs: &[GuardrailRuleSpec], phase: Phase) -> Result<Option<Arc<Scann
 const fn detector(name: DetectorName) -> Detector {
     match name {
         DetectorName::Secrets => Detector::Secrets,
+        DetectorName::Passwords => Detector::Passwords,
         DetectorName::Email => Detector::Email,
         DetectorName::Phone => Detector::Phone,
         DetectorName::CreditCard => Detector::CreditCard,

@@ -1,0 +1,110 @@
+//! Detects the credentials that only their name or their place shows to be one, such as `DB_PASSWORD=…`.
+
+use std::ops::Range;
+
+use super::assignments::{self, Assignment, Style};
+use super::values::{is_code, is_password, is_random, is_stand_in, is_token};
+use super::{Candidate, KeywordPattern};
+
+#[rustfmt::skip]
+const KEYWORDS: &[&str] = &[
+    "pass", "pwd", "secret", "token", "key", "credential", "auth", "bearer", "basic", "ified by", "kennwort", "senha",
+    "seña",
+];
+
+#[rustfmt::skip]
+pub(super) const KEYWORD_PATTERNS: &[KeywordPattern] = &[
+    KeywordPattern { keywords: KEYWORDS, expression: assignments::ON_ONE_LINE, check: assigned },
+    KeywordPattern { keywords: &["pass", "pwd", "secret", "token", "key"], expression: assignments::ON_NEXT_LINE, check: assigned },
+    // The options of common programs
+    KeywordPattern { keywords: &["curl "], expression: r#"curl (?:[ -~]{0,120} )?(?:-u|--user) ["']?[A-Za-z0-9._@-]+:[!-~]{6,}"#, check: last_field },
+    KeywordPattern { keywords: &["mysql", "sshpass", "docker login"], expression: r#"(?:mysql[a-z]*|sshpass|docker login)(?: [ -~]{0,120})? -p ?["']?[!-~]{6,}"#, check: after_option },
+    // A line of PostgreSQL's `.pgpass`
+    KeywordPattern { keywords: &[":5432:"], expression: r":5432:[A-Za-z0-9_*-]+:[A-Za-z0-9_*-]+:[!-~]{6,}", check: last_field },
+    // The signature of a shared access signature of Azure
+    KeywordPattern { keywords: &["&sig="], expression: r"&sig=[A-Za-z0-9%+/]{43,}=?", check: signature },
+];
+
+/// The endings of the names of what people choose.
+#[rustfmt::skip]
+const PASSWORD_NAMES: [&str; 12] = [
+    "password", "passwd", "passwort", "passphrase", "pass", "motdepasse", "pwd", "secret", "identifiedby", "kennwort", "senha",
+    "contraseña",
+];
+/// The endings of the names of what is generated.
+#[rustfmt::skip]
+const TOKEN_NAMES: [&str; 27] = [
+    "token", "credential", "credentials", "auth", "authorization", "bearer", "basic",
+    "apikey", "secretkey", "accesskey", "privatekey", "privkey", "authkey", "licensekey", "masterkey", "signingkey",
+    "encryptionkey", "clientkey", "appkey", "applicationkey", "accountkey", "servicekey", "subscriptionkey", "adminkey",
+    "writekey", "dbkey", "functionskey",
+];
+/// The endings that these lists match by accident.
+#[rustfmt::skip]
+const OTHER_NAMES: [&str; 15] = [
+    "bypass", "compass", "oldpwd", "publickey", "pubkey", "publishablekey", "idempotencykey", "cachekey", "nexttoken",
+    "pagetoken", "continuationtoken", "clienttoken", "requesttoken", "synctoken", "publickeytoken",
+];
+
+fn assigned(candidate: Candidate<'_>) -> Vec<Range<usize>> {
+    let may_be_value = |value: &str| is_password(value) || is_passphrase(value);
+    let Some(assignment) = Assignment::read(candidate, may_be_value) else { return Vec::new() };
+    if is_credential(&assignment, &candidate.text[assignment.value.clone()]) {
+        vec![assignment.value]
+    } else {
+        Vec::new()
+    }
+}
+
+fn is_credential(Assignment { name, style, is_variable, .. }: &Assignment, value: &str) -> bool {
+    let ends_with_any = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
+    let is_path = ["/", "./", "~/"].iter().any(|start| value.starts_with(start)) && !is_random(value);
+    if is_path || value.contains("://") || ends_with_any(&OTHER_NAMES) {
+        return false;
+    }
+
+    if ends_with_any(&PASSWORD_NAMES) {
+        match style {
+            Style::Literal => is_password(value) || (*is_variable && is_passphrase(value)),
+            Style::Bare => is_password(value) && !is_code(value),
+            Style::Loose => {
+                let is_word = value.starts_with('-') || name.ends_with("pass") || name.ends_with("secret");
+                is_password(value) && !is_code(value) && value.len() >= 10 && (is_random(value) || !is_word)
+            }
+        }
+    } else {
+        let is_key = *is_variable && name.ends_with("key");
+        (is_key || ends_with_any(&TOKEN_NAMES))
+            && is_token(value)
+            && (*style == Style::Literal || !is_code(value))
+    }
+}
+
+/// Whether `value` is at least four words between hyphens.
+fn is_passphrase(value: &str) -> bool {
+    let is_word = |word: &str| word.len() >= 3 && word.bytes().all(|byte| byte.is_ascii_alphabetic());
+    value.contains('-')
+        && value.split('-').count() >= 4
+        && value.split('-').all(is_word)
+        && !is_stand_in(value)
+}
+
+/// Accepts the password after the last colon.
+fn last_field(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    text.rfind(':').map_or_else(Vec::new, |colon| password_at(text, colon + 1))
+}
+
+/// Accepts the password after the option `-p`.
+fn after_option(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    let Some((_, rest)) = text.rsplit_once(" -p") else { return Vec::new() };
+    password_at(text, text.len() - rest.trim_start_matches([' ', '"', '\'']).len())
+}
+
+fn password_at(text: &str, start: usize) -> Vec<Range<usize>> {
+    let password = text[start..].split([' ', '"', '\'', '`']).next().unwrap_or_default();
+    Vec::from_iter(is_password(password).then_some(start..start + password.len()))
+}
+
+fn signature(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    Vec::from_iter(is_random(text).then_some("&sig=".len()..text.len()))
+}

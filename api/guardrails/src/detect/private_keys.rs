@@ -1,0 +1,105 @@
+//! Detects private keys: as RFC 7468 and RFC 9580 write them, and as tools show them.
+//!
+//! A key is *decorated* if its lines have something besides the key, such as line numbers, file names or quotes.
+
+use std::ops::Range;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
+
+use super::values::is_base64;
+use super::{Candidate, KeywordPattern};
+
+/// The end is optional, because a key may be cut off.
+pub(super) const PLAIN: KeywordPattern = KeywordPattern {
+    keywords: &["-----BEGIN "],
+    expression: r"-----BEGIN [A-Z0-9 ]{0,20}PRIVATE KEY(?: BLOCK)?-----(?:[A-Za-z0-9+/=\s\\:,.()]|-[A-Za-z0-9])+(?:-----END [A-Z0-9 ]{0,40}-----)?",
+    check: plain,
+};
+/// The first line, up to three headers, the long lines, and up to two short lines if the end follows them.
+pub(super) const DECORATED: KeywordPattern = KeywordPattern {
+    keywords: &["-----BEGIN "],
+    expression: concat!(
+        r#"-----BEGIN [A-Z0-9 ]{0,20}PRIVATE KEY(?: BLOCK)?-----[\\nr"'` +,.\r]{0,12}(?:\n(?u:[^\n])*){0,3}?"#,
+        r"(?:\n(?u:[^\n])*[A-Za-z0-9+/]{40}(?u:[^\n])*)+(?:(?:\n(?u:[^\n])*){1,3}?-----END )?"
+    ),
+    check: decorated,
+};
+/// PuTTY's key files ("PPK file format" in its manual).
+pub(super) const PUTTY: KeywordPattern = KeywordPattern {
+    keywords: &["Private-Lines"],
+    expression: r"Private-Lines: [0-9]+\r?(?:\n(?u:[^\n])*[A-Za-z0-9+/]{40}(?u:[^\n])*)+",
+    check: |candidate| lines(candidate.text),
+};
+/// The base64 of a text that starts with `-----BEGIN`, as in a kubeconfig.
+pub(super) const ENCODED: &str = r"\bLS0tLS1CRUdJTi[A-Za-z0-9+/]{80,}={0,2}";
+/// The first bytes of the structures of PKCS #8, PKCS #1, SEC 1 and OpenSSH in base64, and the lines that follow.
+pub(super) const WITHOUT_HEADER: &str = concat!(
+    r"\b(?:MII[A-Za-z0-9+/]{3}IBADANBgkqhkiG9w0BAQEF|MII[A-Za-z0-9+/]{3}IBAAK[BC]|MIGHAgEAMBMGByqG|MHcCAQEEI",
+    r"|MC4CAQAwBQYDK2V|b3BlbnNzaC1rZXktdjE)[A-Za-z0-9+/]{30,}(?:\r?\n[A-Za-z0-9+/]{40,})*={0,2}"
+);
+
+/// Encoders write 64 or more characters on a line. The source code of a key parser has the `BEGIN` line without these.
+const MIN_LINE_BYTES: usize = 40;
+
+fn plain(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    let is_key = runs(text).any(is_long) && !is_decorated(text);
+    Vec::from_iter(is_key.then_some(0..text.len()))
+}
+
+/// Each line is a value of its own, so that a tool that gets the restored lines does not get their decoration.
+fn decorated(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    if is_decorated(text) { lines(text) } else { Vec::new() }
+}
+
+pub(super) fn encoded(candidate: Candidate<'_>) -> Option<Range<usize>> {
+    let first_line = BASE64.decode(&candidate.text[..64]).ok()?;
+    candidate.whole_if(memchr::memmem::find(&first_line, b"PRIVATE KEY").is_some())
+}
+
+pub(super) fn without_header(candidate: Candidate<'_>) -> Option<Range<usize>> {
+    candidate.whole_if(!candidate.before.contains("-----"))
+}
+
+fn is_decorated(text: &str) -> bool {
+    let first_long_line = text.lines().skip(1).find(|line| runs(line).any(is_long));
+    first_long_line.is_some_and(|line| {
+        // The backslashes and the `n` continue a string of a program.
+        let line = line.trim().trim_end_matches("\\n\\");
+        let line = line.split("-----END ").next().unwrap_or_default();
+        !line.bytes().all(|byte| is_base64(byte) || byte == b'=')
+    })
+}
+
+/// The base64 of each line of a key, without the decoration. The short line after the long ones counts too.
+fn lines(text: &str) -> Vec<Range<usize>> {
+    let mut values = Vec::new();
+    let mut follows_long_line = false;
+    let mut line_start = 0;
+    for line in text.split_inclusive('\n') {
+        if line.contains("-----END ") && !runs(line).any(is_long) {
+            break;
+        }
+        // A path in the decoration may be a long run too, but it comes first.
+        let long = runs(line).filter(|run| run.len() >= MIN_LINE_BYTES).last();
+        let short = runs(line).filter(|run| follows_long_line && run.len() >= 4).last();
+        follows_long_line = long.is_some();
+        values.extend(long.or(short).map(|run| line_start + run.start..line_start + run.end));
+        line_start += line.len();
+    }
+    values
+}
+
+/// The runs of base64 in `text`, with their padding.
+fn runs(text: &str) -> impl Iterator<Item = Range<usize>> {
+    let mut start = 0;
+    text.as_bytes().split(|byte| !is_base64(*byte) && *byte != b'=').map(move |run| {
+        let range = start..start + run.len();
+        start = range.end + 1;
+        range
+    })
+}
+
+fn is_long(run: Range<usize>) -> bool {
+    run.len() >= MIN_LINE_BYTES
+}
