@@ -218,7 +218,7 @@ fn texts(body: &[u8]) -> Vec<Part> {
     let mut parts = Vec::new();
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok();
     spans::visit(body, if is_json { Format::API } else { Format::File }, &mut |span| {
-        if !span.is_keyword && !span.text.is_empty() {
+        if span.kind == spans::Kind::Prose && !span.text.is_empty() {
             parts.push(text(span.text));
         }
         // The visitor returns replacements, and there are none.

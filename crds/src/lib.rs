@@ -41,7 +41,7 @@ pub use resources::{
     GuardrailSpec, HttpRouteSpec, InferenceObjectiveSpec, InferencePoolSpec, Kind, McpRouteSpec,
     NamespaceContent, OnFull, PodContent, PriceListSpec, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy,
     ReportProvider, Resource, SecretContent, SecurityPolicySpec, ServiceSpec, SignInSpec, SpanConvention,
-    crd_yaml, kinds,
+    Unreadable, crd_yaml, kinds,
 };
 pub use schema::{Audience, REDACTED, may_be_key, redact_url, yaml_of};
 pub use snapshot::{

@@ -3,6 +3,9 @@
 //! See [`tollgate_pipeline`] for request handling, [`tollgate_config`] for configuration loading, and [`wiring`] for
 //! how a node combines them.
 
+// Proving that the future of a connection is `Send` descends through every step of a request.
+#![recursion_limit = "256"]
+
 mod commands;
 mod dispatch;
 mod join_store;

@@ -13,6 +13,8 @@ mod holdback;
 mod line_numbers;
 mod masks;
 mod patterns;
+pub mod placeholders;
+pub mod repeats;
 mod scanner;
 pub mod service;
 mod streamed_text;
@@ -20,11 +22,12 @@ mod tables;
 mod unescaper;
 
 pub use detect::Detector;
-pub use masks::{Masks, add_repeats};
+pub use masks::{MaskedValue, Masks, Reach};
 pub use patterns::{CUSTOM_LABEL, InvalidRule, Rule};
 pub use scanner::{Finding, Scanner};
 pub use service::Phase;
 pub use streamed_text::StreamedText;
+pub use tollgate_api_types::spans::Role;
 
 #[cfg(test)]
 mod scanner_test;

@@ -29,7 +29,7 @@ const MAX_NAMED_BYTES: usize = 4 << 10;
 pub struct Finding {
     /// The index of the rule.
     pub rule: usize,
-    /// The word for its placeholder.
+    /// The word for its placeholder. It is empty for a [rejection](Self::is_rejection).
     pub label: Cow<'static, str>,
     /// The value's position in the text, in bytes.
     pub range: Range<usize>,
@@ -349,6 +349,11 @@ impl Finding {
     /// Orders findings by start, then by rule, then by end. For one value, `SECRET` comes before `PASSWORD`.
     pub(crate) fn sort_key(&self) -> (usize, usize, usize, Reverse<&str>) {
         (self.range.start, self.rule, self.range.end, Reverse(&self.label))
+    }
+
+    /// Whether a service objects to the whole text, so that it cannot be masked.
+    pub fn is_rejection(&self) -> bool {
+        self.label.is_empty()
     }
 
     /// The same finding in a text that has `bytes` more before it.

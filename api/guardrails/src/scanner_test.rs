@@ -130,7 +130,10 @@ fn masks(caller: &str) -> Masks {
 }
 
 fn masked(text: &str, masks: &mut Masks) -> String {
-    splice(text, &masks.mask(text, SCANNER.scan(text).into_iter().map(|finding| (finding, true)).collect()))
+    splice(
+        text,
+        &masks.mask(text, SCANNER.scan(text).into_iter().map(|finding| (finding, Reach::Client)).collect()),
+    )
 }
 
 /// Masks a text in fragments, or restores it if `masks` has values.
@@ -143,9 +146,12 @@ fn streamed(fragments: &[&str], kind: TextKind, masks: &mut Masks) -> String {
             Some(fragment) => text.push(fragment),
             None => text.complete(),
         }
-        let (part, findings) = text.next_final(usize::MAX, masks);
-        let findings = findings.into_iter().map(|finding| (finding, false)).collect();
-        text.replace(part.len(), if is_masked { masks.mask(part, findings) } else { masks.restore(part) });
+        let (part, findings) = text.next_final(usize::MAX, Some(masks));
+        let findings = findings.into_iter().map(|finding| (finding, Reach::Nobody)).collect();
+        text.replace(
+            part.len(),
+            if is_masked { masks.mask(part, findings) } else { masks.restore(part, Reach::Client) },
+        );
         while let Some(new) = fragments.get(taken.len()).and_then(|next| text.take(next)) {
             taken.push(new);
         }
@@ -232,14 +238,68 @@ fn a_streamed_json_text_stays_json_and_other_text_is_still_masked() {
 }
 
 #[test]
-fn a_restored_value_is_found_again_without_its_context() {
-    let texts = ["5552671", "phone: 5552671", "It is 5552671, not 15552671."];
+fn a_masked_value_is_found_again_without_its_context_except_before_signed_thinking() {
+    let texts =
+        ["5552671", "thinking", "5552671", "5552671 is my phone: 5552671", "It is 5552671, not 15552671."];
     let mut findings = texts.map(|text| SCANNER.scan(text));
-    add_repeats(&texts, &mut findings, |_| true);
+    repeats::add(
+        &texts.map(|text| repeats::Text { text, is_signed: text == "thinking" }),
+        &mut findings,
+        |_| true,
+    );
     assert_eq!(
         findings.map(|all| all.iter().map(|one| one.range.start).collect::<Vec<_>>()),
-        [vec![], vec![7], vec![6]]
+        [vec![], vec![], vec![0], vec![0, 21], vec![6]]
     );
+}
+
+#[test]
+fn a_stream_masks_a_value_again_without_its_context() {
+    let whole =
+        "My phone is 5552671. As I have said many times before, it is 5552671 and not 15552671. 5552671";
+    for seed in 0..100 {
+        let mut text = StreamedText::new(TextKind::Plain, [(&*SCANNER, 0)].into_iter());
+        let mut found = 0;
+        for fragment in chunks(whole, &mut StdRng::seed_from_u64(seed)).into_iter().map(Some).chain([None]) {
+            match fragment {
+                Some(fragment) => text.push(fragment),
+                None => text.complete(),
+            }
+            text.review(|_| true, |_| true);
+            let (part, findings) = text.next_final(usize::MAX, None);
+            found += findings.len();
+            text.replace(part.len(), Vec::new());
+        }
+        assert_eq!(found, 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_placeholder_is_restored_in_each_form_that_models_give_it() {
+    let mut own = masks("ann");
+    let exact = masked("ann@example.org", &mut own);
+    let bare = exact.trim_matches(['[', ']']);
+    let forms = [
+        bare.to_owned(),
+        bare.to_lowercase(),
+        exact.to_uppercase(),
+        exact.replace('[', "\\[").replace(']', "\\]").replace('_', "\\_"),
+        exact.replace('[', "%5B").replace(']', "%5D"),
+        exact.replace('_', " "),
+        exact.replace("EMAIL", "CORREO"),
+        bare.replace('_', "-"),
+    ];
+    for (seed, form) in (0..400).zip(forms.iter().cycle()) {
+        let text = |value: &str| {
+            format!("{}to {value}, [x, {value}] card_0123456789ab {value}", " ".repeat(seed % 13))
+        };
+        let mut rng = StdRng::seed_from_u64(seed as u64);
+        assert_eq!(
+            streamed(&chunks(&text(form), &mut rng), TextKind::Plain, &mut own),
+            text("ann@example.org"),
+            "{seed}"
+        );
+    }
 }
 
 #[test]

@@ -15,7 +15,8 @@ use tollgate_api_types::spans::Replacement;
 use tollgate_api_types::spans::deltas::TextKind;
 
 use crate::holdback::{Holdback, Released};
-use crate::masks::Masks;
+use crate::masks::{Masks, Reach};
+use crate::repeats;
 use crate::scanner::{Finding, Scanner};
 use crate::unescaper::Unescaper;
 
@@ -31,6 +32,7 @@ pub struct StreamedText {
     start: usize,
     /// The findings in `pending`.
     findings: Vec<Finding>,
+    repeats: repeats::Streamed,
     /// Set for tool arguments, and for other text that starts like a JSON object.
     json: Option<Unescaper>,
     is_complete: bool,
@@ -62,6 +64,7 @@ impl StreamedText {
             pending: String::new(),
             start: 0,
             findings: Vec::new(),
+            repeats: repeats::Streamed::default(),
             json: (kind == TextKind::Arguments).then(Unescaper::default),
             is_complete: false,
             edits: VecDeque::new(),
@@ -91,6 +94,28 @@ impl StreamedText {
         self.scan(Holdback::finish);
     }
 
+    /// The text that is not final yet.
+    pub fn pending(&self) -> &str {
+        &self.pending
+    }
+
+    /// Writes `text` with the escapes that the stream has. It must have the length of a start of the pending text.
+    pub fn as_sent(&self, text: &str) -> String {
+        self.json.as_ref().map_or_else(|| text.to_owned(), |json| json.escape_strings(text))
+    }
+
+    /// Removes the findings that do not `count`. Then adds the other occurrences of those that are `is_masked`.
+    pub fn review(&mut self, counts: impl Fn(&Finding) -> bool, is_masked: impl Fn(&Finding) -> bool) {
+        self.findings.retain(counts);
+        for finding in self.findings.iter().filter(|finding| is_masked(finding)) {
+            let range = finding.range.start - self.start..finding.range.end - self.start;
+            self.repeats.follow(&self.pending, &Finding { range, ..finding.clone() });
+        }
+        let repeated = self.repeats.find(&self.pending, self.is_complete);
+        self.findings.extend(repeated.into_iter().map(|finding| finding.moved_by(self.start)));
+        crate::scanner::sort(&mut self.findings);
+    }
+
     /// The pending text that the scanners have decided, and its findings.
     pub fn decided(&self) -> (&str, Vec<Finding>) {
         let decided = self.scans.iter().map(|scan| scan.decided - self.start).min();
@@ -109,19 +134,23 @@ impl StreamedText {
     }
 
     /// Returns the next part that can become final, and its findings: up to `max_bytes` of the decided text, without
-    /// splitting a finding or a placeholder. Pass its replacements to [`StreamedText::replace`].
-    pub fn next_final(&self, max_bytes: usize, masks: &Masks) -> (&str, Vec<Finding>) {
+    /// splitting a finding or a placeholder. `masks` is given if the text may have placeholders. Pass the part's
+    /// replacements to [`StreamedText::replace`].
+    pub fn next_final(&self, max_bytes: usize, masks: Option<&Masks>) -> (&str, Vec<Finding>) {
         let (decided, mut findings) = self.decided();
         let mut end = max_bytes;
-        if !self.is_complete
-            && let Some(placeholder_start) = masks.unfinished(&self.pending)
-        {
-            end = end.min(placeholder_start);
+        if !self.is_complete {
+            let unfinished = [
+                masks.and_then(|masks| masks.unfinished(&self.pending)),
+                self.repeats.unfinished(&self.pending),
+            ];
+            end = unfinished.into_iter().flatten().fold(end, usize::min);
         }
         end = decided.floor_char_boundary(end);
 
         // The end moves back until it splits no finding and no placeholder.
-        let placeholders = masks.restore(&self.pending).into_iter().map(|replacement| replacement.range);
+        let placeholders = masks.into_iter().flat_map(|masks| masks.restore(&self.pending, Reach::Client));
+        let placeholders = placeholders.map(|replacement| replacement.range);
         let mut ranges: Vec<_> =
             findings.iter().map(|finding| finding.range.clone()).chain(placeholders).collect();
         ranges.sort_by_key(|range| range.start);

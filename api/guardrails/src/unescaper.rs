@@ -118,6 +118,19 @@ impl Unescaper {
         runs.into_iter().map(replace).collect()
     }
 
+    /// Escapes the characters of `text` at whose offsets the pending text is within a string.
+    pub(crate) fn escape_strings(&self, text: &str) -> String {
+        let mut json = String::with_capacity(text.len());
+        for (at, char) in text.char_indices() {
+            if self.origins[at].place == Place::InString && (char < ' ' || char == '"' || char == '\\') {
+                json += &escaped(char.encode_utf8(&mut [0; 4]));
+            } else {
+                json.push(char);
+            }
+        }
+        json
+    }
+
     fn raw_range(&self, range: Range<usize>) -> Range<usize> {
         self.raw_offset(range.start)..self.raw_offset(range.end)
     }

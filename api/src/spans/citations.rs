@@ -213,7 +213,7 @@ mod tests {
         };
         let after = bodies("To \"Åsa Ødegård\"\nand é \"Åsa Ødegård\": CITED");
         for (before, after) in bodies("To [NAME]\nand é [NAME]: CITED").iter().zip(after) {
-            let changed = visit(before.to_string().as_bytes(), Format::API, replace).body.unwrap();
+            let changed = visit(before.to_string().as_bytes(), Format::API, replace).unwrap();
             assert_eq!(serde_json::from_slice::<Value>(&changed).unwrap(), after);
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A text, such as an answer or the arguments of a tool call, arrives in fragments over many events. A lane is the
 //! choice, content block or output item that a text belongs to. A text's kind is `Arguments` for a tool's arguments in
-//! JSON, `Signed` for thinking, which the provider may sign, and otherwise `Plain`.
+//! JSON, `ToolInput` for other input of a tool, `Signed` for thinking, which the provider may sign, and else `Plain`.
 
 use std::ops::Range;
 
@@ -20,6 +20,8 @@ pub struct Deltas {
     pub ends: Vec<Ending>,
     /// The offsets of citations into texts that earlier events have begun.
     pub offsets: Vec<Offset>,
+    /// The tools whose calls begin.
+    pub tools: Vec<CalledTool>,
     /// The position of a JSON string with audio.
     pub audio: Option<Range<usize>>,
     /// Whether the event only keeps the connection open.
@@ -35,6 +37,17 @@ pub struct Fragment {
     pub range: Range<usize>,
     /// The content of that string. Never empty.
     pub text: String,
+}
+
+/// The tool of a call whose arguments are a text of this or later events.
+#[derive(Debug)]
+pub struct CalledTool {
+    /// The lane of that text.
+    pub lane: String,
+    /// The name of that text, if the lane can have several calls.
+    pub text: Option<String>,
+    /// The tool's name.
+    pub name: String,
 }
 
 /// Where a citation starts or ends in a text.
@@ -121,7 +134,7 @@ impl Reader<'_> {
     /// Reads a choice of a Chat Completions or Completions chunk. Compatible servers put reasoning and content into
     /// different members, so all known ones are tried.
     fn choice(&mut self, choice: Node<'_>) {
-        use TextKind::{Arguments, Plain, Signed};
+        use TextKind::{Arguments, Plain, Signed, ToolInput};
         let lane = choice.index("index");
         let delta = choice.at("delta");
         self.add(&lane, "text", Plain, choice.at("text"));
@@ -130,9 +143,13 @@ impl Reader<'_> {
         }
         self.cite(&lane, "content", delta.at("annotations"), Unit::Chars);
         self.add(&lane, "function", Arguments, delta.at("function_call.arguments"));
+        self.name_tool(lane.clone(), Some("function".to_owned()), delta.at("function_call.name"));
         for call in delta.at("tool_calls").items() {
             self.add(&lane, &call.index("index"), Arguments, call.at("function.arguments"));
-            self.add(&lane, &call.index("index"), Plain, call.at("custom.input"));
+            self.add(&lane, &call.index("index"), ToolInput, call.at("custom.input"));
+            for name in ["function.name", "custom.name"] {
+                self.name_tool(lane.clone(), Some(call.index("index")), call.at(name));
+            }
         }
         for part in delta.at("content").items() {
             self.add(&lane, "content", Plain, part.at("text"));
@@ -159,7 +176,7 @@ impl Reader<'_> {
             // Gemini streams each argument as a plain string, not as a piece of JSON, so its kind is not `Arguments`.
             for argument in part.at("functionCall.partialArgs").items() {
                 let path = argument.at("jsonPath").text();
-                self.add(&lane, &path, TextKind::Plain, argument.at("stringValue"));
+                self.add(&lane, &path, TextKind::ToolInput, argument.at("stringValue"));
             }
         }
         self.cite(&lane, "text", candidate.at("groundingMetadata"), Unit::Bytes);
@@ -174,6 +191,7 @@ impl Reader<'_> {
         use TextKind::{Arguments, Plain, Signed};
         match event_type {
             "content_block_start" => {
+                self.name_tool(event.index("index"), None, event.at("content_block.name"));
                 self.add_to_block(event, "content_block.text", Plain);
                 self.add_to_block(event, "content_block.thinking", Signed);
             }
@@ -188,6 +206,11 @@ impl Reader<'_> {
             }
             "tool-plan-delta" => self.add_to_block(event, "delta.message.tool_plan", Plain),
             "tool-call-start" | "tool-call-delta" => {
+                self.name_tool(
+                    event.index("index"),
+                    None,
+                    event.at("delta.message.tool_calls.function.name"),
+                );
                 self.add_to_block(event, "delta.message.tool_calls.function.arguments", Arguments);
             }
             "content_block_stop" | "content-end" | "tool-call-end" => {
@@ -197,6 +220,7 @@ impl Reader<'_> {
                 let name = event.part_name("response.output_text");
                 self.cite(&event.item(), &name, event.at("annotation"), Unit::Chars);
             }
+            "response.output_item.added" => self.name_tool(event.item(), None, event.at("item.name")),
             "response.output_item.done" => self.end(Ending::Lane(event.item())),
             "message_delta"
             | "message_stop"
@@ -214,6 +238,7 @@ impl Reader<'_> {
     fn interaction_event(&mut self, event: Node<'_>) {
         match &*event.at("event_type").text() {
             "step.start" => {
+                self.name_tool(event.index("index"), None, event.at("step.name"));
                 for part in event.at("step.content").items() {
                     self.add(&event.index("index"), "text", TextKind::Plain, part.at("text"));
                 }
@@ -243,6 +268,8 @@ impl Reader<'_> {
             TextKind::Arguments
         } else if name.contains("reasoning") {
             TextKind::Signed
+        } else if name.contains("_call") {
+            TextKind::ToolInput
         } else {
             TextKind::Plain
         };
@@ -266,6 +293,14 @@ impl Reader<'_> {
         for offset in citations::offsets(cited.json) {
             let of = TextId { lane: lane.to_owned(), name: name.to_owned(), kind: TextKind::Plain };
             self.deltas.offsets.push(Offset { of, range: scan::range(self.event, offset), unit });
+        }
+    }
+
+    /// Notes the tool of a call, if `name` is a string that is not empty.
+    fn name_tool(&mut self, lane: String, text: Option<String>, name: Node<'_>) {
+        let name = name.text();
+        if !name.is_empty() {
+            self.deltas.tools.push(CalledTool { lane, text, name });
         }
     }
 

@@ -1,24 +1,37 @@
 //! Finds the texts of files and forms.
 //!
-//! To visit a text is to pass it to the visitor, which returns replacements for parts of it. The resulting `Visited`
-//! has a `body` only if something was replaced.
+//! To visit a text is to pass it to the visitor, which returns replacements for parts of it. The result is
+//! the new file, if something was replaced.
 
-use super::{Span, Visited, Visitor, json, splice};
-use crate::form::Form;
+use super::{Kind, Origin, OtherFormat, Role, Span, Visitor, json, place, splice, visit_parts};
+use crate::form::{Form, Part, PartKind};
 use crate::scan;
 
 /// Whether a file that starts like this has no text that can be read.
-pub fn is_binary(start: &[u8]) -> bool {
+fn is_binary(start: &[u8]) -> bool {
     utf16_order(start).is_none()
         && (start.starts_with(b"%PDF") || start.contains(&0) || is_mostly_invalid(start))
 }
 
-/// Like [`is_binary`], for the start of a form whose first file is large.
-pub fn has_binary_file(start: &[u8]) -> bool {
+/// What a file that starts like this is, unless it is text.
+pub fn binary_kind(start: &[u8]) -> Option<Kind> {
+    if !is_binary(start) {
+        None
+    } else if start.starts_with(b"%PDF") || start.starts_with(b"PK\x03\x04") {
+        Some(Kind::Document)
+    } else if imagesize::image_type(&[start.get(..32).unwrap_or(start), &[0; 32]].concat()).is_ok() {
+        Some(Kind::Image)
+    } else {
+        Some(Kind::Unreadable)
+    }
+}
+
+/// The start of the content of a form's first file, from the start of the form.
+pub fn file_in_form(start: &[u8]) -> &[u8] {
     let after = |text: &[u8], needle: &[u8]| memchr::memmem::find(text, needle).map(|at| at + needle.len());
     // The file's content starts after the blank line that follows its `filename`.
     let name = after(start, b"filename").unwrap_or(0);
-    after(&start[name..], b"\r\n\r\n").is_some_and(|at| is_binary(&start[name + at..]))
+    after(&start[name..], b"\r\n\r\n").map_or(&[], |at| &start[name + at..])
 }
 
 /// The `custom_id` of a line of a batch or of its results, as JSON.
@@ -27,12 +40,14 @@ pub fn batch_line_id(line: &[u8]) -> Option<&[u8]> {
 }
 
 /// Visits a file as JSON, JSON lines or plain text, whichever it is.
-pub(super) fn visit(file: &[u8], visitor: &mut Visitor<'_>) -> Visited {
+pub(super) fn visit(file: &[u8], visitor: &mut Visitor<'_>) -> Option<Vec<u8>> {
     if let Some(order) = utf16_order(file) {
         return visit_utf16(file, order, visitor);
     }
-    if is_binary(file) {
-        return Visited { body: None, has_unreadable: true };
+    if let Some(kind) = binary_kind(file) {
+        let document = if kind == Kind::Document { file } else { &[] };
+        visitor(Span { kind, text: "", document, origin: Origin::of(Role::File) });
+        return None;
     }
 
     // Skip a byte order mark.
@@ -40,22 +55,44 @@ pub(super) fn visit(file: &[u8], visitor: &mut Visitor<'_>) -> Visited {
     let lines = || content.split(|byte| *byte == b'\n');
     let is_json_lines = !is_json(content) && lines().next().is_some_and(is_json);
     if is_json_lines {
-        Visited::of_parts(file, lines(), |line| visit_text(line, visitor))
+        visit_parts(file, lines(), |line| visit_text(line, visitor))
     } else {
-        Visited::of_parts(file, [content], |text| visit_text(text, visitor))
+        visit_parts(file, [content], |text| visit_text(text, visitor))
     }
 }
 
-/// Visits the headers and the value of each field except `model`. Returns `None` if the body is not a valid form.
-pub(super) fn visit_form(content_type: &str, body: &[u8], visitor: &mut Visitor<'_>) -> Option<Visited> {
-    let form = Form::read(content_type, body).ok()?;
-    let fields = form.parts().iter().filter(|part| part.name != "model");
-    let parts = fields.flat_map(|part| [part.headers(body), &body[part.value.clone()]]);
-    Some(Visited::of_parts(body, parts, |part| visit(part, visitor)))
+/// Visits the headers and the value of each field except `model`.
+pub(super) fn visit_form(
+    content_type: &str,
+    body: &[u8],
+    visitor: &mut Visitor<'_>,
+) -> Result<Option<Vec<u8>>, OtherFormat> {
+    let form = Form::read(content_type, body).map_err(|_| OtherFormat)?;
+    let fields = || form.parts().iter().filter(|field| field.name != "model");
+    let parts = fields().flat_map(|field| [field.headers(body), &body[field.value.clone()]]);
+    let mut roles = fields().flat_map(|field| [Role::Other, role_of_field(field, body)]);
+    Ok(visit_parts(body, parts, |part| {
+        let of_field = roles.next().unwrap_or_default();
+        visit(part, &mut |span| {
+            // The lines of a batch have roles of their own.
+            let role = if of_field == Role::File { span.origin.role } else { of_field };
+            visitor(Span { origin: Origin { role, offset: None, ..span.origin }, ..span })
+        })
+    }))
+}
+
+fn role_of_field(field: &Part, body: &[u8]) -> Role {
+    let value = || String::from_utf8_lossy(&body[field.value.clone()]);
+    match field.kind {
+        PartKind::File => Role::File,
+        PartKind::Text if field.name == "prompt" => Role::User,
+        PartKind::Text if place::is_setting(&field.name, &value()) => Role::Parameter,
+        PartKind::Text => Role::Other,
+    }
 }
 
 /// Visits one JSON value, or plain text.
-fn visit_text(bytes: &[u8], visitor: &mut Visitor<'_>) -> Visited {
+fn visit_text(bytes: &[u8], visitor: &mut Visitor<'_>) -> Option<Vec<u8>> {
     let Ok(text) = std::str::from_utf8(bytes) else { return visit_plain(bytes, visitor) };
     if !is_json(bytes) {
         return visit_plain(bytes, visitor);
@@ -68,17 +105,23 @@ fn visit_text(bytes: &[u8], visitor: &mut Visitor<'_>) -> Visited {
         None => json::visit_file(text, visitor),
     };
     // JSON that is nested too deeply is read as plain text, so its escapes are not decoded.
-    visited.unwrap_or_else(|| Visited { has_unreadable: true, ..visit_plain(bytes, visitor) })
+    visited.unwrap_or_else(|OtherFormat| {
+        report_unreadable(visitor);
+        visit_plain(bytes, visitor)
+    })
+}
+
+fn report_unreadable(visitor: &mut Visitor<'_>) {
+    visitor(Span::new(Kind::Unreadable, "", Origin::of(Role::File)));
 }
 
 /// Visits each run of valid UTF-8. In a legacy encoding, the ASCII between other characters can thus still be read.
-fn visit_plain(bytes: &[u8], visitor: &mut Visitor<'_>) -> Visited {
+fn visit_plain(bytes: &[u8], visitor: &mut Visitor<'_>) -> Option<Vec<u8>> {
     let parts = bytes.utf8_chunks().map(|chunk| chunk.valid().as_bytes());
-    Visited::of_parts(bytes, parts, |part| {
+    visit_parts(bytes, parts, |part| {
         let text = std::str::from_utf8(part).unwrap_or_default();
-        let replacements = visitor(Span { text, message: None, is_signed: false, is_keyword: false });
-        let body = (!replacements.is_empty()).then(|| splice(text, &replacements).into());
-        Visited { body, has_unreadable: false }
+        let replacements = visitor(Span::new(Kind::Prose, text, Origin::of(Role::File)));
+        (!replacements.is_empty()).then(|| splice(text, &replacements).into())
     })
 }
 
@@ -89,7 +132,7 @@ enum ByteOrder {
 }
 
 /// Visits a UTF-16 file as UTF-8, and converts the new file back.
-fn visit_utf16(file: &[u8], order: ByteOrder, visitor: &mut Visitor<'_>) -> Visited {
+fn visit_utf16(file: &[u8], order: ByteOrder, visitor: &mut Visitor<'_>) -> Option<Vec<u8>> {
     let reorder = |unit: u16| match order {
         ByteOrder::LittleEndian => unit,
         ByteOrder::BigEndian => unit.swap_bytes(),
@@ -98,14 +141,14 @@ fn visit_utf16(file: &[u8], order: ByteOrder, visitor: &mut Visitor<'_>) -> Visi
     let units: Vec<u16> = pairs.iter().map(|pair| reorder(u16::from_le_bytes(*pair))).collect();
     let text = match String::from_utf16(&units) {
         Ok(text) if odd_byte.is_empty() => text,
-        Ok(_) | Err(_) => return Visited { body: None, has_unreadable: true },
+        Ok(_) | Err(_) => {
+            report_unreadable(visitor);
+            return None;
+        }
     };
 
-    let visited = visit(text.as_bytes(), visitor);
-    let encode = |new: Vec<u8>| {
-        String::from_utf8_lossy(&new).encode_utf16().flat_map(|unit| reorder(unit).to_le_bytes()).collect()
-    };
-    Visited { body: visited.body.map(encode), ..visited }
+    let new = visit(text.as_bytes(), visitor)?;
+    Some(String::from_utf8_lossy(&new).encode_utf16().flat_map(|unit| reorder(unit).to_le_bytes()).collect())
 }
 
 /// The byte order of a file that starts with a UTF-16 byte order mark.

@@ -12,17 +12,14 @@ use std::ops::Range;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 
-use super::inline_file::{self, Encoding, InlineFile};
-use super::{Replacement, Span, Visited, Visitor, citations, escaped, splice};
+use super::inline_file::InlineFile;
+use super::place::{Place, ResultShape};
+use super::{Kind, Origin, OtherFormat, Replacement, Role, Span, Visitor, citations, escaped, splice};
 use crate::scan::{self, unescape};
 use crate::summary;
 
 /// The max nesting depth of a body, which bounds the recursion.
 const MAX_DEPTH: usize = 128;
-/// The max depth at which a thinking part is recognized: that of the members of `messages[].content[]`.
-const MAX_PART_DEPTH: usize = 5;
-/// The max depth at which a file is recognized. It covers a file in a tool result of a batch, with room to spare.
-const MAX_FILE_DEPTH: usize = 12;
 /// Members that hold signatures, IDs or keywords. A change would invalidate the request.
 #[rustfmt::skip]
 const OPAQUE: [&str; 21] = [
@@ -30,55 +27,13 @@ const OPAQUE: [&str; 21] = [
     "signature", "thoughtSignature", "thought_signature", "encrypted_content", "encrypted_index", "redactedContent", "obfuscation",
     "embedding", "previous_interaction_id", "interaction_id", "continuation_token",
 ];
-/// Members whose strings are read, but are marked as keywords instead of prose.
-#[rustfmt::skip]
-const KEYWORDS: [&str; 20] = [
-    "object", "status", "finish_reason", "finishReason", "stop_reason", "service_tier", "system_fingerprint", "modelVersion",
-    "responseId", "response_id", "event_id", "jsonrpc", "method", "media_type", "mimeType", "tool_choice", "effort", "required",
-    "event_type", "mime_type",
-];
 /// Members that repeat a response token by token.
 const LOGPROBS: [&str; 2] = ["logprobs", "logprobsResult"];
-/// Members whose content the provider has signed.
-const SIGNED: [&str; 3] = ["thinking", "reasoningText", "reasoning_details"];
-/// Lists in which an object may be signed thinking.
-const ITEMS: [&str; 4] = ["input", "output", "item", "parts"];
-/// Members whose JSON the caller or the model defines. Nothing in them is opaque, and names and numbers are texts too.
-#[rustfmt::skip]
-const FREE_FORM: [&str; 14] = [
-    "args", "arguments", "json", "structuredContent", "metadata", "parameters", "parametersJsonSchema", "schema",
-    "input_schema", "inputSchema", "outputSchema", "responseSchema", "responseJsonSchema", "variables",
-];
 /// Members that name content which the provider fetches or has stored.
 const REFERENCES: [&str; 7] =
     ["file_id", "file_url", "fileUri", "file_uri", "image_url", "s3Location", "cachedContent"];
 /// The lists of a conversation.
 const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
-
-/// A value's position in the body, which decides how its texts are read.
-#[derive(Clone, Copy, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
-struct Place<'n> {
-    /// The name of the member that holds the value, or that holds the list in which the value is.
-    name: &'n str,
-    /// The number of arrays and objects around the value.
-    depth: usize,
-    /// The index of the enclosing message of the conversation.
-    message: Option<usize>,
-    /// Whether the provider has signed the value, so that it must not change.
-    is_signed: bool,
-    /// Whether the value is inside one of the [`FREE_FORM`] members.
-    is_free_form: bool,
-    /// Whether the value is inside an object of one of the [`ITEMS`] lists.
-    is_in_item: bool,
-    /// Whether the enclosing object is a file whose content is base64.
-    is_in_file: bool,
-    /// Whether the API is unknown, so that nothing is opaque.
-    is_foreign: bool,
-}
-
-/// The body is not JSON, or is nested too deeply.
-struct InvalidBody;
 
 /// A recursive-descent parser that shows each text to the visitor, and collects the visitor's replacements.
 struct Walker<'w, 'v> {
@@ -92,28 +47,29 @@ struct Walker<'w, 'v> {
     logprobs: Vec<Replacement>,
     /// The visitor's replacements, escaped and with offsets in `json`.
     replacements: Vec<Replacement>,
-    /// Whether the body has content that the visitor could not see, such as a URL to fetch or a binary file.
-    has_unreadable: bool,
+    /// Whether the visitor has been told of token IDs. Once is enough.
+    has_token_ids: bool,
 }
 
-/// Visits the texts of a known API's body. Returns `None` if the body is not JSON. Some of its texts may have been
-/// visited by then.
-pub(super) fn visit_api(body: &str, skipped: &[Range<usize>], visit: &mut Visitor<'_>) -> Option<Visited> {
-    let mut walker = Walker::run(body, Place::default(), skipped, visit).ok()?;
+/// Visits the spans of a known API's body. If the body turns out not to be JSON, some may have been visited by then.
+pub(super) fn visit_api(
+    body: &str,
+    skipped: &[Range<usize>],
+    visit: &mut Visitor<'_>,
+) -> Result<Option<Vec<u8>>, OtherFormat> {
+    let mut walker = Walker::run(body, Place::default(), skipped, visit)?;
     walker.replacements.extend(citations::moved(body, &walker.replacements));
-    Some(walker.finish())
+    Ok(walker.finish())
 }
 
 /// Like [`visit_api`], for the body of an unknown API. No member is opaque, so IDs are read too.
-pub(super) fn visit_foreign(body: &str, visit: &mut Visitor<'_>) -> Option<Visited> {
-    let root = Place { is_foreign: true, ..Place::default() };
-    Walker::run(body, root, &[], visit).ok().map(Walker::finish)
+pub(super) fn visit_foreign(body: &str, visit: &mut Visitor<'_>) -> Result<Option<Vec<u8>>, OtherFormat> {
+    Walker::run(body, Place::foreign(), &[], visit).map(Walker::finish)
 }
 
 /// Like [`visit_api`], for the content of a JSON file. All of it is free-form, so names and numbers are read too.
-pub(super) fn visit_file(body: &str, visit: &mut Visitor<'_>) -> Option<Visited> {
-    let root = Place { is_free_form: true, ..Place::default() };
-    Walker::run(body, root, &[], visit).ok().map(Walker::finish)
+pub(super) fn visit_file(body: &str, visit: &mut Visitor<'_>) -> Result<Option<Vec<u8>>, OtherFormat> {
+    Walker::run(body, Place::file(), &[], visit).map(Walker::finish)
 }
 
 /// Empties the log probabilities of an event whose text was changed.
@@ -123,44 +79,6 @@ pub fn without_logprobs(event: &str) -> String {
     splice(event, &logprobs.unwrap_or_default())
 }
 
-impl Place<'_> {
-    fn prose(self, text: &str) -> Span<'_> {
-        Span { text, message: self.message, is_signed: self.is_signed, is_keyword: false }
-    }
-
-    fn keyword(self, text: &str) -> Span<'_> {
-        Span { is_keyword: true, ..self.prose(text) }
-    }
-
-    /// Whether the API defines a string at this place as base64.
-    fn encoding(self) -> Encoding {
-        if self.is_free_form || !inline_file::MEMBERS.contains(&self.name) {
-            return Encoding::Text;
-        }
-        let is_ambiguous = !self.is_in_file && inline_file::AMBIGUOUS_MEMBERS.contains(&self.name);
-        if self.is_foreign || is_ambiguous { Encoding::Unknown } else { Encoding::Base64 }
-    }
-
-    /// The place of the member `name` of an object at this place. `first_byte` is that of the member's value.
-    fn member(self, name: &str, first_byte: Option<u8>) -> Place<'_> {
-        // `input` and `response` are free-form only as a tool's arguments and a tool's result. Arguments are a nested
-        // object, whereas the top-level `input` is the prompt.
-        let is_arguments = name == "input" && self.depth > 1 && first_byte == Some(b'{');
-        let is_result = (name == "response" && matches!(self.name, "functionResponse" | "function_response"))
-            || ((self.name, name) == ("input", "result") && first_byte == Some(b'{'));
-        Place {
-            name,
-            depth: self.depth,
-            message: self.message,
-            is_in_item: self.is_in_item,
-            is_in_file: self.is_in_file,
-            is_foreign: self.is_foreign,
-            is_signed: self.is_signed || (!self.is_free_form && SIGNED.contains(&name)),
-            is_free_form: self.is_free_form || is_arguments || is_result || FREE_FORM.contains(&name),
-        }
-    }
-}
-
 impl<'w, 'v> Walker<'w, 'v> {
     /// Walks `json`, which must be exactly one value.
     fn run(
@@ -168,7 +86,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         place: Place<'_>,
         skipped: &'w [Range<usize>],
         visit: &'w mut Visitor<'v>,
-    ) -> Result<Self, InvalidBody> {
+    ) -> Result<Self, OtherFormat> {
         let mut walker = Self {
             json,
             at: 0,
@@ -176,54 +94,26 @@ impl<'w, 'v> Walker<'w, 'v> {
             skipped,
             logprobs: Vec::new(),
             replacements: Vec::new(),
-            has_unreadable: false,
+            has_token_ids: false,
         };
         walker.value(place)?;
-        if walker.peek().is_some() { Err(InvalidBody) } else { Ok(walker) }
+        if walker.peek().is_some() { Err(OtherFormat) } else { Ok(walker) }
     }
 
-    /// Applies the replacements. The body is `None` if there are none.
-    fn finish(self) -> Visited {
-        let Self { json, mut replacements, logprobs, has_unreadable, .. } = self;
+    /// Applies the replacements, if there are any.
+    fn finish(self) -> Option<Vec<u8>> {
+        let Self { json, mut replacements, logprobs, .. } = self;
         if replacements.is_empty() {
-            return Visited { body: None, has_unreadable };
+            return None;
         }
         replacements.extend(logprobs);
         replacements.sort_by_key(|replacement| replacement.range.start);
-        Visited { body: Some(splice(json, &replacements).into()), has_unreadable }
+        Some(splice(json, &replacements).into())
     }
 
-    /// The place inside the object that starts at the current offset. It is signed if the object is thinking.
-    fn enter<'n>(&self, place: Place<'n>) -> Place<'n> {
-        // A thinking part of a chat message has its text in `text`, which is not in `SIGNED`. Finding its type scans
-        // the object, so the depth is limited to keep the cost linear.
-        if place.name == "content"
-            && place.depth <= MAX_PART_DEPTH
-            && !place.is_free_form
-            && !place.is_signed
-            && self.is_thinking_part()
-        {
-            return Place { is_signed: true, ..place };
-        }
-        // Otherwise, only the outermost object in one of the `ITEMS` lists can be thinking.
-        if place.is_in_item || place.is_free_form || !ITEMS.contains(&place.name) {
-            return place;
-        }
-        let is_signed = scan::members(&self.json.as_bytes()[self.at..]).any(|member| {
-            (member.is("type") && member.value == br#""reasoning""#)
-                || (member.is("thought") && member.value == b"true")
-        });
-        Place { is_in_item: true, is_signed: place.is_signed || is_signed, ..place }
-    }
-
-    fn is_thinking_part(&self) -> bool {
-        let kind = scan::members(&self.json.as_bytes()[self.at..]).find(|member| member.is("type"));
-        kind.is_some_and(|kind| kind.value == br#""thinking""#)
-    }
-
-    fn skip(&mut self) -> Result<Range<usize>, InvalidBody> {
+    fn skip(&mut self) -> Result<Range<usize>, OtherFormat> {
         let start = self.at;
-        self.at = scan::value_end(self.json.as_bytes(), start).ok_or(InvalidBody)?;
+        self.at = scan::value_end(self.json.as_bytes(), start).ok_or(OtherFormat)?;
         Ok(start..self.at)
     }
 
@@ -242,12 +132,12 @@ impl<'w, 'v> Walker<'w, 'v> {
     }
 
     /// Consumes any value, and visits its texts.
-    fn value(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
-        // `inner` is the place of the value's children, if it is an object or array.
-        let inner = Place { depth: place.depth + 1, ..place };
-        self.has_unreadable |= !place.is_free_form && REFERENCES.contains(&place.name) && self.is_reference();
+    fn value(&mut self, place: Place<'_>) -> Result<(), OtherFormat> {
+        if !place.is_free_form && REFERENCES.contains(&place.name) && self.is_reference() {
+            self.report_reference(place);
+        }
         match self.peek() {
-            _ if place.depth > MAX_DEPTH => Err(InvalidBody),
+            _ if place.depth > MAX_DEPTH => Err(OtherFormat),
             Some(b'"') if self.skipped.iter().any(|range| range.start == self.at) => self.skip().map(drop),
             // Log probabilities are not visited. They are emptied later if any text is replaced.
             Some(first @ (b'{' | b'[')) if !place.is_free_form && LOGPROBS.contains(&place.name) => {
@@ -257,17 +147,17 @@ impl<'w, 'v> Walker<'w, 'v> {
                 Ok(())
             }
             Some(b'{') => {
-                let object = &self.json.as_bytes()[self.at..];
-                let is_in_file =
-                    place.depth <= MAX_FILE_DEPTH && inline_file::is_file_object(place.name, object);
-                let inner = self.enter(Place { is_in_file, ..inner });
+                let inner = place.object(&self.json.as_bytes()[self.at..]);
                 self.items(b'}', |walker, _| walker.member(inner))
             }
             Some(b'[') => {
                 let is_conversation = place.depth == 1 && CONVERSATIONS.contains(&place.name);
                 self.items(b']', |walker, index| {
-                    let message = if is_conversation { Some(index) } else { place.message };
-                    walker.value(Place { message, ..inner })
+                    let mut inner = place.inner();
+                    if is_conversation {
+                        inner.origin.message = Some(index);
+                    }
+                    walker.value(inner)
                 })
             }
             Some(b'"') => {
@@ -292,17 +182,24 @@ impl<'w, 'v> Walker<'w, 'v> {
         !rest.starts_with("null") && !rest.starts_with("\"data:")
     }
 
+    /// Tells the visitor of content that the provider fetches or has stored, and that the visitor cannot see.
+    fn report_reference(&mut self, place: Place<'_>) {
+        let kind = if place.is_in_image { Kind::Image } else { Kind::Unreadable };
+        let origin = Origin { offset: place.origin.offset.or(Some(self.at)), ..place.origin };
+        (self.visit)(Span::new(kind, "", origin));
+    }
+
     /// Consumes an array or object that ends with `close`. `item` gets each item's index, and must consume the item.
     fn items(
         &mut self,
         close: u8,
-        mut item: impl FnMut(&mut Self, usize) -> Result<(), InvalidBody>,
-    ) -> Result<(), InvalidBody> {
+        mut item: impl FnMut(&mut Self, usize) -> Result<(), OtherFormat>,
+    ) -> Result<(), OtherFormat> {
         self.at += 1;
         let mut index = 0;
         while !self.consume(close) {
             if index > 0 && !self.consume(b',') {
-                return Err(InvalidBody);
+                return Err(OtherFormat);
             }
             item(self, index)?;
             index += 1;
@@ -311,30 +208,56 @@ impl<'w, 'v> Walker<'w, 'v> {
     }
 
     /// Consumes one member of the object at `place`.
-    fn member(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
+    fn member(&mut self, place: Place<'_>) -> Result<(), OtherFormat> {
         let (start, name) = self.string()?;
         if place.is_free_form {
-            let replacements = self.show(place.keyword(&name));
+            let replacements = self.show(Kind::Keyword, &name, place.origin);
             self.add_escaped(start, replacements);
         }
         if !self.consume(b':') {
-            return Err(InvalidBody);
+            return Err(OtherFormat);
         }
-        // The `url` of a `source` names content that the provider fetches, and that the visitor cannot see.
-        self.has_unreadable |= !place.is_free_form && (place.name, &*name) == ("source", "url");
-        // So does the `uri` of a file in one of Google's interactions.
-        self.has_unreadable |= !place.is_free_form && place.is_in_file && name == "uri";
-        let first_byte = self.peek();
-        self.value(place.member(&name, first_byte))
+        // This only skips whitespace.
+        self.peek();
+        // These are the `url` of a `source`, and the `uri` of a file in one of Google's interactions.
+        let is_reference = (place.name, &*name) == ("source", "url") || (place.is_in_file && name == "uri");
+        if is_reference && !place.is_free_form {
+            self.report_reference(place);
+        }
+
+        let json = &self.json.as_bytes()[self.at..];
+        match place.result_shape(&name, json) {
+            Some(shape) => self.tool_result(place.member(&name, json), shape),
+            None => self.value(place.member(&name, json)),
+        }
+    }
+
+    /// Consumes a tool's result, which the visitor may replace as a whole. Its spans are visited in either case.
+    fn tool_result(&mut self, mut place: Place<'_>, shape: ResultShape) -> Result<(), OtherFormat> {
+        place.origin.role = Role::ToolResult;
+        place.origin.is_in_result = true;
+        let start = self.at;
+        let counts_before = (self.replacements.len(), self.logprobs.len());
+        let notice = (self.visit)(Span::new(Kind::ToolResult, "", place.origin)).pop();
+        self.value(place)?;
+
+        if let Some(Replacement { text, .. }) = notice {
+            let (replacements, logprobs) = counts_before;
+            self.replacements.truncate(replacements);
+            self.logprobs.truncate(logprobs);
+            self.replacements
+                .push(Replacement { range: start..self.at, text: shape.with_notice(&text).to_string() });
+        }
+        Ok(())
     }
 
     /// Consumes a string. Returns the position after its opening quote, and its text.
-    fn string(&mut self) -> Result<(usize, Cow<'w, str>), InvalidBody> {
+    fn string(&mut self) -> Result<(usize, Cow<'w, str>), OtherFormat> {
         if self.peek() != Some(b'"') {
-            return Err(InvalidBody);
+            return Err(OtherFormat);
         }
         let start = self.at;
-        self.at = scan::string_end(self.json.as_bytes(), start).ok_or(InvalidBody)?;
+        self.at = scan::string_end(self.json.as_bytes(), start).ok_or(OtherFormat)?;
         let quoted = &self.json[start..self.at];
         let content = &self.json[start + 1..self.at - 1];
         // An unpaired surrogate stays as it is written.
@@ -343,7 +266,7 @@ impl<'w, 'v> Walker<'w, 'v> {
     }
 
     /// Consumes a number, a boolean or `null`. A number that is replaced becomes a string.
-    fn scalar(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
+    fn scalar(&mut self, place: Place<'_>) -> Result<(), OtherFormat> {
         let rest = &self.json[self.at..];
         let length =
             rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count();
@@ -353,46 +276,55 @@ impl<'w, 'v> Walker<'w, 'v> {
         self.at = range.end;
 
         if is_number && place.is_free_form {
-            let replacements = self.show(place.keyword(text));
+            let replacements = self.show(Kind::Keyword, text, place.origin);
             if !replacements.is_empty() {
                 let quoted = format!("\"{}\"", escaped(&splice(text, &replacements)));
                 self.replacements.push(Replacement { range, text: quoted });
             }
         }
         // Embeddings and completions take token IDs.
-        self.has_unreadable |= is_number && !place.is_free_form && matches!(place.name, "input" | "prompt");
-        if is_number || ["true", "false", "null"].contains(&text) { Ok(()) } else { Err(InvalidBody) }
+        if is_number && !place.is_free_form && matches!(place.name, "input" | "prompt") && !self.has_token_ids
+        {
+            self.has_token_ids = true;
+            self.show(Kind::Unreadable, "", place.origin);
+        }
+        if is_number || ["true", "false", "null"].contains(&text) { Ok(()) } else { Err(OtherFormat) }
     }
 
-    /// Shows a span to the visitor, and returns the replacements that may be applied.
-    fn show(&mut self, span: Span<'_>) -> Vec<Replacement> {
-        let replacements = (self.visit)(span);
-        if span.is_signed { Vec::new() } else { replacements }
+    /// Shows the value that was just consumed to the visitor, and returns the replacements that may be applied.
+    fn show(&mut self, kind: Kind, text: &str, origin: Origin) -> Vec<Replacement> {
+        let origin = Origin { offset: origin.offset.or(Some(self.at - 1)), ..origin };
+        let replacements = (self.visit)(Span::new(kind, text, origin));
+        if origin.is_signed { Vec::new() } else { replacements }
     }
 
-    /// Visits the texts of a file in base64, which ends at offset `end` of its string. If any is replaced, returns the
+    /// Visits the spans of a file in base64, which ends at offset `end` of its string. If any is replaced, returns the
     /// replacement for the base64.
     fn read_file(&mut self, file: InlineFile, end: usize, place: Place<'_>) -> Option<Replacement> {
         let InlineFile { start, bytes, is_file, may_be_text } = file;
-        let Place { message, is_signed, .. } = place;
-        // `is_file` is false if the string only looks like base64. Its content is then visited as keywords.
-        let mut visit = |span: Span<'_>| {
-            (self.visit)(Span { message, is_signed, is_keyword: span.is_keyword || !is_file, ..span })
-        };
-        // A file can contain another. The recursion ends, because decoding base64 shrinks each level by a quarter.
-        let visited = match bytes {
-            Some(bytes) => super::files::visit(&bytes, &mut visit),
-            None => Visited { body: None, has_unreadable: true },
+        let mut origin = Origin { offset: place.origin.offset.or(Some(self.at - 1)), ..place.origin };
+        if is_file && origin.role != Role::ToolResult && !place.is_foreign {
+            origin.role = Role::File;
+        }
+        // `is_file` is false if the string only looks like base64. `may_be_text` is set if it could also be ordinary
+        // text. In signed thinking, such a string is taken to be the provider's encrypted reasoning.
+        let is_certain = is_file && !(origin.is_signed && may_be_text);
+        let mut visit = |span: Span<'_>| match span.kind {
+            Kind::Prose if !is_file => (self.visit)(Span { kind: Kind::Keyword, origin, ..span }),
+            Kind::Prose | Kind::Keyword => (self.visit)(Span { origin, ..span }),
+            Kind::Document | Kind::Image | Kind::Unreadable if is_certain => {
+                (self.visit)(Span { origin, ..span })
+            }
+            Kind::Document | Kind::Image | Kind::Unreadable | Kind::ToolResult => Vec::new(),
         };
 
-        // `may_be_text` is set if the string could also be ordinary text. In signed thinking, such a string is taken to
-        // be the provider's encrypted reasoning, and is not reported as an unreadable file.
-        let is_reasoning = is_signed && may_be_text;
-        self.has_unreadable |= is_file && !is_reasoning && visited.has_unreadable;
-        if is_signed {
+        let Some(bytes) = bytes else {
+            visit(Span::new(Kind::Unreadable, "", origin));
             return None;
-        }
-        Some(Replacement { range: start..end, text: BASE64.encode(visited.body?) })
+        };
+        // A file can contain another. The recursion ends, because decoding base64 shrinks each level by a quarter.
+        let new = super::files::visit(&bytes, &mut visit)?;
+        (!origin.is_signed).then(|| Replacement { range: start..end, text: BASE64.encode(new) })
     }
 
     /// Visits a string's text, which may be a file, or JSON with escapes of its own. Returns the replacements in
@@ -409,19 +341,23 @@ impl<'w, 'v> Walker<'w, 'v> {
 
         let starts_like_json = text.trim_start().starts_with(['{', '[']);
         let is_json = || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
-        let inner = Place { is_free_form: true, ..place };
-        // Walk JSON within a string if it is free-form or has escapes. Other JSON reads the same as plain text.
+        // Walk JSON within a string if it is free-form or has escapes. Other JSON reads the same as plain text. The
+        // values of a Kubernetes Secret can be recognized only in the whole object.
         if starts_like_json
-            && (place.is_free_form || text.contains('\\'))
+            && (place.is_free_form || (text.contains('\\') && !text.contains(r#""kind": "Secret""#)))
             && is_json()
-            && let Ok(walker) = Walker::run(text, inner, &[], self.visit)
+            && let Ok(walker) = Walker::run(text, place.nested(self.at - 1), &[], self.visit)
         {
-            self.has_unreadable |= walker.has_unreadable;
             return walker.replacements;
         }
 
-        let is_keyword = KEYWORDS.contains(&place.name) && !place.is_free_form;
-        let mut replacements = self.show(if is_keyword { place.keyword(text) } else { place.prose(text) });
+        let mut origin = place.origin;
+        let is_parameter = place.is_parameter(text);
+        if is_parameter {
+            origin.role = Role::Parameter;
+        }
+        let kind = if is_parameter || place.is_keyword() { Kind::Keyword } else { Kind::Prose };
+        let mut replacements = self.show(kind, text, origin);
         if !replacements.is_empty() && starts_like_json && is_json() {
             keep_json_valid(text, &mut replacements);
         }

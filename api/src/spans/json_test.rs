@@ -12,7 +12,12 @@ struct Visit {
 }
 
 fn visit(body: &str, visitor: &mut Visitor<'_>) -> Option<Visit> {
-    let Visited { body, has_unreadable } = visit_api(body, &[], visitor)?;
+    let mut has_unreadable = false;
+    let mut watch = |span: Span<'_>| {
+        has_unreadable |= matches!(span.kind, Kind::Document | Kind::Image | Kind::Unreadable);
+        visitor(span)
+    };
+    let body = visit_api(body, &[], &mut watch).ok()?;
     Some(Visit { body: body.map(|body| String::from_utf8(body).unwrap()), has_unreadable })
 }
 
@@ -91,7 +96,7 @@ fn signed_text_is_shown_but_never_changed() {
                 .to_string();
         let mut seen = Vec::new();
         let visited = visit(&body, &mut |span| {
-            seen.push((span.message, span.is_signed));
+            seen.push((span.origin.message, span.origin.is_signed));
             mask(span)
         });
         assert_eq!((visited, seen), (Some(Visit::default()), vec![(Some(1), true)]));
@@ -171,8 +176,11 @@ fn files_are_masked_in_their_own_encoding() {
     };
     for (row, ((format, file), (_, expected))) in files(SECRET).into_iter().zip(files("[\"x\"]")).enumerate()
     {
-        let expected = Visited { body: Some(expected), has_unreadable: false };
-        assert_eq!(crate::spans::visit(&file, format, &mut mask), expected, "row {row}");
+        let mut read = |span: Span<'_>| {
+            assert_ne!(span.kind, Kind::Unreadable, "row {row}");
+            mask(span)
+        };
+        assert_eq!(crate::spans::visit(&file, format, &mut read), Some(expected), "row {row}");
     }
 }
 

@@ -8,23 +8,58 @@ pub mod deltas;
 pub mod files;
 mod inline_file;
 mod json;
+mod place;
+pub mod tools;
 
 use std::ops::Range;
 
 pub use json::without_logprobs;
-pub use tollgate_api_types::spans::{Replacement, escaped, splice};
+pub use place::path_at;
+pub use tollgate_api_types::spans::{Replacement, Role, escaped, splice};
 
-/// A piece of text in a body, after JSON escapes and base64 are decoded.
+/// A piece of a body, after JSON escapes and base64 are decoded.
 #[derive(Clone, Copy, Debug)]
 pub struct Span<'a> {
-    /// The text.
+    /// What the piece is.
+    pub kind: Kind,
+    /// The text of prose or a keyword, and otherwise empty.
     pub text: &'a str,
+    /// The file of a document, and otherwise empty.
+    pub document: &'a [u8],
+    /// Where it is.
+    pub origin: Origin,
+}
+
+/// What a span is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Any text.
+    Prose,
+    /// A member's name, a number, or a value from a fixed list.
+    Keyword,
+    /// A file that may be a PDF or a DOCX. Replacements are ignored.
+    Document,
+    /// An image, or a reference to one.
+    Image,
+    /// Other content that is not text: audio, binary files, token IDs or references.
+    Unreadable,
+    /// The start of a tool's result, whose spans follow. The text of a replacement takes the place of the whole result.
+    ToolResult,
+}
+
+/// Where a span is.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin {
+    /// What the span is for.
+    pub role: Role,
     /// The index of its message in the conversation. `None` for system text, tools and other members.
     pub message: Option<usize>,
+    /// An offset within its JSON value, for [`path_at`].
+    pub offset: Option<usize>,
     /// Whether the provider has signed it. Replacements are then ignored.
     pub is_signed: bool,
-    /// Whether it is a member's name, a number, or a value from a fixed list, instead of prose.
-    pub is_keyword: bool,
+    /// Whether it belongs to the last span of the kind [`Kind::ToolResult`].
+    pub is_in_result: bool,
 }
 
 /// Returns the replacements for a span, in order and without overlaps.
@@ -43,13 +78,18 @@ pub enum Format<'a> {
     Form(&'a str),
 }
 
-/// The result of a visit.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Visited {
-    /// The new body, if anything was replaced.
-    pub body: Option<Vec<u8>>,
-    /// Whether the body has content that is not text: images, audio, other binary files, token IDs or references.
-    pub has_unreadable: bool,
+impl Origin {
+    /// The origin of a text that stands alone.
+    pub fn of(role: Role) -> Self {
+        Self { role, ..Self::default() }
+    }
+}
+
+impl<'a> Span<'a> {
+    /// A span that is no document.
+    pub const fn new(kind: Kind, text: &'a str, origin: Origin) -> Self {
+        Self { kind, text, document: &[], origin }
+    }
 }
 
 impl<'a> Format<'a> {
@@ -63,42 +103,50 @@ impl<'a> Format<'a> {
     }
 }
 
-/// Visits the texts of a body in order. A body that is not what `format` says is read as a file.
-pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Visited {
+/// Visits the spans of a body in order, and returns the new body if anything was replaced. A body that is not what
+/// `format` says is read as a file.
+pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Option<Vec<u8>> {
+    let text = || std::str::from_utf8(body).map_err(|_| OtherFormat);
     let visited = match format {
-        Format::Api(skipped) => {
-            std::str::from_utf8(body).ok().and_then(|text| json::visit_api(text, skipped, visitor))
-        }
-        Format::Foreign => std::str::from_utf8(body).ok().and_then(|text| json::visit_foreign(text, visitor)),
+        Format::Api(skipped) => text().and_then(|text| json::visit_api(text, skipped, visitor)),
+        Format::Foreign => text().and_then(|text| json::visit_foreign(text, visitor)),
         Format::Form(content_type) => files::visit_form(content_type, body, visitor),
-        // `None` selects the fallback below.
-        Format::File => None,
+        Format::File => Err(OtherFormat),
     };
-    visited.unwrap_or_else(|| files::visit(body, visitor))
+    visited.unwrap_or_else(|OtherFormat| {
+        // What an HTTPRoute carries is no file of a user.
+        let is_foreign = matches!(format, Format::Foreign);
+        files::visit(body, &mut |span| {
+            let role = if is_foreign { Role::Other } else { span.origin.role };
+            visitor(Span { origin: Origin { role, offset: None, ..span.origin }, ..span })
+        })
+    })
 }
 
-impl Visited {
-    /// Visits `parts`, which are slices of `body` in order, and combines the results into one for `body`.
-    fn of_parts<'b>(
-        body: &'b [u8],
-        parts: impl IntoIterator<Item = &'b [u8]>,
-        mut visit: impl FnMut(&'b [u8]) -> Self,
-    ) -> Self {
-        let mut all = Self::default();
-        // The offset in `body` up to which `all.body` is complete. Nothing is copied until a part changes.
-        let mut copied = 0;
-        for part in parts {
-            let Self { body: new, has_unreadable } = visit(part);
+/// Whether a stored response is one that a client polls for.
+pub fn is_background(response: &[u8]) -> bool {
+    crate::scan::member(response, "background") == Some(b"true")
+}
+
+/// The body does not have the format in which it was read, or is nested too deeply.
+#[derive(Debug, PartialEq, Eq)]
+struct OtherFormat;
+
+/// Visits `parts`, which are slices of `body` in order. Returns the new body if any part has changed.
+fn visit_parts<'b>(
+    body: &'b [u8],
+    parts: impl IntoIterator<Item = &'b [u8]>,
+    mut visit: impl FnMut(&'b [u8]) -> Option<Vec<u8>>,
+) -> Option<Vec<u8>> {
+    let mut all = None::<Vec<u8>>;
+    // The offset in `body` up to which `all` is complete. Nothing is copied until a part changes.
+    let mut copied = 0;
+    for part in parts {
+        if let Some(new) = visit(part) {
             let range = crate::scan::range(body, part);
-            all.has_unreadable |= has_unreadable;
-            if let Some(new) = new {
-                all.body.get_or_insert_default().extend([&body[copied..range.start], &new].concat());
-                copied = range.end;
-            }
+            all.get_or_insert_default().extend([&body[copied..range.start], &new].concat());
+            copied = range.end;
         }
-        if let Some(new) = &mut all.body {
-            new.extend_from_slice(&body[copied..]);
-        }
-        all
     }
+    Some([&all?, &body[copied..]].concat())
 }

@@ -62,10 +62,14 @@ pub(crate) struct GuardrailRuleSpec {
     /// What the rule reads. Defaults to Requests.
     #[serde(default)]
     pub(crate) apply_to: ApplyTo,
-    /// Replaces the placeholders of the request's masked values with those values in its response.
+    /// The texts that the rule reads. Defaults to all except Parameter.
+    #[serde(default)]
+    #[schemars(length(max = 9), extend("x-kubernetes-list-type" = "set"))]
+    pub(crate) roles: Vec<RoleName>,
+    /// Puts masked values back in responses, and gives them to MCP tools.
     #[serde(default)]
     pub(crate) restore: bool,
-    /// What happens to content that cannot be read or masked, such as images and signed thinking. Defaults to Allow.
+    /// What happens to content that cannot be read or masked, such as images, signed thinking, and a value in a PDF. Defaults to Allow.
     #[serde(default)]
     pub(crate) unreadable: Unreadable,
 }
@@ -92,6 +96,29 @@ pub(crate) enum DetectorName {
     IpAddress,
 }
 
+/// What a text is for.
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+pub(crate) enum RoleName {
+    /// The instructions of the application.
+    System,
+    /// A user's message, or the input of a model that does not chat.
+    User,
+    /// What a model has written.
+    Assistant,
+    /// The name, description or schema of a tool.
+    ToolDefinition,
+    /// The name or the arguments of a tool that is called.
+    ToolCall,
+    /// What a tool has returned, including files.
+    ToolResult,
+    /// An attached or uploaded file.
+    File,
+    /// Metadata, and all text on HTTPRoutes.
+    Other,
+    /// What the provider needs unchanged, such as a setting or the URL of an image.
+    Parameter,
+}
+
 /// What a rule does with a finding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 pub enum GuardrailAction {
@@ -100,6 +127,8 @@ pub enum GuardrailAction {
     Block,
     /// Replaces the value with a placeholder.
     Mask,
+    /// Replaces a whole tool result with a notice, and masks a value anywhere else.
+    Withhold,
     /// Only logs it.
     Monitor,
 }
@@ -118,10 +147,12 @@ pub(crate) enum ApplyTo {
 
 /// What happens to content that a rule cannot read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-pub(crate) enum Unreadable {
+pub enum Unreadable {
     /// It passes, and the log says so.
     #[default]
     Allow,
+    /// Images pass, and all other such content is blocked.
+    AllowImages,
     /// It is blocked.
     Block,
 }
@@ -140,6 +171,10 @@ pub(crate) struct GuardrailServiceSpec {
     pub(crate) api_key_ref: Option<KeyReference>,
     /// An AIServiceBackend in this namespace, whose address, TLS settings and credentials are used.
     pub(crate) backend: Option<ObjectName>,
+    /// The labels of the service at `url`, for the `limitedTo.backendLabels` of callers. At most 32.
+    #[serde(default)]
+    #[schemars(extend("maxProperties" = 32))]
+    pub(crate) labels: BTreeMap<String, NameText>,
     /// The time for all calls about one body or window, up to 60s. Defaults to 10s.
     pub(crate) timeout: Option<GatewayDuration>,
     /// Lets content pass if the service fails.

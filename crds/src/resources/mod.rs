@@ -77,7 +77,7 @@ pub use extension_policy::ExtensionPolicySpec;
 pub use gateway::GatewaySpec;
 pub use gateway_class::GatewayClassSpec;
 pub use gateway_config::GatewayConfigSpec;
-pub use guardrail::{GuardrailAction, GuardrailSpec};
+pub use guardrail::{GuardrailAction, GuardrailSpec, Unreadable};
 pub use http_route::HttpRouteSpec;
 pub use inference_objective::InferenceObjectiveSpec;
 pub use inference_pool::InferencePoolSpec;
@@ -142,7 +142,7 @@ pub(crate) use ext_auth::{ContextExtension, ExtAuthService, ExtAuthSpec};
 pub(crate) use gateway::{FromNamespaces, GatewayListener, ListenerTls, TlsMode};
 pub(crate) use gateway_config::{ExtProc, ForwardProxy};
 pub(crate) use guardrail::{
-    ApplyTo, DetectorName, GuardrailRuleSpec, GuardrailServiceSpec, Scanners, ServiceApi, Unreadable,
+    ApplyTo, DetectorName, GuardrailRuleSpec, GuardrailServiceSpec, RoleName, Scanners, ServiceApi,
 };
 pub(crate) use http_route::{
     HeaderModifier, HeaderSpec, HttpBackendRef, HttpPathMatch, HttpQueryParamMatch, HttpRouteFilter,

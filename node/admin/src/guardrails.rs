@@ -6,7 +6,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::guardrails::{Found, GuardrailReport, TestReport, TestRequest};
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Guardrail, Snapshot};
-use tollgate_pipeline::guardrails::trial::{self, Phase, Trial};
+use tollgate_pipeline::guardrails::trial::{self, Phase, Role, Sample, Trial};
 use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_ratelimit::selector::matches;
 
@@ -30,17 +30,18 @@ pub(super) async fn test(AdminRequest { admin, body, .. }: AdminRequest) -> Json
 /// Rules that call an external service are then skipped with a note.
 pub async fn run(
     snapshot: &Snapshot,
-    TestRequest { text, guardrail, response }: &TestRequest,
+    TestRequest { text, guardrail, response, tool_result }: &TestRequest,
     node: Option<(&Arc<Gateway>, &Arc<ActiveConfig>)>,
 ) -> Result<TestReport, NoGuardrail> {
     let pattern = guardrail.as_deref().unwrap_or("*");
     let mut guardrails = Vec::new();
     let phase = if *response { Phase::Response } else { Phase::Request };
+    let sample = Sample { text, phase, role: tool_result.then_some(Role::ToolResult) };
     // Guardrails are named `namespace/name`. A pattern without a namespace matches in all of them.
     let full = if pattern.contains('/') { pattern.to_owned() } else { format!("*/{pattern}") };
 
     for guardrail in snapshot.guardrails.iter().filter(|guardrail| matches(&full, &guardrail.name)) {
-        let mut report = describe(guardrail, text, trial::run(guardrail, (phase, text), node).await);
+        let mut report = describe(guardrail, text, trial::run(guardrail, sample, node).await);
         if node.is_none() {
             for rule in guardrail.rules.iter().filter(|rule| rule.service.is_some() && rule.applies_to(phase))
             {

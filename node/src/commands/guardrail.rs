@@ -18,10 +18,11 @@ pub(crate) fn run(GuardrailCommand::Test(args): &GuardrailCommand) -> ExitCode {
 }
 
 fn test(
-    GuardrailTestArgs { text, files, guardrail, response, query_args }: &GuardrailTestArgs,
+    GuardrailTestArgs { text, files, guardrail, response, tool_result, query_args }: &GuardrailTestArgs,
 ) -> Result<ExitCode, String> {
     let text = text.clone().map_or_else(read_input, Ok)?;
-    let request = TestRequest { text, guardrail: guardrail.clone(), response: *response };
+    let request =
+        TestRequest { text, guardrail: guardrail.clone(), response: *response, tool_result: *tool_result };
 
     let report = if files.is_empty() {
         post_json(&query_args.target, PATH, &request)?

@@ -26,6 +26,9 @@ pub(crate) struct GuardrailTestArgs {
     /// Apply the rules for responses instead of those for requests.
     #[arg(long)]
     pub(crate) response: bool,
+    /// Test the text as a tool's result, not as a user's message or a model's output.
+    #[arg(long)]
+    pub(crate) tool_result: bool,
     #[command(flatten)]
     pub(crate) query_args: QueryArgs,
 }

@@ -88,9 +88,9 @@ impl<'d> Font<'d> {
             list = rest;
             match (document.dereference(next).map(|(_, next)| next), rest) {
                 (Ok(Object::Array(widths)), _) => self.add_widths(*first, widths, budget)?,
-                (Ok(Object::Integer(last)), [width, after @ ..]) => {
+                (Ok(Object::Integer(end)), [width, after @ ..]) => {
                     budget.spend(size_of::<i64>())?;
-                    self.widths.insert(*first, (*last, number(width).unwrap_or(USUAL_WIDTH)));
+                    self.widths.insert(*first, (*end, number(width).unwrap_or(USUAL_WIDTH)));
                     list = after;
                 }
                 _ => break,

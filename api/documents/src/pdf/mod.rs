@@ -37,8 +37,8 @@ pub(crate) fn read(file: &[u8], budget: &mut Budget, extracted: &mut Extracted) 
 
 /// The parser limits the nesting of objects, and with it this recursion.
 fn read_entries(object: &Object, extracted: &mut Extracted) {
-    if let Ok(items) = object.as_array() {
-        items.iter().for_each(|item| read_entries(item, extracted));
+    for item in object.as_array().into_iter().flatten() {
+        read_entries(item, extracted);
     }
     let Ok(dictionary) = object.as_dict() else { return };
     // These are attached files, and forms in XML.

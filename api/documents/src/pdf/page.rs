@@ -104,7 +104,7 @@ impl<'d, 'r> PageReader<'d, 'r> {
                 }
                 ("Tj", [shown]) => self.show(shown, &mut state)?,
                 ("TJ", [Object::Array(parts)]) => {
-                    parts.iter().try_for_each(|part| self.show(part, &mut state))?
+                    parts.iter().try_for_each(|part| self.show(part, &mut state))?;
                 }
                 ("'" | "\"", [.., shown]) => {
                     state.next_line(0.0, -state.leading);
@@ -281,7 +281,7 @@ impl Matrix {
         } else if along > COLUMN_GAP {
             Some('\t')
         } else {
-            (along > WORD_GAP || along < -COLUMN_GAP).then_some(' ')
+            (!(-COLUMN_GAP..=WORD_GAP).contains(&along)).then_some(' ')
         }
     }
 }

@@ -3,11 +3,15 @@
 //! The texts of one message are joined into a *document*, so that a service sees them in context. One [`Check`] is one
 //! call, with one or more documents.
 
+pub mod names;
+mod verdict;
+
 use std::ops::Range;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
+use tollgate_api_types::spans::Role;
 
-use crate::scanner::Finding;
+pub use self::verdict::Verdict;
 
 const GENERIC_PATH: &str = "/beta/litellm_basic_guardrail_api";
 /// Separates the texts of a document.
@@ -15,7 +19,10 @@ const SEPARATOR: &str = "\n\n";
 /// A text starts a new document if it would make the current one larger than this.
 const DOCUMENT_BYTES: usize = 20_000;
 const MAX_DOCUMENTS_PER_CALL: usize = 32;
-const MAX_LABEL_CHARS: usize = 32;
+/// Bedrock counts text in units of up to 1,000 characters. Its lowest quota is 25 units for a call ("Amazon Bedrock
+/// endpoints and quotas", and `BEDROCK_APPLY_GUARDRAIL_CHUNK_BUDGET_CHARS` in the package `litellm`).
+const BEDROCK_UNIT_BYTES: usize = 1_000;
+const MAX_BEDROCK_UNITS: usize = 25;
 
 /// Which way content travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +71,23 @@ pub enum Protocol {
 pub struct Text<'a> {
     /// The text.
     pub text: &'a str,
-    /// The index of the text's message. The texts of one message are sent as one document.
-    pub message: Option<usize>,
+    /// Identifies the text's message or tool result. Neighbours with the same number are sent as one document.
+    pub group: Option<usize>,
+    /// What the text is for.
+    pub role: Role,
+    /// What the text is.
+    pub form: Form,
+}
+
+/// What a text is. Only the generic API gets anything but prose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// Any text.
+    Prose,
+    /// An element of `tool_calls` in Chat Completions, as JSON.
+    ToolCall,
+    /// An element of `tools`, likewise.
+    ToolDefinition,
 }
 
 /// One call to a service.
@@ -76,15 +98,6 @@ pub struct Check<'a> {
     pub range: Range<usize>,
     /// The texts, by document.
     documents: Vec<&'a [Text<'a>]>,
-}
-
-/// What a service has found.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
-    /// The findings in each text of the call. Their rule index is 0.
-    pub findings: Vec<Vec<Finding>>,
-    /// The service objects to something that has no position, and so cannot be masked.
-    pub is_rejected: bool,
 }
 
 impl Phase {
@@ -122,24 +135,62 @@ impl Protocol {
             // A call runs on one core, at as little as 10 KB per second. Small calls spread over the analyzer's
             // workers, and finish well within the timeout.
             Self::Presidio { .. } => 8 << 10,
-            Self::Bedrock { .. } | Self::Moderation { .. } => 64 << 10,
+            // One unit is left for the overlap with the piece before.
+            Self::Bedrock { .. } => (MAX_BEDROCK_UNITS - 1) * BEDROCK_UNIT_BYTES,
+            Self::Moderation { .. } => 64 << 10,
         }
     }
 
-    /// Divides texts among calls.
-    pub fn checks<'a>(&'a self, texts: &'a [Text<'a>]) -> Vec<Check<'a>> {
-        // Presidio's API takes a single text.
-        let documents_per_call =
-            if matches!(self, Self::Presidio { .. }) { 1 } else { MAX_DOCUMENTS_PER_CALL };
+    /// Whether the service gets texts of this form.
+    pub fn takes(&self, form: Form) -> bool {
+        form == Form::Prose || matches!(self, Self::Generic { .. })
+    }
 
-        let mut checks = Vec::new();
+    /// Divides texts among calls. With `isolates_results`, a rejection can be traced to the tool result that caused it.
+    pub fn checks<'a>(&'a self, texts: &'a [Text<'a>], isolates_results: bool) -> Vec<Check<'a>> {
+        let mut checks: Vec<Check<'a>> = Vec::new();
         let mut start = 0;
-        for documents in self.documents(texts).chunks(documents_per_call) {
-            let end = start + documents.iter().map(|texts| texts.len()).sum::<usize>();
-            checks.push(Check { protocol: self, range: start..end, documents: documents.to_vec() });
+        for document in self.documents(texts) {
+            let end = start + document.len();
+            match checks.last_mut() {
+                Some(check) if self.has_room(&check.documents, document, isolates_results) => {
+                    check.range.end = end;
+                    check.documents.push(document);
+                }
+                Some(_) | None => {
+                    checks.push(Check { protocol: self, range: start..end, documents: vec![document] });
+                }
+            }
             start = end;
         }
         checks
+    }
+
+    /// Whether a call that has `documents` can take `next` too.
+    fn has_room(&self, documents: &[&[Text<'_>]], next: &[Text<'_>], isolates_results: bool) -> bool {
+        let first = documents[0][0];
+        let must_be_alone = isolates_results && [first.role, next[0].role].contains(&Role::ToolResult);
+        let units = |texts: &[Text<'_>]| {
+            texts
+                .iter()
+                .map(|text| text.text.len() + SEPARATOR.len())
+                .sum::<usize>()
+                .div_ceil(BEDROCK_UNIT_BYTES)
+        };
+        documents.len() < MAX_DOCUMENTS_PER_CALL
+            && match self {
+                Self::Generic { .. } => !must_be_alone,
+                // Its API takes a single text.
+                Self::Presidio { .. } => false,
+                Self::Bedrock { .. } => {
+                    let all_units: usize = documents.iter().copied().chain([next]).map(units).sum();
+                    !must_be_alone
+                        && first.is_instruction() == next[0].is_instruction()
+                        && all_units <= MAX_BEDROCK_UNITS
+                }
+                // It has a result for each document.
+                Self::Moderation { .. } => true,
+            }
     }
 
     /// Groups consecutive texts of one message, up to the max size of a document.
@@ -149,8 +200,11 @@ impl Protocol {
         // order.
         let mut document_bytes = 0;
         let is_same_document = |last: &Text<'_>, next: &Text<'_>| {
-            document_bytes += last.text.len();
-            let is_joined = last.message == next.message && document_bytes + next.text.len() <= max_bytes;
+            document_bytes += last.text.len() + SEPARATOR.len();
+            let is_alike = last.group == next.group
+                && last.is_instruction() == next.is_instruction()
+                && [last.form, next.form] == [Form::Prose; 2];
+            let is_joined = is_alike && document_bytes + next.text.len() <= max_bytes;
             if !is_joined {
                 document_bytes = 0;
             }
@@ -174,7 +228,16 @@ impl Check<'_> {
             Protocol::Generic { parameters } => {
                 let mut body = call.clone();
                 body["input_type"] = phase.name().into();
-                body["texts"] = self.texts().collect::<Vec<_>>().into();
+                let prose = self.texts().filter(|text| text.form == Form::Prose);
+                body["texts"] = prose.map(|text| text.text).collect();
+                let lists = [
+                    ("structured_messages", self.messages()),
+                    ("tool_calls", self.objects(Form::ToolCall)),
+                    ("tools", self.objects(Form::ToolDefinition)),
+                ];
+                for (name, list) in lists.into_iter().filter(|(_, list)| !list.is_empty()) {
+                    body[name] = list.into();
+                }
                 body["additional_provider_specific_params"] = parameters.clone();
                 body
             }
@@ -188,165 +251,54 @@ impl Check<'_> {
                     "entities": entities,
                 })
             }
-            Protocol::Bedrock { .. } => json!({
-                "source": if phase == Phase::Request { "INPUT" } else { "OUTPUT" },
-                "content": documents.map(|text| json!({"text": {"text": text}})).collect::<Vec<_>>(),
-            }),
+            Protocol::Bedrock { .. } => {
+                // As input, an application's instructions would be taken for an attack ("Detect prompt attacks with
+                // Amazon Bedrock Guardrails"). Output passes all other filters.
+                let is_input = phase == Phase::Request && !self.texts().any(Text::is_instruction);
+                json!({
+                    "source": if is_input { "INPUT" } else { "OUTPUT" },
+                    "content": documents.map(|text| json!({"text": {"text": text}})).collect::<Vec<_>>(),
+                })
+            }
             Protocol::Moderation { model, .. } => {
                 json!({"model": model, "input": documents.collect::<Vec<_>>()})
             }
         }
     }
 
-    /// Reads the response. Returns `None` if it is malformed or has no clear decision. The `read_` functions below fill
-    /// in the verdict, and return `None` in the same cases.
-    pub fn verdict(&self, response: &[u8]) -> Option<Verdict> {
-        let response: Value = serde_json::from_slice(response).ok()?;
-        let mut verdict = Verdict { findings: vec![Vec::new(); self.range.len()], is_rejected: false };
-        match self.protocol {
-            Protocol::Generic { .. } => self.read_generic(&response, &mut verdict)?,
-            Protocol::Presidio { .. } => self.read_presidio(&response, &mut verdict)?,
-            Protocol::Bedrock { .. } => self.read_bedrock(&response, &mut verdict)?,
-            Protocol::Moderation { categories, .. } => {
-                let results = response["results"].as_array()?;
-                if results.len() != self.documents.len() {
-                    return None;
-                }
-                for result in results {
-                    let is_flagged = result["flagged"].as_bool()?;
-                    let is_in_category = |name: &String| result["categories"][name] == true;
-                    let is_relevant = categories.is_empty() || categories.iter().any(is_in_category);
-                    verdict.is_rejected |= is_flagged && is_relevant;
-                }
-            }
-        }
-        Some(verdict)
+    fn texts(&self) -> impl Iterator<Item = &Text<'_>> {
+        self.documents.iter().copied().flatten()
     }
 
-    fn texts(&self) -> impl Iterator<Item = &str> {
-        self.documents.iter().copied().flatten().map(|text| text.text)
+    /// The JSON of the texts that have this form.
+    fn objects(&self, form: Form) -> Vec<Value> {
+        let texts = self.texts().filter(|text| text.form == form);
+        texts.filter_map(|text| serde_json::from_str(text.text).ok()).collect()
     }
 
-    /// The service either blocks the call or returns every text, possibly rewritten. Each change becomes a finding.
-    fn read_generic(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
-        let new_texts = match (response["action"].as_str()?, response["texts"].as_array()) {
-            ("NONE" | "GUARDRAIL_INTERVENED", Some(new_texts)) => new_texts,
-            ("NONE", None) => return Some(()),
-            ("BLOCKED", _) | ("GUARDRAIL_INTERVENED", None) => {
-                verdict.is_rejected = true;
-                return Some(());
+    /// Each document of prose as a message of Chat Completions.
+    fn messages(&self) -> Vec<Value> {
+        let message = |texts: &&[Text<'_>]| match texts[0].role {
+            Role::System | Role::ToolDefinition => json!({"role": "system", "content": join(texts)}),
+            Role::Assistant | Role::ToolCall => json!({"role": "assistant", "content": join(texts)}),
+            Role::ToolResult => json!({"role": "tool", "tool_call_id": "", "content": join(texts)}),
+            Role::User | Role::File | Role::Other | Role::Parameter => {
+                json!({"role": "user", "content": join(texts)})
             }
-            _ => return None,
         };
-        if new_texts.len() != verdict.findings.len() {
-            return None;
-        }
-
-        for ((old, new), findings) in self.texts().zip(new_texts).zip(&mut verdict.findings) {
-            findings.extend(difference(old, new.as_str()?));
-        }
-        Some(())
-    }
-
-    /// Presidio's offsets count code points. An entity may span the texts of a document.
-    fn read_presidio(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
-        let document = join(self.documents.first()?);
-        // Maps the index of a code point to its byte offset.
-        let offsets: Vec<usize> = document.char_indices().map(|(at, _)| at).chain([document.len()]).collect();
-        for entity in response.as_array()? {
-            let offset = |name: &str| offsets.get(usize::try_from(entity[name].as_u64()?).ok()?).copied();
-            let start = offset("start")?;
-            let end = offset("end")?;
-
-            // Each text gets the part of the entity that lies within it.
-            let mut text_start = 0;
-            for (text, findings) in self.texts().zip(&mut verdict.findings) {
-                let range = start.saturating_sub(text_start)..end.saturating_sub(text_start).min(text.len());
-                if !range.is_empty() {
-                    findings.push(finding(&entity["entity_type"], range));
-                }
-                text_start += text.len() + SEPARATOR.len();
-            }
-        }
-        Some(())
-    }
-
-    /// Bedrock lists what it detected as items, each with an action. An item with the action `ANONYMIZED` becomes a
-    /// finding wherever its value occurs in the texts. If the value occurs nowhere, or an item has another action such
-    /// as `BLOCKED`, the texts are rejected.
-    fn read_bedrock(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
-        match response["action"].as_str()? {
-            "NONE" => return Some(()),
-            "GUARDRAIL_INTERVENED" => {}
-            _ => return None,
-        }
-
-        for item in bedrock_items(response).filter(|item| item["action"] != "NONE") {
-            let mut is_masked = false;
-            if item["action"] == "ANONYMIZED"
-                && let Some(value) = item["match"].as_str()
-                && !value.is_empty()
-            {
-                for (text, findings) in self.texts().zip(&mut verdict.findings) {
-                    for (at, _) in text.match_indices(value) {
-                        findings.push(finding(&item["type"], at..at + value.len()));
-                        is_masked = true;
-                    }
-                }
-            }
-            // An item without an action is only informative.
-            verdict.is_rejected |= !is_masked && item["action"].is_string();
-        }
-        // Bedrock intervened, so having nothing to mask is a rejection too.
-        verdict.is_rejected |= verdict.findings.iter().all(Vec::is_empty);
-        Some(())
+        self.documents.iter().filter(|texts| texts[0].form == Form::Prose).map(message).collect()
     }
 }
 
-/// The items at `assessments[].<policy>.<list>[]` of a Bedrock response.
-fn bedrock_items(response: &Value) -> impl Iterator<Item = &Value> {
-    let assessments = response["assessments"].as_array().into_iter().flatten();
-    let policies = assessments.filter_map(Value::as_object).flat_map(Map::values);
-    let lists = policies.filter_map(Value::as_object).flat_map(Map::values);
-    lists.filter_map(Value::as_array).flatten()
+impl Text<'_> {
+    /// Whether the application has written it to instruct the model.
+    pub const fn is_instruction(&self) -> bool {
+        matches!(self.role, Role::System | Role::ToolDefinition)
+    }
 }
 
 fn join(texts: &[Text<'_>]) -> String {
     texts.iter().map(|text| text.text).collect::<Vec<_>>().join(SEPARATOR)
-}
-
-/// A finding whose label is the service's name for the kind of value, reduced to safe characters.
-fn finding(kind: &Value, range: Range<usize>) -> Finding {
-    let chars =
-        kind.as_str().unwrap_or("REDACTED").chars().filter(|c| c.is_ascii_alphanumeric() || *c == '_');
-    Finding {
-        rule: 0,
-        label: chars.take(MAX_LABEL_CHARS).collect::<String>().into(),
-        range,
-        replacement: None,
-    }
-}
-
-/// The finding that turns `old` into `new`. It covers the part between their common prefix and their common suffix.
-fn difference(old: &str, new: &str) -> Option<Finding> {
-    if old == new {
-        return None;
-    }
-    let mut prefix = common_bytes(old.chars(), new.chars());
-    let mut suffix = common_bytes(old[prefix..].chars().rev(), new[prefix..].chars().rev());
-    // A finding cannot be empty, so a pure insertion replaces the whole text.
-    if prefix + suffix == old.len() {
-        prefix = 0;
-        suffix = 0;
-    }
-
-    let replacement = Some(new[prefix..new.len() - suffix].to_owned());
-    Some(Finding { replacement, ..finding(&Value::Null, prefix..old.len() - suffix) })
-}
-
-/// The size in bytes of the characters with which both sequences start.
-fn common_bytes(one: impl Iterator<Item = char>, other: impl Iterator<Item = char>) -> usize {
-    one.zip(other).take_while(|(one, other)| one == other).map(|(char, _)| char.len_utf8()).sum()
 }
 
 #[cfg(test)]

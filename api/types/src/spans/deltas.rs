@@ -7,6 +7,8 @@ pub enum TextKind {
     Plain,
     /// A tool's arguments, which are JSON with escapes of their own.
     Arguments,
+    /// A tool's input that is not JSON.
+    ToolInput,
     /// Thinking, which the provider may sign.
     Signed,
 }

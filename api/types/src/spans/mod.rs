@@ -1,8 +1,11 @@
 //! Replacements in the texts of a body. Guardrails produce them, and `tollgate_api::spans` applies them to the body.
 
 pub mod deltas;
+mod role;
 
 use std::ops::Range;
+
+pub use role::Role;
 
 /// Replaces a part of a text.
 #[derive(Clone, Debug, PartialEq, Eq)]

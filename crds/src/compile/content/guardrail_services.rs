@@ -1,12 +1,13 @@
 //! Compiles the external checks of Guardrails.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderValue, Uri};
 use serde_json::Value;
-use tollgate_guardrails::service::Protocol;
+use tollgate_guardrails::service::{Protocol, names};
 
 use crate::compile::context::Context;
 use crate::compile::endpoints::Upstream;
@@ -14,7 +15,7 @@ use crate::compile::key_values;
 use crate::compile::quota::read_duration;
 use crate::compile::roles::is_base_url;
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem};
+use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{GuardrailServiceSpec, NameText, ServiceApi, Untyped};
 use crate::snapshot::{Backend, Egress, Endpoint, GuardrailService, ResourceName, Roots, UpstreamTls};
 
@@ -39,7 +40,11 @@ pub(super) fn read(
             let name =
                 ResourceName::new(&*loaded.name.namespace, format!("guardrail/{}/{rule}", loaded.name.name));
             let expected = "an http:// or https:// URL without a user name or query";
-            backend_at(url, name).ok_or_else(|| invalid(".url", expected))?
+            let labels = spec.labels.iter().map(|(name, value)| (name.clone(), value.to_string())).collect();
+            backend_at(url, name, labels).ok_or_else(|| invalid(".url", expected))?
+        }
+        (None, Some(_)) if !spec.labels.is_empty() => {
+            return Err(invalid(".labels", "no labels, because those of the backend apply"));
         }
         (None, Some(name)) if spec.api_key_ref.is_none() => {
             let name = ResourceName::new(&*loaded.name.namespace, &**name);
@@ -70,10 +75,40 @@ pub(super) fn read(
         api_key: api_key.transpose()?,
         timeout: read_duration(".timeout", spec.timeout.as_ref(), &TIMEOUT_RANGE)?.unwrap_or(DEFAULT_TIMEOUT),
         fails_open: spec.fail_open,
+        has_resource: spec.backend.is_some(),
+        has_unknown_names: report_unknown_names(loaded, rule, spec, problems),
         protocol,
         backend,
         path,
     })
+}
+
+/// Warns about the categories and entities that the service would ignore. Returns whether there are any.
+fn report_unknown_names(
+    loaded: &Loaded,
+    rule: usize,
+    spec: &GuardrailServiceSpec,
+    problems: &mut Vec<Problem>,
+) -> bool {
+    let lists = [
+        ("categories", &spec.categories, &names::CATEGORIES[..], "OpenAI never reports it"),
+        (
+            "entities",
+            &spec.entities,
+            &names::ENTITIES[..],
+            "it matches only if the analyzer has a recognizer for it",
+        ),
+    ];
+    let count_before = problems.len();
+    for (field, listed, known, consequence) in lists {
+        for (i, name) in listed.iter().enumerate().filter(|(_, name)| names::spelling(known, name).is_none())
+        {
+            let expected = format!("one of {} ({consequence})", known.join(", "));
+            let warning = loaded.ignored(&format!("spec.rules[{rule}].service.{field}[{i}]"), expected);
+            problems.push(Problem { value: excerpt(name), ..warning });
+        }
+    }
+    problems.len() > count_before
 }
 
 /// Compiles the settings of the service's API. A setting that belongs to another API is an error.
@@ -83,6 +118,7 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
         url: _,
         api_key_ref: _,
         backend: _,
+        labels: _,
         timeout: _,
         fail_open: _,
         parameters,
@@ -106,7 +142,9 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
         return Err(invalid("", &format!("only the settings of its type, and none of {other:?}")));
     }
 
-    let texts = |names: &[NameText]| names.iter().map(|name| name.to_string()).collect();
+    let spelled = |listed: &[NameText], known| {
+        listed.iter().map(|name| names::spelling(known, name).unwrap_or(name).to_owned()).collect()
+    };
     Ok(match api {
         ServiceApi::Generic => Protocol::Generic {
             parameters: parameters
@@ -116,7 +154,7 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
         },
         ServiceApi::Presidio => Protocol::Presidio {
             language: language.as_deref().unwrap_or("en").to_owned(),
-            entities: texts(entities),
+            entities: spelled(entities, &names::ENTITIES[..]),
             threshold: f64::from(threshold.unwrap_or(DEFAULT_THRESHOLD_PERCENT)) / 100.0,
         },
         ServiceApi::Bedrock => {
@@ -127,13 +165,17 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
         }
         ServiceApi::Moderation => Protocol::Moderation {
             model: model.as_deref().unwrap_or("omni-moderation-latest").to_owned(),
-            categories: texts(categories),
+            categories: spelled(categories, &names::CATEGORIES[..]),
         },
     })
 }
 
 /// Returns a backend for a URL, and the URL's path. Returns `None` if the URL is invalid.
-fn backend_at(url: &str, name: ResourceName) -> Option<(Arc<Backend>, String)> {
+fn backend_at(
+    url: &str,
+    name: ResourceName,
+    labels: BTreeMap<String, String>,
+) -> Option<(Arc<Backend>, String)> {
     if !is_base_url(url) {
         return None;
     }
@@ -155,7 +197,7 @@ fn backend_at(url: &str, name: ResourceName) -> Option<(Arc<Backend>, String)> {
         ..Upstream::default()
     };
     // The service is reached through the proxy that `HTTPS_PROXY` and `NO_PROXY` select.
-    let backend = Backend { egress: Egress::Environment, ..upstream.into_backend(name) };
+    let backend = Backend { egress: Egress::Environment, labels, ..upstream.into_backend(name) };
     Some((Arc::new(backend), uri.path().to_owned()))
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tollgate_guardrails::{Detector, InvalidRule, Phase, Rule, Scanner};
+use tollgate_guardrails::{CUSTOM_LABEL, Detector, InvalidRule, Phase, Role, Rule, Scanner};
 
 use super::{coverage, guardrail_services};
 use crate::compile::consumers::ConsumerCheck;
@@ -11,7 +11,7 @@ use crate::compile::index::Entry;
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
-    DetectorName, GuardrailAction, GuardrailRuleSpec, GuardrailSpec, Scanners, Unreadable,
+    DetectorName, GuardrailAction, GuardrailRuleSpec, GuardrailSpec, RoleName, Scanners, Unreadable,
 };
 use crate::snapshot::{Coverage, Guardrail, GuardrailRule};
 
@@ -77,6 +77,7 @@ fn read(
             service,
             action,
             apply_to,
+            roles,
             restore,
             unreadable,
         } = spec;
@@ -89,8 +90,6 @@ fn read(
         // A rule either calls an external service or uses the built-in scanner. Only the scanner supports `except`.
         let is_built_in = !(detect.is_empty() && patterns.is_empty() && words.is_empty());
         let has_one_kind = if service.is_some() { !is_built_in && except.is_empty() } else { is_built_in };
-        // Unreadable content is what a rule cannot check, such as an image.
-        let blocks_unreadable = *unreadable == Unreadable::Block;
         if specs[..i].iter().any(|earlier| *earlier.name == **name) {
             return invalid(".name", "a name that no other rule has");
         }
@@ -102,8 +101,20 @@ fn read(
         if *restore && (*action != GuardrailAction::Mask || !apply_to.includes(Phase::Request)) {
             return invalid(".restore", "a rule that masks requests");
         }
-        if blocks_unreadable && *action == GuardrailAction::Monitor {
+        if *unreadable != Unreadable::Allow && *action == GuardrailAction::Monitor {
             return invalid(".unreadable", "Allow, because Monitor never blocks");
+        }
+
+        let listed: Vec<Role> = roles.iter().copied().map(role).collect();
+        let is_only_in_requests = |role: &Role| matches!(role, Role::System | Role::User);
+        if !apply_to.includes(Phase::Request) && !listed.is_empty() && listed.iter().all(is_only_in_requests)
+        {
+            let expected = "a role that responses have, or applyTo: Requests (the rule never reads what a model has written)";
+            problems.push(loaded.ignored(&format!("spec.rules[{i}].roles"), expected));
+        }
+        let mut labels: Vec<_> = detect.iter().map(|name| detector(*name).label()).collect();
+        if !patterns.is_empty() || !words.is_empty() {
+            labels.push(CUSTOM_LABEL);
         }
 
         let service =
@@ -115,7 +126,9 @@ fn read(
             name: format!("{}/{}", loaded.name, &**name).into(),
             action: *action,
             restores: *restore,
-            blocks_unreadable,
+            unreadable: *unreadable,
+            labels,
+            roles: listed,
             service,
             apply_to: *apply_to,
         }));
@@ -167,5 +180,19 @@ const fn detector(name: DetectorName) -> Detector {
         DetectorName::Iban => Detector::Iban,
         DetectorName::UsSsn => Detector::UsSsn,
         DetectorName::IpAddress => Detector::IpAddress,
+    }
+}
+
+const fn role(name: RoleName) -> Role {
+    match name {
+        RoleName::System => Role::System,
+        RoleName::User => Role::User,
+        RoleName::Assistant => Role::Assistant,
+        RoleName::ToolDefinition => Role::ToolDefinition,
+        RoleName::ToolCall => Role::ToolCall,
+        RoleName::ToolResult => Role::ToolResult,
+        RoleName::File => Role::File,
+        RoleName::Other => Role::Other,
+        RoleName::Parameter => Role::Parameter,
     }
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_guardrails::service::Protocol;
-use tollgate_guardrails::{Phase, Scanner};
+use tollgate_guardrails::{Phase, Role, Scanner};
 
 use super::Coverage;
-use crate::resources::{ApplyTo, GuardrailAction, Scanners};
+use crate::resources::{ApplyTo, GuardrailAction, Scanners, Unreadable};
 use crate::snapshot::{Backend, Sensitive};
 
 /// A list of rules, and the requests that they apply to.
@@ -36,8 +36,12 @@ pub struct GuardrailRule {
     /// Masking replaces a value in a request with a placeholder. If this is set, the value is put back wherever the
     /// response repeats the placeholder.
     pub restores: bool,
-    /// Whether content that cannot be read or masked is blocked.
-    pub blocks_unreadable: bool,
+    /// What happens to content that cannot be read or masked.
+    pub unreadable: Unreadable,
+    /// The labels in the placeholders of a built-in rule.
+    pub labels: Vec<&'static str>,
+    /// The roles that the rule lists.
+    pub(crate) roles: Vec<Role>,
     /// The service that checks the content. `None` for a built-in rule.
     pub service: Option<GuardrailService>,
     pub(crate) apply_to: ApplyTo,
@@ -50,6 +54,10 @@ pub struct GuardrailService {
     pub protocol: Protocol,
     /// The backend at which the service is called.
     pub backend: Arc<Backend>,
+    /// Whether `backend` is an AIServiceBackend, and not just a URL.
+    pub has_resource: bool,
+    /// Whether the service has to support a name that it is not known to support.
+    pub has_unknown_names: bool,
     /// The URL path of the calls.
     pub path: String,
     /// An API key that is sent in addition to the backend's credentials.
@@ -73,6 +81,16 @@ impl GuardrailRule {
     /// Whether the rule reads the content of this phase.
     pub const fn applies_to(&self, phase: Phase) -> bool {
         self.apply_to.includes(phase)
+    }
+
+    /// Whether the rule reads texts with this role.
+    pub fn reads(&self, role: Role) -> bool {
+        if self.roles.is_empty() { role != Role::Parameter } else { self.roles.contains(&role) }
+    }
+
+    /// Whether the rule replaces what it finds.
+    pub const fn masks(&self) -> bool {
+        matches!(self.action, GuardrailAction::Mask | GuardrailAction::Withhold)
     }
 }
 

@@ -1,10 +1,11 @@
 //! What a consumer or key may use, and from where.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use tollgate_ratelimit::selector::matches;
 
-use crate::snapshot::{Backend, Network, Rule};
+use crate::snapshot::{Backend, GuardrailService, Network, Rule};
 
 /// Lists of allowed patterns. A name must match one pattern of its list. An empty list allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +47,28 @@ impl Allowlist {
         };
         (self.backends.is_empty() || is_allowed(&self.backends, &String::from(&backend.name)))
             && self.backend_labels.iter().all(has_label)
+    }
+
+    /// Whether a client's content may go to the external check of a Guardrail.
+    pub fn allows_service(&self, service: &GuardrailService) -> bool {
+        if service.has_resource {
+            self.allows_backend(&service.backend)
+        } else {
+            self.allows_place(&service.backend.labels)
+        }
+    }
+
+    /// Whether a client's content may go to a place of the operator that is no backend, such as a node's disk. Only the
+    /// labels that the place has are compared.
+    pub fn allows_place(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.backend_labels
+            .iter()
+            .all(|(name, pattern)| labels.get(name).is_none_or(|value| matches(pattern, value)))
+    }
+
+    /// Whether backends must have labels.
+    pub const fn limits_labels(&self) -> bool {
+        !self.backend_labels.is_empty()
     }
 
     /// Whether a client may call from `address`.

@@ -18,6 +18,9 @@ pub struct TestRequest {
     /// Applies the rules for responses instead of those for requests.
     #[serde(default)]
     pub response: bool,
+    /// Tests the text as a tool's result instead of a user's message or a model's output.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tool_result: bool,
 }
 
 /// What each Guardrail does with the text.
@@ -46,7 +49,7 @@ pub struct GuardrailReport {
 #[serde(default)]
 pub struct Found {
     pub rule: String,
-    /// `Block`, `Mask` or `Monitor`.
+    /// `Block`, `Mask`, `Withhold` or `Monitor`.
     pub action: String,
     /// The word in its placeholder.
     pub label: String,

@@ -18,6 +18,9 @@ pub struct Caller {
     pub api_key: Option<Arc<str>>,
     /// The key's own allowlist, if it restricts the consumer's access further.
     allowed: Option<Arc<Allowlist>>,
+    /// The person whom a trusted application names in the request, as written before any masking. Unlike the consumer's
+    /// `end_user`, it is set even if no budget needs it, so that `tollgate pseudonymize` finds the person's records.
+    pub(crate) end_user: Option<String>,
     /// The consumer and its agent session, if anything depends on sessions.
     pub session: Option<Arc<str>>,
     /// The claims of the client's JWT, or null without one.
@@ -43,6 +46,15 @@ impl Caller {
         [name, self.resolve(name)].into_iter().any(|model| self.authorize(rule, model).is_ok())
     }
 
+    /// Takes the end user from a call whose body has not been masked yet.
+    pub(crate) fn read_end_user(&mut self, call: &Call) {
+        let known = self.consumer.authenticated().filter(|known| known.trusted_for_end_users);
+        self.end_user = known.and_then(|known| known.end_user.clone().or_else(|| end_user(known, call)));
+        if let Some(name) = &mut self.end_user {
+            name.truncate(name.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES));
+        }
+    }
+
     /// The consumer, for the health of backends.
     pub(crate) fn id(&self) -> CallerId {
         self.consumer.authenticated().map_or(CallerId::ANY, |consumer| CallerId::of(&consumer.full_name))
@@ -66,6 +78,7 @@ impl Caller {
             consumer,
             api_key,
             allowed,
+            end_user: None,
             session: None,
             claims: Value::Null,
             token: String::new(),
@@ -112,4 +125,12 @@ impl Caller {
         let of_consumer = self.consumer.authenticated().map(|consumer| &consumer.allowlist);
         of_consumer.into_iter().chain(self.allowed.as_deref())
     }
+}
+
+/// The end user that the body names. If the consumer is a tenant, the name is prefixed with its namespace.
+pub(crate) fn end_user(consumer: &tollgate_crds::Consumer, call: &Call) -> Option<String> {
+    // Only a call to a model has an endpoint, and a body that can name an end user.
+    call.kind.endpoint()?;
+    let name = call.peek.end_user(&call.body)?;
+    Some(if consumer.is_tenant { format!("{}/{name}", consumer.name.namespace) } else { name.into_owned() })
 }

@@ -10,6 +10,7 @@ use tollgate_telemetry::context::RequestContext;
 use super::Authorized;
 use crate::call::checked::{Checked, CheckedMessage};
 use crate::refusal::Refusal;
+use crate::steps::guardrails::Recipient;
 
 /// An MCP message after its checks.
 pub struct MessageCheck {
@@ -36,16 +37,25 @@ impl Authorized {
         context: &mut RequestContext,
     ) -> Result<MessageCheck, Refusal> {
         let state = &mut *self.0;
-        let mut is_masked = false;
-        if state.request_guard(context)?.is_some()
-            && let Some(masked) = state.inspect(&message.to_json(), Format::API, context).await?
-        {
-            let read = || Message::read(&masked);
-            message = state.call.memory.owner().run_sized(Effort::Parse, masked.len(), read).await?;
-            is_masked = true;
+        let guard = state.request_guard(context)?;
+        if guard.is_none() && !state.has_content_logs() {
+            return Ok(MessageCheck { message: Checked::new(message), is_masked: false });
         }
-        if state.has_content_logs() {
-            state.record_request(&message.to_json(), context).await?;
+
+        // A ContentLog gets every placeholder. The server gets the real values where a rule restores them.
+        let json = message.to_json();
+        let masked = state.inspect(&json, Format::API, context).await?;
+        let changed = if guard.is_some_and(|guard| guard.has_restoring_rule()) {
+            state.inspect_for(Recipient::Tool, &json, Format::API, context).await?
+        } else {
+            masked.clone()
+        };
+        state.record_request(masked.as_deref().unwrap_or(&json), context).await?;
+
+        let is_masked = changed.is_some();
+        if let Some(changed) = changed {
+            let read = || Message::read(&changed);
+            message = state.call.memory.owner().run_sized(Effort::Parse, changed.len(), read).await?;
         }
         Ok(MessageCheck { message: Checked::new(message), is_masked })
     }

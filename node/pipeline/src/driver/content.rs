@@ -35,7 +35,7 @@ impl State {
         if policies.is_empty() {
             return None;
         }
-        let [consumer, key, user, end_user] = content::author(&plan.caller, call).names;
+        let [consumer, key, user, end_user] = content::author(&plan.caller).names;
         let known = plan.caller.consumer.authenticated();
         // A Realtime call is priced like the Responses API, but its events do not have that endpoint's format.
         let endpoint = if call.kind == Kind::Realtime { None } else { call.kind.endpoint() };

@@ -11,8 +11,8 @@ use http::{HeaderValue, Response, header};
 use hyper::body::Body as _;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::ClientStream;
-use tollgate_api::spans::Format;
-use tollgate_crds::{BudgetRequest, Coverage, Guardrail, McpEndpoint};
+use tollgate_api::spans::{self, Format};
+use tollgate_crds::{BudgetRequest, Coverage, Guardrail, GuardrailRule, McpEndpoint};
 use tollgate_guardrails::{Masks, Phase};
 use tollgate_telemetry::context::RequestContext;
 
@@ -20,7 +20,8 @@ use super::{Admitted, Authorized, State};
 use crate::call::checked::Checked;
 use crate::call::kind::{Kind, Step};
 use crate::refusal::Refusal;
-use crate::steps::guardrails::{self, Guard, Services};
+use crate::steps::content;
+use crate::steps::guardrails::{self, Expected, Guard, Recipient, Services, Vault};
 use crate::steps::relay::ResponseBody;
 use crate::steps::relay::guarded::{Protocol, ResponseGuard};
 use crate::steps::relay::steps::ResponseSteps;
@@ -69,7 +70,7 @@ impl State {
         false
     }
 
-    /// The Guardrails that cover the call, and those that are `named`.
+    /// The Guardrails that cover the call, and those that are `named`. A named rule must not call its service.
     pub(super) fn select_guard(
         &self,
         named: &[&str],
@@ -101,7 +102,50 @@ impl State {
         guard.owner = owner;
         // Masking would change the size of an upload's part, so the guard blocks instead.
         guard.has_fixed_size = call.kind == Kind::UploadPart;
+        if guard.has_restoring_rule() {
+            guard.vault = Some(Vault::new(gateway, consumer, content::author(&plan.caller)));
+            guard.expected = self.expected_placeholders();
+        }
+
+        let is_forbidden = |rule: &&Arc<GuardrailRule>| {
+            let Some(service) = &rule.service else { return false };
+            named.contains(&&*rule.name)
+                || !plan.caller.allowlists().all(|allowed| allowed.allows_service(service))
+        };
+        let rules = guard.guardrails.iter().flat_map(|guardrail| &guardrail.rules);
+        guard.forbidden = rules.filter(is_forbidden).map(|rule| Arc::clone(&rule.name)).collect();
+        // A response that could not be checked would be paid for in vain.
+        if call.kind.endpoint().is_some() {
+            guard.check_residency(Phase::Response)?;
+        }
         Ok(Some(guard))
+    }
+
+    /// Whether the call's response may have placeholders that earlier calls have made.
+    fn expected_placeholders(&self) -> Expected {
+        match self.call.kind {
+            Kind::Model(endpoint) if endpoint.takes_conversation() || endpoint == Endpoint::Interactions => {
+                Expected::InNewOutput
+            }
+            Kind::Realtime => Expected::InNewOutput,
+            Kind::ObjectRead if !self.is_download() => Expected::InStoredOutput,
+            Kind::Model(_)
+            | Kind::BatchLine(_)
+            | Kind::Http
+            | Kind::McpMessage
+            | Kind::ToolCall
+            | Kind::ObjectWrite
+            | Kind::ObjectRead
+            | Kind::NewBatch
+            | Kind::UploadPart
+            | Kind::Lookup => Expected::Never,
+        }
+    }
+
+    fn is_download(&self) -> bool {
+        let path = self.call.uri.path();
+        self.call.kind == Kind::ObjectRead
+            && ["/content", "/results", ":download"].iter().any(|end| path.ends_with(end))
     }
 
     /// Looks up the call's Guardrails on first use. Returns them if any of their rules applies to requests.
@@ -157,14 +201,18 @@ impl State {
         let has_body = !self.call.body.is_empty()
             || self.call.unread_body.as_ref().is_some_and(|body| !body.is_end_stream());
         // An opaque body is compressed, or is media or gRPC.
-        let is_opaque = has_body && guardrails::is_opaque(&self.call.headers);
+        let opaque_kind = guardrails::opaque_kind(&self.call.headers).filter(|_| has_body);
+        let is_opaque = opaque_kind.is_some();
         let is_url_encoded = guardrails::content_type(&self.call.headers).contains("urlencoded");
         // `unreadable` blocks or flags content that cannot be checked, as the Guardrails are configured. After a
         // protocol upgrade, that applies to both directions. A URL-encoded body counts as unreadable too, but unless
         // that blocks it, its text is still inspected.
+        let kind = opaque_kind.unwrap_or(spans::Kind::Unreadable);
         let result = match self.call.upgrade {
-            Some(_) => guard.unreadable(Phase::Request).and_then(|()| guard.unreadable(Phase::Response)),
-            None if is_opaque || is_url_encoded => guard.unreadable(Phase::Request),
+            Some(_) => [Phase::Request, Phase::Response]
+                .into_iter()
+                .try_for_each(|phase| guard.unreadable(phase, kind)),
+            None if is_opaque || is_url_encoded => guard.unreadable(Phase::Request, kind),
             None => Ok(()),
         };
         context.guardrails.extend(&guard.take_results());
@@ -182,12 +230,23 @@ impl State {
         format: Format<'_>,
         context: &mut RequestContext,
     ) -> Result<Option<Bytes>, Refusal> {
+        self.inspect_for(Recipient::Backend, body, format, context).await
+    }
+
+    /// Like [`State::inspect`], for a backend or a tool.
+    pub(super) async fn inspect_for(
+        &mut self,
+        recipient: Recipient,
+        body: &[u8],
+        format: Format<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Option<Bytes>, Refusal> {
         let Some(guard) = self.request_guard(context)? else { return Ok(None) };
         if body.is_empty() {
             return Ok(None);
         }
         let _memory = self.call.memory_to_parse(body).await?;
-        let result = guard.inspect(Phase::Request, body, format).await;
+        let result = guard.inspect_for(recipient, body, format).await;
         context.guardrails.extend(&guard.take_results());
         result
     }
@@ -230,8 +289,7 @@ impl Admitted {
         if state.guard().is_none() && !state.has_content_logs() {
             return ResponseSteps::default();
         }
-        let is_download = call.kind == Kind::ObjectRead
-            && ["/content", "/results", ":download"].iter().any(|end| call.uri.path().ends_with(end));
+        let is_download = state.is_download();
         // A batch's responses arrive as a download. That request has no prompt, so it has no recorder yet.
         let download_recorder =
             if is_download { state.select_recorder(context.request_id()).map(Arc::new) } else { None };
@@ -264,10 +322,12 @@ impl Admitted {
     }
 
     /// The names of the call's Guardrails, as a query parameter for the ID of a resumable upload. The upload's parts
-    /// carry no credential, so their Guardrails can be found only through that ID.
+    /// carry no credential, so their Guardrails can be found only through that ID. The rules whose service is forbidden
+    /// for the caller are named too.
     pub fn upload_parameters(&self) -> String {
         let Some(guard) = self.state.guard() else { return String::new() };
-        let names: Vec<&str> = guard.guardrails.iter().map(|guardrail| &*guardrail.name).collect();
+        let guardrails = guard.guardrails.iter().map(|guardrail| &guardrail.name);
+        let names: Vec<&str> = guardrails.chain(&guard.forbidden).map(|name| &**name).collect();
         format!("{UPLOAD_PARAMETER}{}", names.join(","))
     }
 }

@@ -84,7 +84,8 @@ pub(super) async fn caller(
     caller.original = original;
     find_session(ingress, &mut caller, call).await;
     context.session.clone_from(&caller.session);
-    context.end_user = caller.consumer.authenticated().and_then(|known| known.end_user.clone());
+    caller.read_end_user(call);
+    context.end_user.clone_from(&caller.end_user);
     // Nothing needed the agent session to be resolved, but the request log still records the one that the headers name.
     if caller.session.is_none() && ingress.gateway.history.requests.is_on {
         context.named_session =

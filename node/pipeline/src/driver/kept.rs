@@ -12,10 +12,10 @@ use crate::steps::content;
 impl State {
     /// Begins to keep the call's turn, unless the client wants nothing stored.
     pub(super) fn keep_turn(&self, turn: NewTurn, scope: &Scope, request_id: &str) -> Option<Recorder> {
-        let Self { gateway, call, plan, .. } = self;
+        let Self { gateway, plan, .. } = self;
         let owner = scope.owner_with(plan.rule.objects.sharing);
         let id = turns::id(gateway.member.node.id(), request_id);
-        Recorder::start(&gateway.history.kept, owner, content::author(&plan.caller, call), id, turn)
+        Recorder::start(&gateway.history.kept, owner, content::author(&plan.caller), id, turn)
     }
 }
 

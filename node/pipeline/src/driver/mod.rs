@@ -177,6 +177,10 @@ impl Authorized {
                 call.resolve_alias(consumer)?;
             }
             plan.terms = call.peek.terms;
+            plan.caller.read_end_user(call);
+            if plan.caller.end_user.is_some() {
+                context.end_user.clone_from(&plan.caller.end_user);
+            }
             authorize::check(&plan.caller, &plan.rule, call)?;
             // A Realtime session passes its events through Guardrails of its own.
             if call.kind != Kind::Realtime {

@@ -106,11 +106,9 @@ impl Upload {
             let format = if is_form { Format::Form(content_type) } else { Format::File };
             grant.0.inspect(&bytes, format, context).await?
         } else {
-            let is_binary = if is_form { files::has_binary_file(&bytes) } else { files::is_binary(&bytes) };
-            if !is_binary {
-                return Err(Refusal::TooLarge { limit });
-            }
-            let result = guard.unreadable(Phase::Request);
+            let file = if is_form { files::file_in_form(&bytes) } else { &bytes };
+            let kind = files::binary_kind(file).ok_or(Refusal::TooLarge { limit })?;
+            let result = guard.unreadable(Phase::Request, kind);
             context.guardrails.extend(&guard.take_results());
             result?;
             None

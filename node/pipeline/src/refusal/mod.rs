@@ -341,8 +341,11 @@ impl Refusal {
         if matches!(self, Self::UnknownModel { .. }) {
             error.code = Some("model_not_found".to_owned());
             error.param = Some("model".to_owned());
-        } else if matches!(&self, Self::Guardrail(refusal) if refusal.is_block()) {
+        } else if let Self::Guardrail(refusal) = &self
+            && refusal.is_block()
+        {
             error.code = Some("content_filter".to_owned());
+            error.param = refusal.param();
         } else if let Self::UnknownObject { param, .. } | Self::Untranslatable(Untranslatable { param, .. }) =
             self
         {

@@ -1,5 +1,6 @@
 //! Remembers what external checks have found in texts, so that a conversation's earlier messages are not sent again.
 
+use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,8 @@ use tollgate_guardrails::Finding;
 const MAX_BYTES: usize = 32 << 20;
 /// A service's own configuration may change.
 const TTL: Duration = Duration::from_hours(1);
+/// How soon it is noticed that a service supports more or less.
+const SUPPORT_TTL: Duration = Duration::from_mins(5);
 /// About what an entry or a finding takes besides its texts.
 const OVERHEAD_BYTES: usize = 128;
 
@@ -21,11 +24,13 @@ pub(crate) struct VerdictCache(Mutex<Entries>);
 struct Entries {
     by_key: LruCache<Key, (Instant, Vec<Finding>)>,
     bytes: usize,
+    /// For each service's identity, when it was asked whether it supports what its rule lists, and the answer.
+    support: HashMap<String, (Instant, bool)>,
 }
 
 impl Default for VerdictCache {
     fn default() -> Self {
-        Self(Mutex::new(Entries { by_key: LruCache::unbounded(), bytes: 0 }))
+        Self(Mutex::new(Entries { by_key: LruCache::unbounded(), bytes: 0, support: HashMap::new() }))
     }
 }
 
@@ -34,6 +39,18 @@ impl VerdictCache {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (inserted, findings) = entries.by_key.get(key)?;
         (inserted.elapsed() < TTL).then(|| findings.clone())
+    }
+
+    pub(crate) fn is_supported(&self, service: &str) -> Option<bool> {
+        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (asked, has_all) = entries.support.get(service)?;
+        (asked.elapsed() < SUPPORT_TTL).then_some(*has_all)
+    }
+
+    pub(crate) fn set_supported(&self, service: &str, has_all: bool) {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.support.retain(|_, (asked, _)| asked.elapsed() < SUPPORT_TTL);
+        entries.support.insert(service.to_owned(), (Instant::now(), has_all));
     }
 
     pub(crate) fn insert(&self, key: Key, findings: Vec<Finding>) {

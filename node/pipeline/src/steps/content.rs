@@ -15,7 +15,6 @@ use tollgate_logs::content::{Allowance, ContentStore, Direction, Extent, Header,
 use tollgate_runtime::clock;
 use tollgate_telemetry::guardrails::PendingCheck;
 
-use crate::call::Call;
 use crate::call::caller::Caller;
 use crate::refusal::Refusal;
 use crate::state::kept::Author;
@@ -46,18 +45,13 @@ pub(crate) struct ResponseRecorder {
     memory: Share,
 }
 
-/// Whose content a call has. The end user is read from the body even if no budget needs it, so that `pseudonymize` finds
-/// the content.
-pub(crate) fn author(caller: &Caller, call: &Call) -> Author {
+/// Whose content a call has.
+pub(crate) fn author(caller: &Caller) -> Author {
     let consumer = caller.consumer.name();
     let known = caller.consumer.authenticated();
     let key = key_name(consumer, caller.api_key.as_deref()).unwrap_or_default();
     let user = known.and_then(|known| known.user.clone()).unwrap_or_default();
-    let end_user = known
-        .filter(|known| known.trusted_for_end_users)
-        .and_then(|known| known.end_user.clone().or_else(|| super::authenticate::end_user(known, call)));
-    let mut end_user = end_user.unwrap_or_default();
-    end_user.truncate(end_user.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES));
+    let end_user = caller.end_user.clone().unwrap_or_default();
     let time_ms = clock::unix_ms();
     Author { names: [consumer.to_owned(), key.to_owned(), user, end_user], time_ms }
 }

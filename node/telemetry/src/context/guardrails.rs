@@ -19,8 +19,16 @@ pub enum Outcome {
     Flagged,
     /// Some content could not be read.
     Unreadable,
-    /// The rule has found something in signed thinking, which cannot be changed.
+    /// The rule has found something in signed thinking or in a document, which cannot be changed.
     Unmasked,
+    /// A tool's result was replaced by a notice.
+    Withheld,
+    /// An MCP tool got the real values of a rule that restores.
+    Restored,
+    /// A response has a placeholder whose value is no longer known.
+    Unrestored,
+    /// The rule has found nothing, but lists something that its service does not look for.
+    Incomplete,
     /// The rule's service gave no decision.
     Failed,
 }
@@ -67,6 +75,10 @@ impl Outcome {
             Self::Flagged => "flagged",
             Self::Unreadable => "unreadable",
             Self::Unmasked => "unmasked",
+            Self::Withheld => "withheld",
+            Self::Restored => "restored",
+            Self::Unrestored => "unrestored",
+            Self::Incomplete => "incomplete",
             Self::Failed => "failed",
         }
     }
@@ -102,10 +114,10 @@ impl Results {
     pub(crate) fn has_exposed_finding(&self) -> bool {
         self.0.iter().any(|RuleResult { phase, result, .. }| {
             let is_any = |outcomes: &[Outcome]| outcomes.iter().any(|outcome| outcome.name() == *result);
-            // Flagged and unmasked values are passed on unchanged. A masked or blocked value has been at the provider
+            // Flagged, unmasked and restored values are passed on unchanged. A masked or blocked value has been at the provider
             // only if it was found in the response.
-            is_any(&[Outcome::Flagged, Outcome::Unmasked])
-                || (*phase == "response" && is_any(&[Outcome::Masked, Outcome::Blocked]))
+            is_any(&[Outcome::Flagged, Outcome::Unmasked, Outcome::Restored])
+                || (*phase == "response" && is_any(&[Outcome::Masked, Outcome::Blocked, Outcome::Withheld]))
         })
     }
 

@@ -1,6 +1,7 @@
 //! What a node keeps of the Responses API where the provider keeps nothing. It is only ever in memory.
 //!
-//! - An *item* is one element of a response's `output`. A client may send it back by its ID.
+//! - An *item* is one element of a response's `output`. A client may send it back by its ID. The values that
+//!   Guardrails have masked are kept as items too, under an owner that no client has.
 //! - A *turn* is a request with its response, which a client may continue with `previous_response_id`. It is kept as
 //!   two *parts*, the input and the output. Each part names the one before it, so a conversation is a chain.
 //!

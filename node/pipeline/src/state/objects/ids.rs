@@ -91,6 +91,12 @@ impl ObjectCipher {
         self.tag(&[b"masks"])
     }
 
+    /// The owner ID of the values that were masked for a consumer, or for one of its end users. No client has it.
+    pub(crate) fn masks_of(&self, consumer: &Consumer, end_user: Option<&str>) -> Owner {
+        let kind: &[u8] = if end_user.is_some() { b"end user's masks" } else { b"consumer's masks" };
+        Owner(self.tag(&[kind, consumer.owner().as_bytes(), end_user.unwrap_or_default().as_bytes()]))
+    }
+
     /// The owner ID of the consumer's own objects.
     pub(crate) fn consumer(&self, consumer: &Consumer) -> Owner {
         Owner(self.tag(&[b"consumer", consumer.owner().as_bytes()]))

@@ -80,20 +80,12 @@ pub(crate) fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consum
     if let Consumer::Authenticated(known) = &consumer
         && known.trusted_for_end_users
         && config.snapshot.uses_end_user()
-        && let Some(name) = end_user(known, call)
+        && let Some(name) = crate::call::caller::end_user(known, call)
     {
         let known = tollgate_crds::Consumer { end_user: Some(name), ..(**known).clone() };
         return Consumer::Authenticated(Arc::new(known));
     }
     consumer
-}
-
-/// The end user that the body names. If the consumer is a tenant, the name is prefixed with its namespace.
-pub(crate) fn end_user(consumer: &tollgate_crds::Consumer, call: &Call) -> Option<String> {
-    // Only a call to a model has an endpoint, and a body that can name an end user.
-    call.kind.endpoint()?;
-    let name = call.peek.end_user(&call.body)?;
-    Some(if consumer.is_tenant { format!("{}/{name}", consumer.name.namespace) } else { name.into_owned() })
 }
 
 /// Removes any other Tollgate API keys that the client sent, so that they do not reach an upstream.

@@ -15,13 +15,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tollgate_api::spans::citations::Moves;
-use tollgate_api::spans::deltas::{Deltas, Fragment, Offset, TextId, TextKind};
-use tollgate_api::spans::{self, Format, Replacement, Span};
-use tollgate_guardrails::service::Text;
+use tollgate_api::spans::deltas::{CalledTool, Deltas, Fragment, Offset, TextId, TextKind};
+use tollgate_api::spans::{self, Format, Kind, Origin, Replacement, Role, Span, tools};
+use tollgate_guardrails::service::{Form, Text};
 use tollgate_guardrails::{Finding, Phase, StreamedText};
 
-use super::Guard;
+use super::{Guard, Recipient, services};
 use crate::refusal::Refusal;
+use crate::refusal::guardrail::Location;
 
 /// The services are asked each time that this many bytes of a text are new.
 const WINDOW_BYTES: usize = 512;
@@ -41,6 +42,8 @@ pub(crate) struct EventFilter<T> {
     texts: BTreeMap<TextId, OpenText>,
     /// How the replacements have moved the offsets in each recent text. Its citations may follow its end.
     moves: BTreeMap<TextId, Moves>,
+    /// The tools of the recent calls, if a service gets tool calls.
+    called: VecDeque<CalledTool>,
     held: VecDeque<Held<T>>,
     /// Events are numbered in order of arrival. This is the number of the first one in `held`.
     first: usize,
@@ -53,12 +56,22 @@ pub(crate) struct EventFilter<T> {
 /// A text of the response that has not ended yet.
 struct OpenText {
     text: StreamedText,
+    role: Role,
+    /// Set for a tool's arguments if a service gets tool calls.
+    call: Option<OpenCall>,
     /// The fragments that are not final yet.
     fragments: VecDeque<OpenFragment>,
     /// The end of what was passed on, as services saw it.
     context: String,
     /// How many bytes of the pending text the services have seen. Pending text has arrived but is not final.
     shown: usize,
+}
+
+/// A tool call whose arguments have not ended yet.
+struct OpenCall {
+    tool: String,
+    /// The arguments that have been passed on, with masked values hidden.
+    arguments: String,
 }
 
 /// The part of a text that one event has brought.
@@ -90,6 +103,7 @@ impl<T> EventFilter<T> {
             guard,
             texts: BTreeMap::new(),
             moves: BTreeMap::new(),
+            called: VecDeque::new(),
             held: VecDeque::new(),
             first: 0,
             bytes: 0,
@@ -103,13 +117,13 @@ impl<T> EventFilter<T> {
 
     /// Adds an event. Call [`EventFilter::pop`] until it returns nothing, also after a refusal.
     pub(crate) async fn push(&mut self, carrier: T, data: Bytes) -> Result<(), Refusal> {
-        let deltas = Deltas::read(&data);
+        let mut deltas = Deltas::read(&data);
         // The fragments are checked below as parts of their texts, and audio cannot be read. Only the rest of the event
         // is inspected here.
         let skipped: Vec<_> =
             deltas.fragments.iter().map(|one| one.range.clone()).chain(deltas.audio.clone()).collect();
         if deltas.audio.is_some() {
-            self.guard.unreadable(Phase::Response)?;
+            self.guard.unreadable(Phase::Response, Kind::Unreadable)?;
         }
         // Some dialects end with a word that is not JSON.
         let is_end = data.trim_ascii() == b"[DONE]";
@@ -135,14 +149,14 @@ impl<T> EventFilter<T> {
             open: deltas.fragments.len(),
             fragments: BTreeMap::new(),
         });
+        if self.guard.sends(Phase::Response, Form::ToolCall) {
+            self.called.extend(std::mem::take(&mut deltas.tools));
+            self.called.drain(..self.called.len().saturating_sub(MAX_TEXTS));
+        }
         // Append each fragment to the text that it is a part `of`.
         for (index, Fragment { of, text, .. }) in deltas.fragments.iter().enumerate() {
-            let open = self.texts.entry(of.clone()).or_insert_with(|| OpenText {
-                text: StreamedText::new(of.kind, self.guard.scanners(Phase::Response)),
-                fragments: VecDeque::new(),
-                context: String::new(),
-                shown: 0,
-            });
+            let open =
+                self.texts.entry(of.clone()).or_insert_with(|| OpenText::new(of, &self.guard, &self.called));
             open.text.push(text);
             open.fragments.push_back(OpenFragment { event: number, index, text: text.clone() });
         }
@@ -207,11 +221,19 @@ impl<T> EventFilter<T> {
             open.text.complete();
         }
 
-        let has_services = self.guard.has_services(Phase::Response);
+        let guard = &*self.guard;
+        let role = open.role;
+        open.text.review(|finding| guard.counts(finding, role), |finding| guard.rules[finding.rule].masks());
+        let is_signed = id.kind == TextKind::Signed;
+        let may_restore = !is_signed && guard.restores_for(Recipient::Client);
+        if may_restore {
+            guard.recall(guard.missing_values(Recipient::Client, [open.text.pending()].into_iter())).await;
+        }
+
+        let has_services = guard.has_services(Phase::Response);
         // `cleared` is how many bytes of the pending text the services allow to be passed on.
-        let cleared =
-            if has_services { open.ask_services(&self.guard, is_complete).await? } else { ALL_CLEARED };
-        let (text, findings) = open.text.next_final(cleared, &self.guard.masks());
+        let cleared = if has_services { open.ask_services(guard, is_complete).await? } else { ALL_CLEARED };
+        let (text, findings) = open.text.next_final(cleared, may_restore.then(|| guard.masks()).as_deref());
         if has_services {
             // The final text is no longer pending. Its end becomes the context of the next window, with masked values
             // hidden.
@@ -220,17 +242,28 @@ impl<T> EventFilter<T> {
             open.context.drain(..open.context.floor_char_boundary(excess));
             open.shown = open.shown.saturating_sub(text.len());
         }
-        let span = Span { text, message: None, is_signed: id.kind == TextKind::Signed, is_keyword: false };
+        let span = Span::new(Kind::Prose, text, Origin { is_signed, ..Origin::of(role) });
         // `decide` refuses the response, or returns the replacements for `text`, and `replace` makes it final with
         // them. Text that the provider has signed cannot be changed.
-        let replacements = self.guard.decide(Phase::Response, span, findings)?;
+        let hidden = open.call.as_ref().map(|_| guard.hide(text, &findings));
+        let replacements = guard.decide(Recipient::Client, span, findings, true).map_err(|objection| {
+            guard.refuse(Phase::Response, objection, Location { role, ..Location::default() })
+        })?;
+        guard.store_new_values();
         if id.kind == TextKind::Plain {
             if self.moves.len() > MAX_TEXTS {
                 self.moves.retain(|other, _| *other == id);
             }
             self.moves.entry(id.clone()).or_default().push(text, &replacements);
         }
+        if let Some((call, hidden)) = open.call.as_mut().zip(hidden) {
+            call.push(&open.text.as_sent(&hidden));
+        }
         open.text.replace(text.len(), replacements);
+        // The services have kept the end of the arguments back, so the client cannot have run the call yet.
+        if is_complete && let Some(call) = &open.call {
+            call.check(guard).await?;
+        }
 
         // Each fragment that is now final goes back into its event. `take` returns the fragment with its replacements,
         // or `None` if a part of it is still pending.
@@ -250,7 +283,41 @@ impl<T> EventFilter<T> {
     }
 }
 
+impl OpenCall {
+    fn push(&mut self, part: &str) {
+        if self.arguments.len() < MAX_HELD_BYTES {
+            self.arguments.push_str(part);
+        }
+    }
+
+    async fn check(&self, guard: &Guard) -> Result<(), Refusal> {
+        let json = tools::call("", &self.tool, &self.arguments).to_string();
+        let texts = [services::object(Form::ToolCall, &json)];
+        let found = Box::pin(guard.ask_services(Phase::Response, &texts)).await?;
+        guard.refuse_rejected(Phase::Response, &texts, &found)
+    }
+}
+
 impl OpenText {
+    fn new(id: &TextId, guard: &Guard, called: &VecDeque<CalledTool>) -> Self {
+        let role = match id.kind {
+            TextKind::Plain | TextKind::Signed => Role::Assistant,
+            TextKind::Arguments | TextKind::ToolInput => Role::ToolCall,
+        };
+        let is_own = |tool: &&CalledTool| {
+            tool.lane == id.lane && tool.text.as_ref().is_none_or(|name| *name == id.name)
+        };
+        let tool = called.iter().rfind(is_own).filter(|_| role == Role::ToolCall);
+        Self {
+            text: StreamedText::new(id.kind, guard.scanners(Phase::Response)),
+            role,
+            call: tool.map(|tool| OpenCall { tool: tool.name.clone(), arguments: String::new() }),
+            fragments: VecDeque::new(),
+            context: String::new(),
+            shown: 0,
+        }
+    }
+
     /// Asks the services if a window is full or the text has ended. Returns how many bytes of the pending text they
     /// have cleared.
     async fn ask_services(&mut self, guard: &Guard, is_complete: bool) -> Result<usize, Refusal> {
@@ -264,7 +331,9 @@ impl OpenText {
         if length > self.shown && (is_complete || length >= self.shown + WINDOW_BYTES) {
             let text = self.context.clone() + &guard.hide(decided, &findings);
             let start = self.context.len();
-            let found = guard.ask_services(Phase::Response, &[Text { text: &text, message: None }]).await?;
+            let texts = [Text { text: &text, group: None, role: self.role, form: Form::Prose }];
+            let found = Box::pin(guard.ask_services(Phase::Response, &texts)).await?;
+            guard.refuse_rejected(Phase::Response, &texts, &found)?;
             // The ranges include the context, so they are moved to be relative to the pending text.
             for finding in found.into_iter().flatten().filter(|finding| finding.range.end > start) {
                 let range = finding.range.start.saturating_sub(start)..finding.range.end - start;

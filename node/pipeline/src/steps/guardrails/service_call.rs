@@ -1,34 +1,31 @@
-//! Calls the external services that a call's Guardrail rules name, concurrently.
+//! Calls one external service of a Guardrail's rule.
 //!
 //! A service gets texts and returns a *verdict*. That either rejects the content as a whole, or lists *findings*: the
 //! ranges that match in each text. Long texts are cut into *pieces*, and one or more pieces make up a *check*, which is
 //! one request to the service.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 use tollgate_api::edit::Segments;
 use tollgate_config::ActiveConfig;
-use tollgate_crds::{GuardrailAction, GuardrailService};
+use tollgate_crds::GuardrailService;
+use tollgate_guardrails::Phase;
 use tollgate_guardrails::service::{Check, Protocol, Text, Verdict};
-use tollgate_guardrails::{Finding, Phase};
 use tollgate_identity::consumer::Consumer;
 use tollgate_runtime::compute::{Effort, Owner};
-use tollgate_telemetry::guardrails::Outcome;
 use tollgate_upstream::Endpoint;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::keys::KeyAffinity;
 
-use super::Guard;
 use crate::call::checked::Checked;
-use crate::refusal::Refusal;
-use crate::refusal::guardrail::{Cause, GuardrailRefusal};
 use crate::state::gateway::Gateway;
 use crate::state::verdict_cache::Key;
 use crate::steps::send::auth::CredentialRequest;
@@ -42,6 +39,8 @@ const OVERLAP_BYTES: usize = 256;
 /// A response may be this many times as large as its request, plus `MAX_EXTRA_RESPONSE_BYTES`.
 const MAX_RESPONSE_FACTOR: usize = 16;
 const MAX_EXTRA_RESPONSE_BYTES: usize = 1 << 20;
+/// The first pause after a 429 without `retry-after`. It doubles with each further one, until the service's timeout.
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
 
 /// What is needed to call the services for one caller.
 pub(crate) struct Services {
@@ -57,7 +56,7 @@ pub(crate) struct Services {
 
 /// Why a service gave no decision. The message never quotes the response, which may repeat the content or a key.
 #[derive(Debug, thiserror::Error)]
-enum ServiceError {
+pub(super) enum ServiceError {
     #[error("it has no usable address or credential")]
     Unusable,
     #[error("{0}")]
@@ -68,56 +67,6 @@ enum ServiceError {
     Status(StatusCode),
     #[error("its response is not a decision of this API")]
     Invalid,
-}
-
-impl Guard {
-    /// Asks the service of each rule, and returns the findings for each text. Fails if a service rejects the content,
-    /// or if a required one gives no decision.
-    pub(super) async fn ask_services(
-        &self,
-        phase: Phase,
-        texts: &[Text<'_>],
-    ) -> Result<Vec<Vec<Finding>>, Refusal> {
-        let mut asked = Vec::new();
-        let mut checks = Vec::new();
-        for (index, rule) in self.rules_of(phase) {
-            if let Some(services) = &self.services
-                && let Some(service) = &rule.service
-            {
-                asked.push((index, service));
-                checks.push(services.check_in_pieces(service, phase, texts));
-            }
-        }
-        let verdicts = join_all(checks).await;
-
-        let mut findings_by_text = vec![Vec::new(); texts.len()];
-        let mut failed_rule = None;
-        for ((index, service), verdict) in asked.into_iter().zip(verdicts) {
-            let rule = &self.rules[index];
-            let monitors = rule.action == GuardrailAction::Monitor;
-            match verdict {
-                Ok(Verdict { is_rejected: true, .. }) if monitors => self.note(rule, phase, Outcome::Flagged),
-                Ok(Verdict { is_rejected: true, .. }) => return Err(self.block(rule, phase, Cause::Found)),
-                Ok(Verdict { findings, .. }) => {
-                    for (of_text, found) in findings_by_text.iter_mut().zip(findings) {
-                        of_text.extend(found.into_iter().map(|finding| Finding { rule: index, ..finding }));
-                    }
-                }
-                Err(error) => {
-                    tracing::warn!(rule = &*rule.name, "a guardrail's service failed: {error}");
-                    self.note(rule, phase, Outcome::Failed);
-                    // A failure refuses the call, unless the service is optional or the rule only monitors.
-                    if !service.fails_open && !monitors {
-                        failed_rule.get_or_insert(&rule.name);
-                    }
-                }
-            }
-        }
-        match failed_rule {
-            Some(rule) => Err(GuardrailRefusal::of(rule, phase, Cause::ServiceFailed)),
-            None => Ok(findings_by_text),
-        }
-    }
 }
 
 impl Services {
@@ -155,31 +104,31 @@ impl Services {
     }
 
     /// Cuts the texts into pieces that the service accepts, and maps its findings back to the whole texts.
-    async fn check_in_pieces(
+    pub(super) async fn check_in_pieces(
         &self,
         service: &GuardrailService,
         phase: Phase,
         texts: &[Text<'_>],
+        isolates_results: bool,
     ) -> Result<Verdict, ServiceError> {
         let size = service.protocol.piece_bytes();
         let mut pieces = Vec::new();
         // For each piece, the index of its text and its offset in that text.
         let mut places = Vec::new();
-        for (index, &Text { text, message }) in texts.iter().enumerate() {
+        for (index, &whole @ Text { text, .. }) in texts.iter().enumerate() {
             for boundary in (0..text.len()).step_by(size) {
                 let end = text.floor_char_boundary(boundary.saturating_add(size));
                 let start = text.floor_char_boundary(boundary.saturating_sub(OVERLAP_BYTES));
-                pieces.push(Text { text: &text[start..end], message });
+                pieces.push(Text { text: &text[start..end], ..whole });
                 places.push((index, start));
             }
         }
 
-        let Verdict { findings: of_pieces, is_rejected } = self.check(service, phase, &pieces).await?;
+        let Verdict { findings: of_pieces, is_rejected } =
+            self.check(service, phase, &pieces, isolates_results).await?;
         let mut findings = vec![Vec::new(); texts.len()];
         for ((index, start), found) in places.into_iter().zip(of_pieces) {
-            let moved =
-                |one: Finding| Finding { range: start + one.range.start..start + one.range.end, ..one };
-            findings[index].extend(found.into_iter().map(moved));
+            findings[index].extend(found.into_iter().map(|finding| finding.moved_by(start)));
         }
         Ok(Verdict { findings, is_rejected })
     }
@@ -191,6 +140,7 @@ impl Services {
         service: &GuardrailService,
         phase: Phase,
         texts: &[Text<'_>],
+        isolates_results: bool,
     ) -> Result<Verdict, ServiceError> {
         let cache = &self.gateway.verdicts;
         let hash = || self.keys(service, phase, texts);
@@ -212,20 +162,22 @@ impl Services {
         }
 
         // Each check covers a `range` of `new_texts`, and so of `new_keys`.
-        let checks = service.protocol.checks(&new_texts);
+        let checks = service.protocol.checks(&new_texts, isolates_results);
         // Verdicts are cached as they arrive, so a retry after a timeout sends only the rest.
         let remember = |check: &Check<'_>, verdict: &Verdict| {
-            if !verdict.is_rejected {
+            if !verdict.has_rejection() {
                 for (key, findings) in new_keys[check.range.clone()].iter().zip(&verdict.findings) {
                     cache.insert(*key, findings.clone());
                 }
             }
         };
-        let ask = |check| self.ask(service, phase, check).inspect_ok(move |verdict| remember(check, verdict));
+        let deadline = Instant::now() + service.timeout;
+        let ask = |check| {
+            self.ask(service, phase, check, deadline).inspect_ok(move |verdict| remember(check, verdict))
+        };
         let calls: Vec<_> = checks.iter().map(ask).collect();
         let mut verdicts = stream::iter(calls).buffered(CONCURRENT_CALLS);
 
-        let deadline = tokio::time::Instant::now() + service.timeout;
         for check in &checks {
             let next = tokio::time::timeout_at(deadline, verdicts.try_next()).await;
             let result = next.map_err(|_| ServiceError::Timeout)?;
@@ -238,16 +190,42 @@ impl Services {
         Ok(Verdict { findings: keys.iter().map(|key| known[key].clone()).collect(), is_rejected: false })
     }
 
-    /// The verdict cache's key for each text: a hash of the service, the caller, the phase and the text.
+    /// The verdict cache's key for each text: a hash of the service, the caller, the phase, and the text with its role.
     fn keys(&self, service: &GuardrailService, phase: Phase, texts: &[Text<'_>]) -> Vec<Key> {
         let mut start = Context::new(&SHA256);
         start.update(format!("{:?}", (&service.identity, &self.caller, phase)).as_bytes());
         let key = |text: &Text<'_>| {
             let mut hash = start.clone();
+            hash.update(&[text.role as u8, text.form as u8]);
             hash.update(text.text.as_bytes());
             *hash.finish().as_ref().first_chunk().expect("a digest has 32 bytes")
         };
         texts.iter().map(key).collect()
+    }
+
+    /// Whether the service confirms that it looks for all that the rule lists. Only Presidio can tell.
+    pub(super) async fn supports_all_names(&self, service: &GuardrailService) -> bool {
+        let Protocol::Presidio { language, entities, .. } = &service.protocol else { return false };
+        if let Some(known) = self.gateway.verdicts.is_supported(&service.identity) {
+            return known;
+        }
+        let language: String = language.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
+        let path =
+            format!("{}supportedentities?language={language}", service.path.trim_end_matches("analyze"));
+        let deadline = Instant::now() + service.timeout;
+        let response = tokio::time::timeout_at(
+            deadline,
+            self.send(service, Method::GET, &path, &Bytes::new(), deadline),
+        )
+        .await;
+        let supported = response
+            .ok()
+            .and_then(Result::ok)
+            .and_then(|body| serde_json::from_slice::<Vec<String>>(&body).ok());
+        let has_all =
+            supported.is_some_and(|supported| entities.iter().all(|entity| supported.contains(entity)));
+        self.gateway.verdicts.set_supported(&service.identity, has_all);
+        has_all
     }
 
     /// Sends one check.
@@ -256,34 +234,67 @@ impl Services {
         service: &GuardrailService,
         phase: Phase,
         check: &Check<'_>,
+        deadline: Instant,
     ) -> Result<Verdict, ServiceError> {
         let encode = || Bytes::from(check.request(phase, &self.call).to_string());
         let body = self.owner.run_sized(Effort::Parse, check.text_bytes(), encode).await;
-        let (endpoint, request) = self.request(service, &body).await?;
-        // The caller has a deadline for all checks together.
-        let sending = Sending::new(None, Blame::Never);
-        let response = transport::send(endpoint, request, sending).await;
-        let response = response.map_err(|cause| ServiceError::Unreachable(cause.reason()))?;
-        if !response.status().is_success() {
-            return Err(ServiceError::Status(response.status()));
-        }
-        let limited =
-            Limited::new(response.into_body(), MAX_RESPONSE_FACTOR * body.len() + MAX_EXTRA_RESPONSE_BYTES);
-        let response = limited.collect().await.map_err(|_| ServiceError::Invalid)?.to_bytes();
+        let response = self.send(service, Method::POST, &service.path, &body, deadline).await?;
         let bytes = body.len() + response.len();
         let verdict = self.owner.run_sized(Effort::Parse, bytes, || check.verdict(&response)).await;
         verdict.ok_or(ServiceError::Invalid)
+    }
+
+    /// Returns the body of the response. After a 429, the request is repeated as long as that is before `deadline`.
+    async fn send(
+        &self,
+        service: &GuardrailService,
+        method: Method,
+        path: &str,
+        body: &Bytes,
+        deadline: Instant,
+    ) -> Result<Bytes, ServiceError> {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let (endpoint, request) = self.request(service, &method, path, body).await?;
+            // The caller has a deadline for all checks together.
+            let response = transport::send(endpoint, request, Sending::new(None, Blame::Never)).await;
+            let response = response.map_err(|cause| ServiceError::Unreachable(cause.reason()))?;
+            let status = response.status();
+            if status.is_success() {
+                let limited = Limited::new(
+                    response.into_body(),
+                    MAX_RESPONSE_FACTOR * body.len() + MAX_EXTRA_RESPONSE_BYTES,
+                );
+                return Ok(limited.collect().await.map_err(|_| ServiceError::Invalid)?.to_bytes());
+            }
+
+            let stated = response
+                .headers()
+                .get(header::RETRY_AFTER)
+                .and_then(|value| value.to_str().ok()?.parse::<u16>().ok());
+            // The random part keeps concurrent calls from being refused together again.
+            let own_pause = pause.mul_f32(rand::random_range(0.5..1.0));
+            let retry_at = Instant::now() + Duration::from_secs(stated.unwrap_or(0).into()).max(own_pause);
+            if status != StatusCode::TOO_MANY_REQUESTS || retry_at >= deadline {
+                return Err(ServiceError::Status(status));
+            }
+            drop(response);
+            tokio::time::sleep_until(retry_at).await;
+            pause *= 2;
+        }
     }
 
     /// Builds a request to the service, with the rule's API key and the backend's own credential, if they have any.
     async fn request(
         &self,
         service: &GuardrailService,
+        method: &Method,
+        path: &str,
         body: &Bytes,
     ) -> Result<(&Endpoint, Request<Checked<UpstreamBody>>), ServiceError> {
         let upstream = self.config.upstreams.get(&service.backend.name).ok_or(ServiceError::Unusable)?;
         let endpoint = upstream.next_endpoint(self.gateway.elapsed_ms()).ok_or(ServiceError::Unusable)?;
-        let uri = endpoint.uri(&service.path).map_err(|_| ServiceError::Unusable)?;
+        let uri = endpoint.uri(path).map_err(|_| ServiceError::Unusable)?;
         let body = Segments::from(body.clone());
         let mut headers =
             HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
@@ -301,7 +312,7 @@ impl Services {
         let unsigned = CredentialRequest {
             backend: &service.backend,
             client: &HeaderMap::new(),
-            method: &Method::POST,
+            method,
             uri: &uri,
             body: Some(&body),
             affinity: KeyAffinity::None,
@@ -312,7 +323,7 @@ impl Services {
         unsigned.apply(&self.gateway, upstream, &mut headers).await.map_err(|_| ServiceError::Unusable)?;
         // This request is the check itself.
         let mut request = Request::new(Checked::new(body.into()));
-        *request.method_mut() = Method::POST;
+        request.method_mut().clone_from(method);
         *request.uri_mut() = uri;
         *request.headers_mut() = headers;
         Ok((endpoint, request))

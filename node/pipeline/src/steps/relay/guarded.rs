@@ -13,7 +13,7 @@ use http_body_util::BodyExt as _;
 use serde_json::json;
 use tollgate_api::exchange::{ClientStream, StreamWriter};
 use tollgate_api::mcp::{Kind, Message, REFUSED};
-use tollgate_api::spans::{Format, files};
+use tollgate_api::spans::{self, Format, files};
 use tollgate_api::sse::{self, Splitter};
 use tollgate_guardrails::Phase;
 use tollgate_telemetry::context::RequestContext;
@@ -127,8 +127,8 @@ impl ResponseGuard {
 
     /// Checks a success response: in parts if its headers show a stream, and otherwise as a whole.
     async fn read(self, response: Response<ResponseBody>) -> Result<Response<ResponseBody>, Refusal> {
-        if guardrails::is_opaque(response.headers()) {
-            self.guard.unreadable(Phase::Response)?;
+        if let Some(kind) = guardrails::opaque_kind(response.headers()) {
+            self.guard.unreadable(Phase::Response, kind)?;
             return Ok(response);
         }
         if hyper::body::Body::is_end_stream(response.body()) {
@@ -143,7 +143,7 @@ impl ResponseGuard {
         if is_http && (has_lines || has_events) {
             // Each part is checked, but in an unknown API a value that is split across parts would be missed. The
             // response therefore also counts as unreadable, which a rule may block.
-            self.guard.unreadable(Phase::Response)?;
+            self.guard.unreadable(Phase::Response, spans::Kind::Unreadable)?;
         }
 
         let body = if has_lines {
@@ -185,13 +185,15 @@ impl ResponseGuard {
             if ends_first_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole) {
                 return Ok(self.in_parts(body, Framing::Lines(BytesMut::new()), whole.freeze()));
             }
-            let starts_binary =
-                is_first_chunk && whole.len() >= MIN_BINARY_SIGNATURE_BYTES && files::is_binary(&whole);
             let is_too_large = whole.len() > MAX_BYTES;
-            if starts_binary || is_too_large {
-                self.guard.unreadable(Phase::Response)?;
+            let shows_kind = is_too_large || (is_first_chunk && whole.len() >= MIN_BINARY_SIGNATURE_BYTES);
+            let binary = if shows_kind { files::binary_kind(&whole) } else { None };
+            let reads_document =
+                binary == Some(spans::Kind::Document) && self.guard.has_rules(Phase::Response);
+            if is_too_large || (binary.is_some() && !reads_document) {
+                self.guard.unreadable(Phase::Response, binary.unwrap_or(spans::Kind::Unreadable))?;
                 // A text that is too large to be checked must not pass as if it were an image.
-                if is_too_large && !files::is_binary(&whole) {
+                if binary.is_none() {
                     return Err(Refusal::TooLarge { limit: MAX_BYTES });
                 }
                 return Ok(self.in_parts(body, Framing::Unchanged, whole.freeze()));

@@ -39,7 +39,7 @@ impl ResponseSteps {
             recorder.push(body);
         }
         let response = response?;
-        if guardrails::is_opaque(response.headers()) {
+        if guardrails::opaque_kind(response.headers()).is_some() {
             recorder.extent = Extent::Omitted;
         }
         if let ResponseBody::Complete { chunks, .. } = response.body() {

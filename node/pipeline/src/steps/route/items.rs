@@ -39,7 +39,7 @@ pub(crate) async fn expand(
             Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).owners().collect();
         let mut lookup = Lookup { gateway, owners, size: body.len(), limit: ingress.max_body_bytes() };
         if !references.is_empty() {
-            let found = lookup.items(&references, plan, call).await?;
+            let found = lookup.items(&references, plan).await?;
             body = items::expand(&body, |id| found.get(id).cloned());
         }
         if let Some(id) = &previous {
@@ -76,13 +76,8 @@ struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    async fn items(
-        &mut self,
-        ids: &[String],
-        plan: &Plan,
-        call: &Call,
-    ) -> Result<BTreeMap<String, Bytes>, Refusal> {
-        let author = Arc::new(content::author(&plan.caller, call));
+    async fn items(&mut self, ids: &[String], plan: &Plan) -> Result<BTreeMap<String, Bytes>, Refusal> {
+        let author = Arc::new(content::author(&plan.caller));
         let mut found: BTreeMap<String, Bytes> = BTreeMap::new();
         for (index, id) in ids.iter().enumerate() {
             if !found.contains_key(id) {

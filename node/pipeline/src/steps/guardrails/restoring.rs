@@ -1,0 +1,219 @@
+//! Restores the placeholders in a response or in the arguments of an MCP tool, including those of earlier calls.
+//!
+//! A provider may keep a conversation, so a model can repeat a placeholder whose value the current request lacks. Each
+//! node therefore keeps the values that it has masked among its [kept](crate::state::kept) items. Those are only ever in
+//! memory, other nodes can fetch them, and an erasure removes them.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tollgate_api::spans::{self, Replacement, Role, Span};
+use tollgate_crds::GuardrailRule;
+use tollgate_guardrails::placeholders::{self, Hash, Placeholder};
+use tollgate_guardrails::service::Protocol;
+use tollgate_guardrails::{MaskedValue, Reach};
+use tollgate_identity::consumer::Consumer;
+use tollgate_telemetry::guardrails::Outcome;
+
+use super::decision::Objection;
+use super::{Guard, Recipient};
+use crate::refusal::guardrail::Cause;
+use crate::state::gateway::Gateway;
+use crate::state::kept::{Author, Entry};
+use crate::state::kept_peers;
+use crate::state::objects::ids::Owner;
+
+/// The max number of placeholders that one call or session looks for on other nodes.
+const MAX_FETCHED: usize = 1_024;
+/// The number of placeholders in one query. Each has an ID for either reach.
+const QUERY_HASHES: usize = 24;
+const REACHES: [Reach; 2] = [Reach::Client, Reach::Tools];
+
+/// Whether a response may have placeholders that its own request has not made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Expected {
+    Never,
+    /// The response is new. The client will run its tool calls.
+    InNewOutput,
+    /// The response is a stored object. The client will run its tool calls only if it has been waiting for them.
+    InStoredOutput,
+}
+
+/// The masked values of one caller, on all nodes.
+pub(crate) struct Vault {
+    gateway: Arc<Gateway>,
+    owner: Owner,
+    /// Keeps the end users of one application apart.
+    end_user: String,
+    author: Arc<Author>,
+    /// The placeholders that other nodes were asked for.
+    fetched: Mutex<BTreeSet<Hash>>,
+}
+
+impl Vault {
+    pub(crate) fn new(gateway: &Arc<Gateway>, consumer: &Consumer, author: Author) -> Self {
+        let [_consumer, _key, _user, end_user] = &author.names;
+        Self {
+            gateway: Arc::clone(gateway),
+            owner: gateway.cipher().masks_of(consumer, None),
+            end_user: gateway.cipher().masks_of(consumer, Some(end_user)).to_hex(),
+            author: Arc::new(author),
+            fetched: Mutex::default(),
+        }
+    }
+
+    fn id(&self, hash: Hash, reach: Reach) -> String {
+        let kind = if reach == Reach::Client { "sent" } else { "received" };
+        format!("mask-{kind}-{}-{hash}", self.end_user)
+    }
+
+    fn store(&self, hash: Hash, MaskedValue { label, text, reach }: &MaskedValue) {
+        let items = &self.gateway.history.kept.items;
+        let id = self.id(hash, *reach);
+        // Looking an entry up protects it from eviction.
+        if items.get(&[self.owner], &id).is_none() {
+            let json = serde_json::json!([label, text]).to_string().into();
+            items.insert(self.owner, id, Entry { json, previous: None, author: Arc::clone(&self.author) });
+        }
+    }
+
+    fn load(&self, hash: Hash) -> Option<MaskedValue> {
+        REACHES.into_iter().find_map(|reach| {
+            let (_, entry) = self.gateway.history.kept.items.get(&[self.owner], &self.id(hash, reach))?;
+            let (label, text) = serde_json::from_slice(&entry.json).ok()?;
+            Some(MaskedValue { label, text, reach })
+        })
+    }
+
+    /// Copies the values that this node lacks from the others.
+    async fn fetch(&self, hashes: &BTreeSet<Hash>) {
+        let mut wanted: Vec<Hash> =
+            hashes.iter().copied().filter(|hash| self.load(*hash).is_none()).collect();
+        {
+            let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+            wanted.retain(|hash| fetched.len() < MAX_FETCHED && fetched.insert(*hash));
+        }
+        for chunk in wanted.chunks(QUERY_HASHES) {
+            // A query returns the values of one node, and the turns may have been served by several.
+            let mut rest = chunk.to_vec();
+            while !rest.is_empty() {
+                let ids: Vec<String> =
+                    rest.iter().flat_map(|hash| REACHES.map(|reach| self.id(*hash, reach))).collect();
+                kept_peers::fetch_items(&self.gateway, &[self.owner], &ids, &self.author).await;
+                if rest.extract_if(.., |hash| self.load(*hash).is_some()).count() == 0 {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+impl Guard {
+    pub(crate) fn has_restoring_rule(&self) -> bool {
+        self.rules.iter().any(|rule| rule.restores)
+    }
+
+    /// Whether the content for `recipient` may have placeholders to restore.
+    pub(super) fn restores_for(&self, recipient: Recipient) -> bool {
+        match recipient {
+            Recipient::Backend => false,
+            Recipient::Tool => self.has_restoring_rule(),
+            Recipient::Client => self.recalls_for(recipient) || !self.masks().is_empty(),
+        }
+    }
+
+    /// Whether that includes the placeholders of earlier calls.
+    fn recalls_for(&self, recipient: Recipient) -> bool {
+        (recipient == Recipient::Tool || self.expected != Expected::Never) && self.has_restoring_rule()
+    }
+
+    /// Whether a tool call in `body` must not keep a placeholder.
+    pub(super) fn refuses_placeholders(&self, recipient: Recipient, body: &[u8]) -> bool {
+        recipient == Recipient::Tool
+            || self.expected != Expected::InStoredOutput
+            || spans::is_background(body)
+    }
+
+    /// The placeholders in `texts` whose values this call lacks.
+    pub(super) fn missing_values<'t>(
+        &self,
+        recipient: Recipient,
+        texts: impl Iterator<Item = &'t str>,
+    ) -> BTreeSet<Hash> {
+        texts.flat_map(|text| self.unknown(recipient, text)).map(|(found, _)| found.hash).collect()
+    }
+
+    /// Adds the values of earlier calls to this call's own.
+    pub(super) async fn recall(&self, hashes: BTreeSet<Hash>) {
+        let Some(vault) = self.vault.as_ref().filter(|_| !hashes.is_empty()) else { return };
+        Box::pin(vault.fetch(&hashes)).await;
+        let mut masks = self.masks();
+        for hash in hashes {
+            if let Some(value) = vault.load(hash) {
+                masks.add(hash, value);
+            }
+        }
+    }
+
+    /// Keeps the values that have been masked for the caller's later calls.
+    pub(super) fn store_new_values(&self) {
+        if let Some(vault) = &self.vault {
+            self.masks().take_new().for_each(|(hash, value)| vault.store(hash, value));
+        }
+    }
+
+    /// The replacements that restore a text's placeholders. With `is_strict`, a tool call must not keep one.
+    pub(super) fn restore(
+        &self,
+        recipient: Recipient,
+        span: Span<'_>,
+        is_strict: bool,
+    ) -> Result<Vec<Replacement>, Objection> {
+        for (found, rule) in self.unknown(recipient, span.text).filter(|(found, _)| found.is_certain()) {
+            if is_strict && span.origin.role == Role::ToolCall {
+                return Err(Objection {
+                    rule,
+                    cause: Cause::Unrestorable,
+                    label: String::new(),
+                    offset: found.offset(),
+                });
+            }
+            self.note(&self.rules[rule], recipient.phase(), Outcome::Unrestored);
+        }
+        Ok(self.masks().restore(span.text, reach_of(recipient)))
+    }
+
+    /// The placeholders in `text` that a restoring rule may have made, and whose values this call lacks. Each comes
+    /// with the index of that rule.
+    fn unknown<'t>(
+        &self,
+        recipient: Recipient,
+        text: &'t str,
+    ) -> impl Iterator<Item = (Placeholder<'t>, usize)> {
+        let searched = if self.recalls_for(recipient) { text } else { "" };
+        placeholders::find(searched).filter_map(move |found| {
+            let rule = self.rules.iter().position(|rule| may_have_made(rule, &found))?;
+            self.masks().lacks(found.hash, reach_of(recipient)).then_some((found, rule))
+        })
+    }
+}
+
+fn may_have_made(rule: &GuardrailRule, found: &Placeholder<'_>) -> bool {
+    if !rule.restores {
+        return false;
+    }
+    let label = found.label();
+    match rule.service.as_ref().map(|service| &service.protocol) {
+        None => rule.labels.iter().any(|known| label.ends_with(known)),
+        Some(Protocol::Presidio { entities, .. }) if !entities.is_empty() => {
+            entities.iter().any(|entity| label.ends_with(&entity.to_ascii_uppercase()))
+        }
+        // The service chooses the labels.
+        Some(Protocol::Presidio { .. } | Protocol::Bedrock { .. }) => found.is_certain(),
+        Some(Protocol::Generic { .. } | Protocol::Moderation { .. }) => false,
+    }
+}
+
+fn reach_of(recipient: Recipient) -> Reach {
+    if recipient == Recipient::Tool { Reach::Tools } else { Reach::Client }
+}
