@@ -340,8 +340,7 @@ impl<'a> Index<'a> {
 
 /// The problem of a resource whose name is taken.
 pub(super) fn duplicate(loaded: &Loaded) -> Problem {
-    let expected = "a name that is unique for this kind (the first resource is used)";
-    loaded.problem("metadata.name", loaded.name.to_string(), expected)
+    loaded.problem("metadata.name", loaded.name.to_string(), loaded.expected_unique_name())
 }
 
 fn expected_valid(kind: &str, name: &ResourceName) -> String {

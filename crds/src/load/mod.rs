@@ -11,6 +11,7 @@
 //! rule. They are expanded into standard fields.
 
 mod blank;
+mod duplicate;
 mod foreign;
 mod inline_backend;
 mod intended;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use tollgate_config as config;
-use tollgate_crds::{Problem, Severity, Snapshot};
+use tollgate_crds::{Loaded, Problem, Severity, Snapshot};
 
 use super::fail;
 use crate::settings::Validate;
@@ -28,9 +28,24 @@ pub(super) fn compile(files: &[PathBuf]) -> Result<(Snapshot, usize, Vec<Problem
         }
     }
     let count = resources.len();
+    add_renamed_guardrails(&mut resources);
     let (snapshot, found) = tollgate_crds::compile(&config::add_defaults(resources));
     problems.extend(found);
     Ok((snapshot, count, tollgate_crds::without_consequences(problems)))
+}
+
+/// Adds a copy of each Guardrail whose name is taken, as a node does.
+fn add_renamed_guardrails(resources: &mut Vec<Loaded>) {
+    let is_same = |one: &Loaded, other: &Loaded| one.kind == other.kind && one.name == other.name;
+    for index in 0..resources.len() {
+        let resource = &resources[index];
+        if resource.kind == "Guardrail"
+            && let Some(first) = resources[..index].iter().find(|earlier| is_same(earlier, resource))
+        {
+            let is_free = |copy: &Loaded| !resources.iter().any(|other| is_same(other, copy));
+            resources.extend(resource.renamed_guardrail(Some(first), is_free));
+        }
+    }
 }
 
 pub(crate) fn run(settings: &Validate) -> ExitCode {

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 use tollgate_harness::manifest::price_list;
-use tollgate_harness::{Gateway, TestRequest};
+use tollgate_harness::{Gateway, TestRequest, until};
 
 use super::{EMAIL, MASK_EMAIL, chat, guardrail, results, start};
 use crate::every_route::upstream::Upstream;
@@ -17,7 +17,10 @@ async fn a_blocked_request_is_free_and_a_blocked_response_is_charged() {
     let rules = "{name: mail, detect: [email]}, {name: greeting, words: [hi], applyTo: Responses}";
     let gateway = start(&upstream, &(guardrail(rules) + &price_list("all", prices))).await;
     let refused = gateway.send(&chat(&[EMAIL])).await.expect(400);
-    assert_eq!(refused.json()["error"]["message"], "guardrail rule default/g/mail blocked the request");
+    assert_eq!(
+        refused.json()["error"]["message"],
+        "guardrail rule default/g/mail blocked the request: EMAIL in line 1 of a user's input, at messages[0].content"
+    );
     assert_eq!(
         (upstream.received_count(), results(&gateway, &refused).await),
         (0, vec!["request blocked".to_owned()])
@@ -122,4 +125,18 @@ async fn the_command_shows_what_a_text_triggers() {
             "{text}"
         );
     }
+}
+
+#[tokio::test]
+async fn two_guardrails_with_one_name_are_both_enforced() {
+    let upstream = Upstream::start().await;
+    let [first, second] = ["one", "two"].map(|word| guardrail(&format!("{{name: a, words: [{word}]}}")));
+    let gateway = start(&upstream, &format!("{first}{second}")).await;
+    gateway.send(&chat(&["one"])).await.expect(400);
+    let refused = gateway.send(&chat(&["two"])).await.expect(400);
+    assert!(refused.text().contains("default/g-duplicate-1/a"), "{refused:?}");
+
+    std::fs::write(gateway.file(), crate::every_route::routes(&upstream) + &first).unwrap();
+    until("the copy to end", async || (gateway.send(&chat(&["two"])).await.status == 200).then_some(()))
+        .await;
 }

@@ -188,11 +188,14 @@ impl DesiredState {
         if let Some(other) = other {
             self.conflicts += 1;
             self.problems.push(name_conflict(&resource, other));
+            self.add_renamed(&resource, other.written.as_deref());
             return;
         }
         match self.resources.entry(key) {
-            btree_map::Entry::Occupied(_) => {
-                let expected = "a name that is unique for this kind (the first resource is used)";
+            btree_map::Entry::Occupied(first) => {
+                let first = Arc::clone(first.get());
+                self.add_renamed(&resource, Some(&first));
+                let expected = resource.expected_unique_name();
                 self.problems.push(resource.problem("metadata.name", resource.name.to_string(), expected));
                 // The duplicate may be a stored resource that was renamed by mistake. Marking its file as unreadable
                 // keeps it stored under its old name.
@@ -202,6 +205,15 @@ impl DesiredState {
                 }
             }
             btree_map::Entry::Vacant(slot) => _ = slot.insert(resource),
+        }
+    }
+
+    /// Adds a Guardrail under another name, because `first` has its own. Leaving it out would leave requests unguarded.
+    fn add_renamed(&mut self, duplicate: &Loaded, first: Option<&Loaded>) {
+        if let Some(copy) =
+            duplicate.renamed_guardrail(first, |copy| !self.resources.contains_key(&key_of(copy)))
+        {
+            self.resources.insert(key_of(&copy), Arc::new(copy));
         }
     }
 
