@@ -15,13 +15,14 @@ use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 use super::admin_request::AdminRequest;
 use super::params::{self, ParamError, Parameter, Values, pairs, parse_time_ms};
 use super::principal::Principal;
+use super::quoted_errors;
 use super::reply::{Json, JsonResult};
 use super::selection::Selection;
 use super::{Admin, spending};
 
 /// The kinds of incident. `cut` means that the response was truncated.
 pub(super) const KINDS: &[&str] = &["refused", "cut", "failed_over", "waited", "flagged"];
-/// Incidents do not record the user, so this filter becomes one search for each of the user's consumers.
+/// Older incidents do not record the user, so this filter becomes one search for each of the user's consumers.
 const USER: &str = "user";
 /// The maximum number of such searches for one request.
 const MAX_CONSUMERS: usize = 16;
@@ -36,10 +37,16 @@ pub(super) fn parameters() -> Vec<Parameter> {
 
 /// Handles `/v1/incidents`.
 pub(super) async fn list(
-    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+    AdminRequest { admin, principal, operator, uri, .. }: AdminRequest,
 ) -> JsonResult<IncidentList> {
     let search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
-    let result = search_scope(&admin, &principal, &search)?;
+    let mut result = search_scope(&admin, &principal, &search)?;
+    quoted_errors::hide(
+        &admin,
+        &principal,
+        &operator,
+        result.incidents.iter_mut().map(|one| &mut one.incident.message),
+    );
 
     // If nothing was found, `unmatched` names the filters that match nothing known, which suggests a typo. That would
     // reveal which teams exist, so callers with a scope get no such hints.
@@ -71,7 +78,7 @@ pub(super) fn search_scope(
         return search_cluster(history, &search);
     }
 
-    // Incidents do not record the user, so find the user's consumers, and search once for each.
+    // Older incidents do not record the user, so find the user's consumers, and search once for each.
     let selection = Selection::new(admin, principal, ledger_filters(&search).collect());
     let consumers: BTreeSet<&String> =
         selection.callers.iter().map(|caller| &caller.consumer).filter(|name| !name.is_empty()).collect();

@@ -46,6 +46,7 @@ pub mod port;
 pub mod prices;
 mod principal;
 mod pseudonymize;
+mod quoted_errors;
 mod reconciliation;
 pub mod refusals;
 mod regions;
@@ -132,6 +133,7 @@ pub struct Admin {
 pub struct Caches {
     discovery: sign_in::DiscoveryCache,
     callers: selection::CallerCache,
+    readers: quoted_errors::Readers,
 }
 
 /// Serves until the process exits. Blocks, so it needs a dedicated thread.

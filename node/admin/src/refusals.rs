@@ -10,13 +10,14 @@ use tollgate_logs::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 use super::admin_request::AdminRequest;
 use super::incidents::search_scope;
 use super::params::{ParamError, Parameter, filter, only, pattern};
+use super::quoted_errors;
 use super::reply::{Json, JsonResult};
 
 pub(super) const PARAMETERS: [Parameter; 1] = [filter("consumer")];
 
 /// Handles `/v1/refusals`.
 pub(super) async fn list(
-    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+    AdminRequest { admin, principal, operator, uri, .. }: AdminRequest,
 ) -> JsonResult<RefusalList> {
     let [refused, truncated] = searches(consumer(uri.query()).map_err(ApiError::bad_request)?.as_deref());
     // In parallel, so that an unreachable node costs one timeout.
@@ -29,6 +30,12 @@ pub(super) async fn list(
     let truncated = truncated?;
     all.incidents.extend(truncated.incidents);
     all.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
+    quoted_errors::hide(
+        &admin,
+        &principal,
+        &operator,
+        all.incidents.iter_mut().map(|one| &mut one.incident.message),
+    );
     all.unanswered.extend(truncated.unanswered);
     all.unanswered.sort_by_key(|one| one.node);
     all.unanswered.dedup_by_key(|one| one.node);
@@ -46,6 +53,12 @@ pub fn for_older_peer(incidents: &Incidents, consumer: Option<&str>) -> Vec<u8> 
     let mut refusals: Vec<Refusal> = found.map(refusal_of).collect();
     refusals.sort_by_key(|one| Reverse(one.time_ms));
     refusals.truncate(MAX_RESULTS);
+    // That version does not know who may read content.
+    for Refusal { message, .. } in &mut refusals {
+        if let Some(hidden) = tollgate_logs::quotes::hide(message) {
+            *message = hidden;
+        }
+    }
     serde_json::to_vec(&refusals).expect("refusals are plain data")
 }
 

@@ -13,6 +13,7 @@ use tollgate_pipeline::state::history::History;
 use super::admin_request::AdminRequest;
 use super::incidents::KINDS;
 use super::params::{self, ParamError, Parameter, Values, pairs, parse_time_ms};
+use super::quoted_errors;
 use super::reply::{Json, JsonResult};
 
 const DEFAULT_LIMIT: usize = 100;
@@ -41,7 +42,7 @@ pub(super) fn parameters() -> Vec<Parameter> {
 
 /// Handles `/v1/requests`.
 pub(super) async fn list(
-    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+    AdminRequest { admin, principal, operator, uri, .. }: AdminRequest,
 ) -> JsonResult<RequestList> {
     let mut search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
     if let Some(Filter { field, pattern }) = principal.scope() {
@@ -49,7 +50,16 @@ pub(super) async fn list(
     }
 
     let responses = search_cluster(&admin.gateway.history, &search)?;
-    Ok(Json(merge(responses, search.limit)))
+    let mut list = merge(responses, search.limit);
+    let messages = list.requests.iter_mut().flat_map(|NodeRequest { request, .. }| {
+        request
+            .failed_attempts
+            .iter_mut()
+            .map(|attempt| &mut attempt.message)
+            .chain([request.message.to_mut()])
+    });
+    quoted_errors::hide(&admin, &principal, &operator, messages);
+    Ok(Json(list))
 }
 
 /// The requests of all nodes since a time, newest first, until there are `max_requests`. The list has a `next` if there
@@ -68,6 +78,13 @@ pub(super) fn since(history: &History, since_ms: u64, max_requests: usize) -> Re
             return Ok(all);
         }
     }
+}
+
+/// Whether any node that responds has a request of this end user. Blocks.
+pub(super) fn has_end_user(history: &History, name: &str) -> bool {
+    let search =
+        Search { limit: 1, filters: vec![("end_user".to_owned(), name.to_owned())], ..Search::default() };
+    search_cluster(history, &search).is_ok_and(|responses| !merge(responses, 1).requests.is_empty())
 }
 
 /// Searches this node's log while the other nodes search theirs. Blocks.

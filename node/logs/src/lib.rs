@@ -20,5 +20,6 @@ mod disk;
 pub mod handover;
 pub mod incidents;
 pub mod pseudonym;
+pub mod quotes;
 pub mod requests;
 pub mod session_spend;

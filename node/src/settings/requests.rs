@@ -29,6 +29,9 @@ pub(crate) struct LogArgs {
     /// Copy the content of ContentLogs that have `export` to this directory or to s3://BUCKET/PREFIX, unencrypted.
     #[arg(long, value_name = "DESTINATION", env = "TOLLGATE_CONTENT_EXPORT")]
     content_export: Option<String>,
+    /// Labels of this node's disk, content export and traces, such as region=eu-west. A caller's content is stored only if they meet its `limitedTo.backendLabels`.
+    #[arg(long, value_name = "NAME=VALUE", env = "TOLLGATE_CONTENT_LABELS", value_delimiter = ',', value_parser = values::label)]
+    content_labels: Vec<(String, String)>,
 }
 
 /// Arguments of `tollgate requests`.
@@ -96,6 +99,7 @@ impl LogArgs {
             content_bytes: self.content_log_size,
             kept_turn_bytes: usize::try_from(self.kept_turns_size).unwrap_or(usize::MAX),
             content_export: self.content_export.clone().filter(|destination| !destination.is_empty()),
+            content_labels: self.content_labels.iter().cloned().collect(),
         }
     }
 }

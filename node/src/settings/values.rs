@@ -94,6 +94,16 @@ fn with_days(text: &str) -> Option<Duration> {
     duration.ok()?.try_into().ok()
 }
 
+/// Reads `NAME=VALUE`.
+pub(super) fn label(text: &str) -> Result<(String, String), &'static str> {
+    match text.split_once('=').map(|(name, value)| (name.trim(), value.trim())) {
+        Some((name, value)) if !name.is_empty() && !value.is_empty() => {
+            Ok((name.to_owned(), value.to_owned()))
+        }
+        Some(_) | None => Err("expected NAME=VALUE, such as region=eu-west"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,7 +17,6 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use hyper::body::Body;
 use tollgate_api::endpoint::Dialect;
-use tollgate_api::error::ApiError;
 use tollgate_crds::{Backend, Rule};
 use tollgate_identity::consumer::Consumer;
 use tollgate_ratelimit::unit::Amount;
@@ -28,7 +27,7 @@ use self::capacity_wait::CapacityWait;
 use self::guardrails::{PendingCheck, Results};
 use super::attributes::Attributes;
 use super::mcp::McpMessageInfo;
-use super::text::truncate;
+use super::provider_error::ProviderError;
 use super::timing::OutputTiming;
 use super::{SpanContent, SpanIds, Telemetry};
 
@@ -73,6 +72,13 @@ impl EndReason {
     }
 }
 
+/// Whether the caller's content may be stored on this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Residency {
+    Allowed,
+    Forbidden,
+}
+
 /// The budget that could not pay for a complete response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExhaustedBudget {
@@ -90,7 +96,7 @@ pub struct FailedAttempt {
     pub candidate: usize,
     pub reason: &'static str,
     pub message: String,
-    pub provider_error: Option<String>,
+    pub provider_error: Option<Box<ProviderError>>,
     pub budget: Option<String>,
 }
 
@@ -147,7 +153,8 @@ pub struct RequestContext {
     /// The message that the client received, if this node refused the request or truncated the response.
     pub client_message: String,
     /// The error of the last backend, in its own words.
-    pub provider_error: Option<String>,
+    pub provider_error: Option<Box<ProviderError>>,
+    pub residency: Residency,
     /// Whether a ContentLog has taken any of the request's content.
     pub has_content: bool,
     pub(crate) span_content: Option<Arc<SpanContent>>,
@@ -213,6 +220,8 @@ impl RequestContext {
         part.rule.clone_from(&self.rule);
         part.consumer.clone_from(&self.consumer);
         part.api_key.clone_from(&self.api_key);
+        part.end_user.clone_from(&self.end_user);
+        part.residency = self.residency;
         part
     }
 
@@ -339,6 +348,7 @@ impl RequestContext {
             named_session: None,
             end_user: None,
             provider_error: None,
+            residency: Residency::Allowed,
             has_content: false,
             span_content: None,
             capacity_wait: None,
@@ -371,15 +381,6 @@ impl RequestContext {
             costs: Vec::new(),
             mcp: None,
         }
-    }
-}
-
-/// A provider's error in one line.
-pub fn provider_error(ApiError { message, code, .. }: &ApiError) -> String {
-    let line = truncate(message).split_whitespace().collect::<Vec<_>>().join(" ");
-    match code {
-        Some(code) => format!("{line} ({})", truncate(code)),
-        None => line,
     }
 }
 

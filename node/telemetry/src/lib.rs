@@ -17,6 +17,7 @@ pub mod mcp;
 pub mod metric_names;
 pub mod metrics;
 pub mod node_log;
+pub mod provider_error;
 mod requests;
 mod seen_names;
 mod text;

@@ -11,7 +11,8 @@ use tollgate_ratelimit::Certainty;
 use tollgate_runtime::clock;
 
 use super::capacity::CapacityWait;
-use super::context::{EndReason, FailedAttempt, RequestContext};
+use super::context::{EndReason, FailedAttempt, RequestContext, Residency};
+use super::provider_error::ProviderError;
 use super::text::truncate;
 
 /// A shorter wait for capacity is no incident.
@@ -90,13 +91,15 @@ fn record<'a>(
 
     // An MCP server can report an error inside a response that is complete at the HTTP level.
     let tool_error = match &context.mcp {
-        Some(message) if context.end == EndReason::Complete => message.error.as_deref(),
+        Some(message) if context.end == EndReason::Complete => {
+            message.error.as_ref().map(|error| ProviderError::of_tool(error, message.request.as_deref()))
+        }
         _ => None,
     };
     let message = if let Some(incident) = incident {
         incident.message(context).into()
-    } else if let Some(error) = tool_error {
-        with_provider_error(context, "the MCP server reported an error", Some(truncate(error)))
+    } else if let Some(error) = &tool_error {
+        with_provider_error(context, "the MCP server reported an error", Some(error))
     } else {
         Cow::default()
     };
@@ -204,16 +207,21 @@ impl<'a> Incident<'a> {
     }
 }
 
-/// A provider may quote the prompt or the output, so its error is left out if that could log what a Guardrail has found.
-fn with_provider_error<'a>(context: &RequestContext, message: &'a str, error: Option<&str>) -> Cow<'a, str> {
-    match error {
-        Some(_) if context.guardrails.has_exposed_finding() => {
-            format!("{message} (its error is not kept, because it may quote what a guardrail has found)")
-                .into()
-        }
-        Some(error) => format!("{message}: {error}").into(),
-        None => message.into(),
-    }
+/// A provider may quote the prompt or the output, so its text is left out where that must not be stored.
+fn with_provider_error<'a>(
+    context: &RequestContext,
+    message: &'a str,
+    error: Option<&ProviderError>,
+) -> Cow<'a, str> {
+    let Some(error) = error else { return message.into() };
+    let reason_to_omit = if context.guardrails.has_exposed_finding() {
+        Some("it may quote what a guardrail has found")
+    } else if error.may_quote() && context.residency == Residency::Forbidden {
+        Some("it may quote content that this node must not store")
+    } else {
+        None
+    };
+    error.describe(message, reason_to_omit).into()
 }
 
 fn long_wait(context: &RequestContext) -> Option<&CapacityWait> {

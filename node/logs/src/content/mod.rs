@@ -162,6 +162,11 @@ impl ContentStore {
         true
     }
 
+    /// Counts an entry that the caller has not stored.
+    pub fn count_dropped(&self) {
+        self.dropped.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// The number of entries that could not be stored.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)

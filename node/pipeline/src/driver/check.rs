@@ -6,6 +6,7 @@ use tollgate_api::mcp::Message;
 use tollgate_api::spans::Format;
 use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
+use tollgate_telemetry::provider_error::MAX_PROMPT_BYTES;
 
 use super::Authorized;
 use crate::call::checked::{Checked, CheckedMessage};
@@ -38,9 +39,6 @@ impl Authorized {
     ) -> Result<MessageCheck, Refusal> {
         let state = &mut *self.0;
         let guard = state.request_guard(context)?;
-        if guard.is_none() && !state.has_content_logs() {
-            return Ok(MessageCheck { message: Checked::new(message), is_masked: false });
-        }
 
         // A ContentLog gets every placeholder. The server gets the real values where a rule restores them.
         let json = message.to_json();
@@ -51,6 +49,10 @@ impl Authorized {
             masked.clone()
         };
         state.record_request(masked.as_deref().unwrap_or(&json), context).await?;
+
+        if let Some(info) = &mut context.mcp {
+            info.request = (json.len() <= MAX_PROMPT_BYTES).then_some(json);
+        }
 
         let is_masked = changed.is_some();
         if let Some(changed) = changed {

@@ -50,7 +50,15 @@ impl State {
             endpoint: endpoint.map(Endpoint::path).unwrap_or_default().to_owned(),
             ..Header::default()
         };
-        Some(Recorder { store: Arc::clone(&gateway.history.content), policies, header, endpoint, span: None })
+        let residency = content::residency(gateway, &plan.config.snapshot, &plan.caller);
+        Some(Recorder {
+            store: Arc::clone(&gateway.history.content),
+            policies,
+            header,
+            endpoint,
+            residency,
+            span: None,
+        })
     }
 
     /// Records a prompt, and keeps the recorder for the response.

@@ -14,7 +14,7 @@ use tollgate_api::exchange::ClientStream;
 use tollgate_api::spans::{self, Format};
 use tollgate_crds::{BudgetRequest, Coverage, Guardrail, GuardrailRule, McpEndpoint};
 use tollgate_guardrails::{Masks, Phase};
-use tollgate_telemetry::context::RequestContext;
+use tollgate_telemetry::context::{RequestContext, Residency};
 
 use super::{Admitted, Authorized, State};
 use crate::call::checked::Checked;
@@ -293,7 +293,8 @@ impl Admitted {
         // A batch's responses arrive as a download. That request has no prompt, so it has no recorder yet.
         let download_recorder =
             if is_download { state.select_recorder(context.request_id()).map(Arc::new) } else { None };
-        context.has_content |= download_recorder.is_some();
+        context.has_content |=
+            download_recorder.as_ref().is_some_and(|one| one.residency == Residency::Allowed);
         let recorder = download_recorder.as_ref().or(state.recorder.as_ref());
         let recorder = recorder.map(|recorder| Box::new(recorder.response(state.guard().cloned())));
 

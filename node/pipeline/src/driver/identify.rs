@@ -86,6 +86,7 @@ pub(super) async fn caller(
     context.session.clone_from(&caller.session);
     caller.read_end_user(call);
     context.end_user.clone_from(&caller.end_user);
+    context.residency = crate::steps::content::residency(ingress.gateway, &config.snapshot, &caller);
     // Nothing needed the agent session to be resolved, but the request log still records the one that the headers name.
     if caller.session.is_none() && ingress.gateway.history.requests.is_on {
         context.named_session =

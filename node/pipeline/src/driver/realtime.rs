@@ -172,7 +172,7 @@ impl Authorized {
 /// Removes the failure that the client gets from the list of failed attempts. It is logged as the call's outcome, and
 /// would otherwise appear twice.
 fn remove_from_failovers(refusal: &Refusal, context: &mut RequestContext) {
-    let message = refusal.to_string();
+    let message = refusal.logged_message();
     if let Some(index) = context.failed_attempts.iter().rposition(|failed| failed.message == message) {
         context.failed_attempts.remove(index);
     }
@@ -239,7 +239,7 @@ impl Exchange for Connecting<'_> {
     fn amend(&mut self, _: Next, _: AttemptError) {}
 
     fn end_attempt(&mut self, candidate: usize, error: &AttemptError) {
-        error.refusal.record_failover(candidate, self.context);
+        error.refusal.record_failover(candidate, Some(&[]), self.context);
     }
 
     /// The client gets the error of an earlier attempt, so the log must name that attempt's backend.

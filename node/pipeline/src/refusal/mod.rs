@@ -129,6 +129,10 @@ pub enum Refusal {
     NoConfiguration,
     #[error("ContentLog {policy} must store this request, and cannot now; try again")]
     NotRecorded { policy: String },
+    #[error(
+        "ContentLog {policy} must store this request, and the caller's `limitedTo` forbids that on this node"
+    )]
+    NotRecordedHere { policy: String },
     #[error("backend {backend} could not be reached: {reason}")]
     Unreachable { backend: String, reason: &'static str },
     #[error("backend {backend} could not be reached: {reason}")]
@@ -306,7 +310,7 @@ impl Refusal {
             Self::Draining => "draining",
             Self::Unconfirmed => "unconfirmed_cluster",
             Self::NoConfiguration => "no_configuration",
-            Self::NotRecorded { .. } => "content_log_full",
+            Self::NotRecorded { .. } | Self::NotRecordedHere { .. } => "content_log_full",
             Self::Unreachable { .. } | Self::McpUnreachable { .. } | Self::Interrupted { .. } => {
                 "unreachable"
             }
@@ -399,6 +403,7 @@ impl Refusal {
             Self::Full(_)
             | Self::JwksUnavailable { .. }
             | Self::NotRecorded { .. }
+            | Self::NotRecordedHere { .. }
             | Self::Draining
             | Self::Unconfirmed
             | Self::NoConfiguration => {

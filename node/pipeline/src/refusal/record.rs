@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use tollgate_api::error::ApiError;
 use tollgate_identity::consumer::Consumer;
-use tollgate_telemetry::context::{EndReason, FailedAttempt, RequestContext, provider_error};
+use tollgate_logs::quotes;
+use tollgate_telemetry::context::{EndReason, FailedAttempt, RequestContext};
+use tollgate_telemetry::provider_error::ProviderError;
 
 use super::Refusal;
 
@@ -26,9 +27,9 @@ impl Refusal {
             context.client_message = attempt.message.clone();
             context.provider_error = attempt.provider_error.clone();
         } else {
-            context.client_message = self.to_string();
+            context.client_message = self.logged_message();
             context.provider_error =
-                if context.pending_check.is_none() { self.provider_error() } else { None };
+                if context.pending_check.is_none() { self.provider_error(None) } else { None };
         }
 
         if let Self::ExpiredKey(client)
@@ -40,21 +41,45 @@ impl Refusal {
         }
     }
 
-    /// Records that this refusal made the request skip `candidate`.
-    pub(crate) fn record_failover(&self, candidate: usize, context: &mut RequestContext) {
+    /// Records that this refusal made the request skip `candidate`. `prompt` is the body that was sent, if any.
+    pub(crate) fn record_failover(
+        &self,
+        candidate: usize,
+        prompt: Option<&[u8]>,
+        context: &mut RequestContext,
+    ) {
         context.failed_attempts.push(FailedAttempt {
             at: Instant::now(),
             candidate,
             reason: self.name(),
-            message: self.to_string(),
-            provider_error: self.provider_error(),
+            message: self.logged_message(),
+            provider_error: self.provider_error(prompt),
             budget: self.budget(),
         });
     }
 
-    fn provider_error(&self) -> Option<String> {
+    /// The message without a provider's own words, and with a mark around any value from a body.
+    pub(crate) fn logged_message(&self) -> String {
+        if matches!(self, Self::EarlyStreamError(_)) {
+            return "the backend reported an error".to_owned();
+        }
+        let message = self.to_string();
+        // The errors of the JSON parser have the value that it did not expect in quotes.
+        if matches!(self, Self::Malformed(_) | Self::Untranslatable(_) | Self::InvalidResponse { .. })
+            && let Some((before, rest)) = message.split_once('"')
+        {
+            let (quoted, after) = rest.rsplit_once('"').unwrap_or((rest, ""));
+            return format!("{before}{}{after}", quotes::mark(quoted));
+        }
+        message
+    }
+
+    fn provider_error(&self, prompt: Option<&[u8]>) -> Option<Box<ProviderError>> {
+        if let Self::EarlyStreamError(error) = self {
+            return Some(Box::new(ProviderError::of(error, prompt)));
+        }
         let Self::Upstream { status, body, .. } = self else { return None };
-        (!body.is_empty()).then(|| provider_error(&ApiError::from_response(*status, body)))
+        (!body.is_empty()).then(|| Box::new(ProviderError::of_response(*status, body, prompt)))
     }
 
     fn budget(&self) -> Option<String> {

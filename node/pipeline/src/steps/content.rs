@@ -9,16 +9,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
-use tollgate_crds::ContentLog;
+use tollgate_crds::{Allowlist, ContentLog, Snapshot};
 use tollgate_identity::consumer::key_name;
 use tollgate_logs::content::{Allowance, ContentStore, Direction, Extent, Header, Share};
 use tollgate_runtime::clock;
+use tollgate_telemetry::context::Residency;
 use tollgate_telemetry::guardrails::PendingCheck;
 
 use crate::call::caller::Caller;
 use crate::refusal::Refusal;
+use crate::state::gateway::Gateway;
 use crate::state::kept::Author;
 use crate::steps::guardrails::Guard;
+
+const REGION_LABEL: &str = "region";
 
 /// The ContentLogs of one call or session.
 pub(crate) struct Recorder {
@@ -27,6 +31,8 @@ pub(crate) struct Recorder {
     /// The metadata of this call's records, such as the consumer and the model.
     pub(crate) header: Header,
     pub(crate) endpoint: Option<Endpoint>,
+    /// Nothing is recorded if this node must not store the caller's content.
+    pub(crate) residency: Residency,
     /// Set if the content also goes into the request's tracing span. The `PendingCheck` delays that span until the
     /// response has been collected, and carries the content to it. The `Allowance` is the memory limit for the content
     /// of all spans.
@@ -56,9 +62,35 @@ pub(crate) fn author(caller: &Caller) -> Author {
     Author { names: [consumer.to_owned(), key.to_owned(), user, end_user], time_ms }
 }
 
+/// Whether the labels of this node meet the caller's `limitedTo.backendLabels`. They stand for its disk, its content
+/// export and its traces.
+pub(crate) fn residency(gateway: &Gateway, snapshot: &Snapshot, caller: &Caller) -> Residency {
+    if !caller.allowlists().any(Allowlist::limits_labels) {
+        return Residency::Allowed;
+    }
+    let mut labels = gateway.history.content_labels.clone();
+    // Nodes and backends may name their regions differently. They evidently do not if a backend has the node's name.
+    let region = &gateway.member.node.member().region;
+    if !region.is_empty()
+        && snapshot.backends.iter().any(|backend| backend.labels.get(REGION_LABEL) == Some(region))
+    {
+        labels.entry(REGION_LABEL.to_owned()).or_insert_with(|| region.clone());
+    }
+    if caller.allowlists().all(|allowed| allowed.allows_place(&labels)) {
+        Residency::Allowed
+    } else {
+        Residency::Forbidden
+    }
+}
+
 impl Recorder {
     /// Records a request's body. Returns whether any ContentLog has taken it, and fails if a required one is full.
     pub(crate) fn request(&self, body: &[u8]) -> Result<bool, Refusal> {
+        if self.residency == Residency::Forbidden
+            && let Some(policy) = self.policies.iter().find(|policy| policy.is_required)
+        {
+            return Err(Refusal::NotRecordedHere { policy: policy.name.to_string() });
+        }
         let is_full =
             |policy: &&Arc<ContentLog>| policy.is_required && !self.store.has_room(policy, body.len());
         if let Some(policy) = self.policies.iter().find(is_full) {
@@ -88,6 +120,10 @@ impl Recorder {
 
     /// Hands a body to each ContentLog and to the span. Returns whether any ContentLog has taken it.
     fn record(&self, direction: Direction, body: &[u8], extent: Extent) -> bool {
+        if self.residency == Residency::Forbidden {
+            self.store.count_dropped();
+            return false;
+        }
         let kept = &body[..body.len().min(self.max_bytes())];
         // A body that is not UTF-8 is omitted. An error without a length only means that the last character is cut off.
         let is_binary = std::str::from_utf8(kept).is_err_and(|error| error.error_len().is_some());

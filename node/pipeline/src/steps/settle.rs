@@ -9,6 +9,7 @@ use tollgate_crds::{CostInputs, EvalError};
 use tollgate_ratelimit::Certainty;
 use tollgate_routing::health::Outcome;
 use tollgate_telemetry::context::{EndReason, RequestContext};
+use tollgate_telemetry::provider_error::ProviderError;
 use tollgate_telemetry::timing::OutputTiming;
 
 use crate::billing::{Admission, AttemptState, Funds};
@@ -131,7 +132,7 @@ impl SettlementGuard {
             self.context.end = EndReason::UpstreamClosed;
         }
         self.context.provider_error =
-            stats.failure.as_deref().map(tollgate_telemetry::context::provider_error);
+            stats.failure.as_deref().map(|error| Box::new(ProviderError::of(error, None)));
         if self.context.is_abandoned {
             self.context.end = EndReason::ClientGone;
         }

@@ -337,7 +337,7 @@ impl Exchange for ModelCall<'_> {
                 MeteredUsage { usage: **spent, extra: ExtraUsage::default(), certainty: Certainty::Reported };
             self.admission.settle_with(counted);
         }
-        error.refusal.record_failover(candidate, self.context);
+        error.refusal.record_failover(candidate, Some(&self.routed.call.body), self.context);
         self.admission.fail_attempt(error.progress.into());
     }
 

@@ -9,6 +9,7 @@ mod inherit;
 mod leave;
 mod queries;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -63,6 +64,8 @@ pub struct History {
     pub requests: Arc<RequestLog>,
     pub incidents: Arc<Incidents>,
     pub content: Arc<ContentStore>,
+    /// The labels of the places in which this node stores content.
+    pub(crate) content_labels: BTreeMap<String, String>,
     /// The turns and items that clients of the Responses API may refer to.
     pub(crate) kept: Arc<Kept>,
     /// The leader's daily comparisons with providers' reports.
@@ -107,6 +110,8 @@ pub struct LogSetup {
     pub kept_turn_bytes: usize,
     /// A directory or an S3 address.
     pub content_export: Option<String>,
+    /// What callers' `limitedTo.backendLabels` are compared with before their content is stored.
+    pub content_labels: BTreeMap<String, String>,
 }
 
 /// The part of the history that failed, with its own message. `Warnings` covers the tasks that send alerts: budget
@@ -124,6 +129,7 @@ pub enum HistoryError {
 impl History {
     pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, HistoryError> {
         let HistorySetup { data, export, webhook, spike_rule, is_learner, logs } = setup;
+        let content_labels = logs.content_labels.clone();
         let kept = Arc::new(Kept::new(logs.kept_turn_bytes));
         let logs = Arc::new(logs.start(&data, member, config.clone())?);
         let webhook = webhook.map(Arc::new);
@@ -166,6 +172,7 @@ impl History {
             requests: Arc::clone(&logs.requests),
             incidents: Arc::clone(&logs.incidents),
             content: Arc::clone(&logs.content),
+            content_labels,
             kept,
             checks,
             sessions,

@@ -144,7 +144,7 @@ async fn reserve_any(
                 return Err(denial.refusal);
             }
             Err(denial) => {
-                denial.refusal.record_failover(candidate, context);
+                denial.refusal.record_failover(candidate, None, context);
                 skip_equivalent(routed, candidate, &denial, skipped);
                 first_denial.get_or_insert((candidate, denial));
             }
