@@ -22,7 +22,7 @@ use super::admin_request::AdminRequest;
 use super::change::{ChangeOptions, ChangeRequest, change};
 use super::reply::{Json, JsonResult};
 use super::stored_token::{self, Creator};
-use super::{Admin, keys, revocation};
+use super::{Admin, keys, revocation, selection};
 
 pub(super) const PATH: &str = "/v1/users/offboard";
 const MAX_USER_BYTES: usize = 256;
@@ -62,6 +62,9 @@ pub(super) async fn offboard(
         result.map_err(with_advice)
     };
 
+    let is_known = undo
+        || selection::knows_user(&admin, user)
+        || admin.gateway.config.latest().people.has_signed_in(user);
     // An offboarding is recorded first and an undo last, so the user is refused while their credentials are deleted.
     if undo {
         // Only a check, which writes nothing: it fails for a user who is not offboarded, whose keys must stay.
@@ -77,6 +80,9 @@ pub(super) async fn offboard(
         write().await?;
     }
 
+    if !is_known && warnings.is_empty() && credentials.is_empty() {
+        warnings.push(matches_nobody(&admin.gateway.config.latest().snapshot, user));
+    }
     if !admin.store.has_format(SINCE_FORMAT) {
         warnings.push(
             "nodes of an earlier release accept the user's sessions and JWTs until they are upgraded"
@@ -86,6 +92,20 @@ pub(super) async fn offboard(
     // Find out which nodes already serve the configuration with these changes.
     let revocation = revocation::confirm(&admin, admin.store.view().revision).await;
     Ok(Json(OffboardResult { user: user.clone(), offboarded: !undo, credentials, warnings, revocation }))
+}
+
+/// The warning about a name that no known user has. It may be that of a Consumer.
+fn matches_nobody(snapshot: &Snapshot, user: &str) -> String {
+    let warning = format!("no key, token or recent request has the user `{user}`, so nothing was revoked");
+    let mut consumers = snapshot.consumers.all();
+    match consumers.find(|one| one.name.name.to_lowercase() == user || one.full_name.to_lowercase() == user) {
+        Some(consumer) => format!(
+            "{warning}. The Consumer {} has that name but not that `user`, and its keys still work: revoke them with \
+             `tollgate key delete`",
+            consumer.full_name
+        ),
+        None => format!("{warning}. Check that `tollgate ledger --group-by user` spells the name this way"),
+    }
 }
 
 /// Tells the operator what to do while the leader is unreachable.

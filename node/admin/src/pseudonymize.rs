@@ -17,13 +17,13 @@ use tollgate_pipeline::state::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
 use super::admin_request::AdminRequest;
-use super::missing_regions;
 use super::reply::{Json, JsonResult};
+use super::{missing_regions, requests};
 
 pub(super) const PATH: &str = "/v1/ledger/pseudonymize";
 const MAX_NAMES: usize = 20;
 /// The places that may name a person and that this operation never changes.
-const OUT_OF_SCOPE: [&str; 10] = [
+const OUT_OF_SCOPE: [&str; 11] = [
     "requests that are running, or that ended in the last few seconds",
     "backups",
     "exports: nodes with --ledger-export overwrite their files, but not older versions or copies of them",
@@ -33,6 +33,7 @@ const OUT_OF_SCOPE: [&str; 10] = [
     "Consumer resources, and Budgets and AdminTokens that name the person",
     "live budget buckets until their window ends, and batches that are running",
     "the Raft log, snapshots and journals, until the nodes replace them",
+    "the incidents that release 0.2.0 recorded for an end user",
     "other ledger columns, such as team and tags",
 ];
 
@@ -73,6 +74,7 @@ pub(super) async fn pseudonymize(
     for consumer in consumers {
         if person.claim_consumer(&consumer.full_name, consumer.user.as_deref().unwrap_or_default()) {
             configured.push(consumer.full_name.clone());
+            person.note_names([&consumer.full_name, "", consumer.user.as_deref().unwrap_or_default(), ""]);
         }
     }
 
@@ -90,6 +92,11 @@ pub(super) async fn pseudonymize(
     unreached
         .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
 
+    let mut unmatched: Vec<&String> =
+        pseudonyms.keys().filter(|name| !person.matched_names.contains(*name)).collect();
+    // The ledger has end users only if a budget distinguishes them.
+    unmatched.retain(|name| !requests::has_end_user(history, name));
+
     let mut missed = Missed { unreached, stopped: BTreeSet::new() };
     let mut incidents = None;
     let mut logs = None;
@@ -100,7 +107,15 @@ pub(super) async fn pseudonymize(
         store_erasure(history, &person, asked_ms, &mut missed);
     }
 
+    // The counts do not tell which name has matched, unless no other has.
+    let has_changed_logs = incidents > Some(0) || logs.is_some_and(|logs| logs.requests + logs.content > 0);
+    if has_changed_logs && unmatched.len() == pseudonyms.len() {
+        unmatched.clear();
+    }
+    let warning =
+        |name| format!("nothing has the name `{name}`; check its spelling and case, unless this is a repeat");
     Ok(Json(PseudonymizeReport {
+        warnings: unmatched.into_iter().map(warning).collect(),
         confirmed: confirm,
         pseudonyms,
         consumers: person.found_consumers,

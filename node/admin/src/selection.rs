@@ -67,6 +67,14 @@ pub(super) struct Owner {
     pub(super) consumer: Option<String>,
 }
 
+/// Whether a Consumer has this user, or the user has recently made a request. Case is ignored. Blocks.
+pub(super) fn knows_user(admin: &Admin, user: &str) -> bool {
+    let is_user = |name: &str| name.to_lowercase() == user.to_lowercase();
+    let config = admin.gateway.config.latest();
+    config.snapshot.consumers.all().any(|consumer| consumer.user.as_deref().is_some_and(is_user))
+        || recent_callers(admin).iter().any(|caller| is_user(&caller.user))
+}
+
 impl Selection {
     /// Selects what matches both `filters` and the principal's scope. Blocks, because it may query the ledger.
     pub(super) fn new(admin: &Admin, principal: &Principal, mut filters: Vec<Filter>) -> Self {

@@ -79,6 +79,11 @@ impl People {
         self.offboarded.is_empty()
     }
 
+    /// Whether a sign-in of the user is on record.
+    pub fn has_signed_in(&self, user: &str) -> bool {
+        find(&self.confirmed, user).is_some()
+    }
+
     /// Checks the user of any credential.
     pub fn check_user(&self, user: &str) -> Result<(), Inactive> {
         // The latest possible time of issue leaves only the check whether the user is offboarded now.

@@ -14,6 +14,8 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::quota_state::rows::Rows;
 
+use crate::quotes;
+
 const PREFIX: &str = "pseudonym-";
 /// The text that replaces the error message of a request that has reached a backend, because it may quote the prompt.
 pub(crate) const ERASED: &str = "(erased)";
@@ -26,7 +28,7 @@ const DEFAULT_NAMESPACE: &str = "default";
 pub struct Person {
     /// Exact values of the columns `user`, `end_user`, `consumer` and `key`.
     pub names: BTreeSet<String>,
-    /// The pseudonyms of the person's consumers. An incident has no user column, so it is matched by its consumer.
+    /// The pseudonyms of the person's consumers. An older incident has no user, so it is matched by its consumer.
     pub consumers: BTreeSet<String>,
 }
 
@@ -56,6 +58,12 @@ impl Roles {
     pub(crate) const fn any(self) -> bool {
         self.is_consumer || self.owns_key || self.is_end_user
     }
+
+    /// Those of a request's `user` and `end_user` that are the person's. The others are empty.
+    pub(crate) fn own_names<'n>(self, user: &'n str, end_user: &'n str) -> [&'n str; 2] {
+        [(self.is_consumer, user), (self.is_end_user, end_user)]
+            .map(|(is_own, name)| if is_own && !is_pseudonym(name) { name } else { "" })
+    }
 }
 
 /// Applies one person's pseudonyms.
@@ -65,6 +73,8 @@ pub struct Pseudonymizer {
     pub person: Person,
     /// The real names of the person's consumers that rows have revealed so far, for the report to the operator.
     pub found_consumers: BTreeSet<String>,
+    /// Those of `person.names` that rows or Consumers have had so far, for the same report.
+    pub matched_names: BTreeSet<String>,
     /// The pseudonyms of `person.names`. They identify the user in a row that an earlier run has changed.
     aliases: BTreeSet<String>,
     /// The names that are known only by their hashes.
@@ -82,6 +92,7 @@ impl Pseudonymizer {
             key,
             person,
             found_consumers: BTreeSet::new(),
+            matched_names: BTreeSet::new(),
             aliases: BTreeSet::new(),
             hashed: HashedPerson::default(),
             spared_ms: 0..0,
@@ -161,6 +172,7 @@ impl Pseudonymizer {
         if !(is_own || is_key || is_end_user) {
             return None;
         }
+        self.note_names(old);
         let replace =
             |name: &str, is_personal| if is_personal { self.pseudonym(name) } else { name.to_owned() };
         let new = [
@@ -170,6 +182,38 @@ impl Pseudonymizer {
             replace(end_user, is_end_user),
         ];
         (new != old).then_some(new)
+    }
+
+    /// Adds those of the person's names that a caller has to `matched_names`.
+    pub fn note_names(&mut self, [consumer, key, user, end_user]: [&str; 4]) {
+        if self.matched_names.len() == self.person.names.len() {
+            return;
+        }
+        let full_key = format!("{consumer}/{key}");
+        let short = |name| {
+            str::strip_prefix(name, DEFAULT_NAMESPACE).and_then(|rest| rest.strip_prefix('/')).unwrap_or(name)
+        };
+        let all = [consumer, short(consumer), key, &full_key, short(&full_key), user, end_user];
+        self.matched_names
+            .extend(all.into_iter().filter(|name| self.person.names.contains(*name)).map(str::to_owned));
+    }
+
+    /// A record's message without the person. `user` and `end_user` are the record's names that are theirs, or empty.
+    /// The whole message is erased if it may quote the prompt, or names the person in a way that cannot be replaced.
+    pub(crate) fn message(
+        &self,
+        message: &str,
+        may_quote_prompt: bool,
+        [user, end_user]: [&str; 2],
+    ) -> String {
+        let new = self.text(message);
+        // A budget's refusal has the names in an encoding of its own.
+        let starts = [user, end_user]
+            .map(|name| name.split(|c: char| !c.is_ascii_alphanumeric()).find(|part| !part.is_empty()));
+        let has_name = |word: &str| starts.contains(&Some(word));
+        let is_named = new.split(|c: char| !c.is_ascii_alphanumeric()).any(has_name) || !end_user.is_ascii();
+        let is_erased = may_quote_prompt || is_named || quotes::hide(message).is_some();
+        if is_erased && !message.is_empty() { ERASED.to_owned() } else { new }
     }
 
     /// A quick test for skipping files: whether a consumer, key, user or end user with this name could be the person's.

@@ -59,8 +59,7 @@ fn describe(OffboardResult { user, offboarded, credentials, .. }: &OffboardResul
 
     let mut lines = vec![summary];
     if *offboarded && sections.is_empty() {
-        let hint = "They had no keys or tokens left. Check that `tollgate ledger` spells the name this way.";
-        lines.push(hint.to_owned());
+        lines.push("They had no keys or tokens left.".to_owned());
     }
     for (heading, names) in sections {
         lines.push(format!("\n{heading}"));

@@ -20,16 +20,15 @@ fn pseudonymize(args: &PseudonymizeArgs) -> Result<ExitCode, String> {
     let report: PseudonymizeReport =
         serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
     let printed = print(&if query_args.json { text } else { join_lines(&format_report(&report)) });
+    for warning in &report.warnings {
+        print_warning(warning);
+    }
     if !confirm {
         return Ok(printed);
     }
 
     if !report.unreached.is_empty() {
         return Err("some data was not reached; repeat the command when it is available".to_owned());
-    }
-    let changed_in_logs = [report.incidents, report.requests, report.content];
-    if report.rows == 0 && changed_in_logs.into_iter().flatten().all(|count| count == 0) {
-        print_warning("nothing has these names; check their spelling and case, unless this is a repeat");
     }
     Ok(printed)
 }

@@ -45,3 +45,12 @@ pub struct Credentials {
     /// The tokens that the user has created for others. They still work.
     pub service_tokens: Vec<String>,
 }
+
+impl Credentials {
+    /// Whether the user has no key and no token.
+    pub fn is_empty(&self) -> bool {
+        [&self.revoked_keys, &self.deleted_tokens, &self.service_keys, &self.service_tokens]
+            .iter()
+            .all(|names| names.is_empty())
+    }
+}

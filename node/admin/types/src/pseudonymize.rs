@@ -44,6 +44,8 @@ pub struct PseudonymizeReport {
     pub stopped: Vec<String>,
     /// Those of `consumers` that still exist as resources. Their next requests are recorded under the real names.
     pub configured: Vec<String>,
+    /// A sentence for each name that matches nobody.
+    pub warnings: Vec<String>,
     /// The places that the operation never changes.
     pub out_of_scope: Vec<String>,
 }

@@ -55,6 +55,10 @@ pub struct Incident {
     pub consumer: String,
     /// The consumer's team.
     pub team: String,
+    /// The consumer's user.
+    pub user: String,
+    /// The user that a trusted application acted for.
+    pub end_user: String,
     /// The name of the API key.
     pub key: String,
     /// The requested model.
@@ -153,6 +157,8 @@ impl Incident {
             request_id: request.request_id.to_string(),
             consumer: request.consumer.to_string(),
             team: request.team.to_string(),
+            user: request.user.to_string(),
+            end_user: request.end_user.to_string(),
             key: request.key.to_string(),
             model: request.model.to_string(),
             route: request.route.to_string(),

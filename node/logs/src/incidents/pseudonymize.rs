@@ -1,7 +1,7 @@
 //! Replaces a person's names in an incident.
 
 use super::Incident;
-use crate::pseudonym::{ERASED, Pseudonymizer};
+use crate::pseudonym::Pseudonymizer;
 
 impl Pseudonymizer {
     /// Changes an incident. Returns whether it named the person.
@@ -10,17 +10,23 @@ impl Pseudonymizer {
             return false;
         }
         let old = incident.clone();
-        let is_consumer = self.owns(&old.consumer);
-        let owns_key = is_consumer || self.is_named_key(&old.consumer, &old.key);
+        let roles = self.roles([&old.consumer, &old.key, &old.user, &old.end_user]);
 
-        if is_consumer {
+        if roles.is_consumer {
             incident.consumer = self.consumer_pseudonym(&old.consumer);
+            incident.user = self.pseudonym(&old.user);
         }
-        if owns_key {
+        if roles.owns_key {
             incident.key = self.pseudonym(&old.key);
         }
-        let may_quote_prompt = owns_key && !old.backend.is_empty();
-        incident.message = if may_quote_prompt { ERASED.to_owned() } else { self.text(&old.message) };
+        if roles.is_end_user {
+            incident.end_user = self.pseudonym(&old.end_user);
+        }
+        incident.message = if roles.any() {
+            self.message(&old.message, !old.backend.is_empty(), roles.own_names(&old.user, &old.end_user))
+        } else {
+            self.text(&old.message)
+        };
         incident.budget = self.text(&old.budget);
 
         *incident != old

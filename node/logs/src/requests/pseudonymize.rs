@@ -25,8 +25,8 @@ impl Pseudonymizer {
         request.session = self.pseudonym(&old.session).into();
         request.budget = self.text(&old.budget).into();
 
-        let may_quote_prompt = !old.backend.is_empty() && !old.message.is_empty();
-        request.message = if may_quote_prompt { ERASED.into() } else { self.text(&old.message).into() };
+        let own_names = roles.own_names(&old.user, &old.end_user);
+        request.message = self.message(&old.message, !old.backend.is_empty(), own_names).into();
         for attempt in &mut request.failed_attempts {
             ERASED.clone_into(&mut attempt.message);
         }
