@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 
 use metrics::{Key, Label, Recorder as _};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
+use tollgate_ledger::erased_names::ErasedNames;
 use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_pipeline::state::history::History;
 use tollgate_ratelimit::budget::{Budget, BudgetId};
@@ -104,12 +105,13 @@ fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &Histo
         forfeits.add(usage);
     }
     forfeits.record(recorder);
+    let erased = ErasedNames::read(cluster);
     for status in most_used.into_iter().chain(unused) {
-        let BucketUsage { budget, bucket: (_, bucket), spent, allowed, .. } = &status;
+        let BucketUsage { budget, spent, allowed, .. } = &status;
         let (unit, scale) = reported_unit(budget);
         let labels = [
             Label::new("budget", budget.name.clone()),
-            Label::new("bucket", bucket.key.describe(&budget.per).replace('\\', "%5C")),
+            Label::new("bucket", status.describe(&erased).replace('\\', "%5C")),
             Label::new("unit", unit.to_owned()),
             Label::new("kind", if status.is_rate_limit() { "rate" } else { "quota" }),
         ];

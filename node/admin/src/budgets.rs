@@ -6,6 +6,7 @@ use tollgate_admin_types::budgets::{BucketStatus, BudgetList, BudgetStatus};
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
+use tollgate_ledger::erased_names::ErasedNames;
 use tollgate_ledger::survey::{self, forfeited};
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
 use tollgate_ratelimit::overrides::BucketLimit;
@@ -67,9 +68,10 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     });
     let all: Vec<_> = all.collect();
 
+    let erased = ErasedNames::read(&admin.gateway.history.cluster);
     let page = listing.page(&all).map(|(id, budget, buckets)| {
         let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
-        budget_status(*budget, buckets, reserved, now)
+        budget_status(*budget, buckets, &erased, reserved, now)
     });
     let missing_regions = missing_regions::in_replica(&admin.gateway.member);
     Ok(Json(BudgetList { budgets: page.collect(), total: all.len(), missing_regions }))
@@ -99,6 +101,7 @@ pub(super) fn current_buckets(member: &Member, now: Timestamp) -> BTreeMap<Budge
 fn budget_status(
     SizedBudget { budget, capacity }: SizedBudget<'_>,
     buckets: &[BucketView],
+    erased: &ErasedNames,
     reserved: BTreeMap<String, u64>,
     now: Timestamp,
 ) -> BudgetStatus {
@@ -132,17 +135,24 @@ fn budget_status(
         left: Some(i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX)),
         remaining: Some(lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining)),
         adjusted: buckets.iter().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
-        left_for: lowest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
+        left_for: lowest
+            .filter(|_| !per.is_empty())
+            .map(|bucket| bucket_status(budget, bucket, erased).r#for),
         divided_by: per,
         whole_ms: full_at.and_then(finite_ms),
-        buckets: buckets.iter().take(MAX_BUCKETS).map(|bucket| bucket_status(budget, bucket)).collect(),
+        buckets: buckets
+            .iter()
+            .take(MAX_BUCKETS)
+            .map(|bucket| bucket_status(budget, bucket, erased))
+            .collect(),
     }
 }
 
-fn bucket_status(budget: &Budget, bucket: &BucketView) -> BucketStatus {
+fn bucket_status(budget: &Budget, bucket: &BucketView, erased: &ErasedNames) -> BucketStatus {
+    let key = erased.shown_key(&budget.per, &bucket.name.key, bucket.window);
     BucketStatus {
-        key: bucket.name.key.0.to_string(),
-        r#for: bucket.name.key.describe(&budget.per),
+        key: key.0.to_string(),
+        r#for: key.describe(&budget.per),
         from_ms: bucket.window.start.0,
         until_ms: bucket.window.end.0,
         whole_ms: finite_ms(bucket.full_at),

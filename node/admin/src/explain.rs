@@ -13,6 +13,7 @@ use tollgate_cluster::wallet::clock;
 use tollgate_config::ActiveConfig;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_crds::{BudgetRequest, CompiledBudget, ConsumerTable, KeyRejection, Rule};
+use tollgate_ledger::erased_names::ErasedNames;
 use tollgate_ledger::survey::BucketUsage;
 use tollgate_pipeline::driver::{DryRun, Named, Sample};
 use tollgate_pipeline::refusal::Refusal;
@@ -175,6 +176,7 @@ fn backends(gateway: &Gateway, config: &ActiveConfig, sample: &Sample, run: &Dry
             // Cost budgets do not apply to a model that costs nothing, so they are not listed for it.
             let is_free = price.as_deref().is_some_and(quota::is_free);
 
+            let erased = ErasedNames::read(&gateway.history.cluster);
             let mut budgets = Vec::new();
             // The closure gets each budget that applies, and its bucket key, or an error if the key is too long. The
             // string is a buffer for that key.
@@ -185,7 +187,7 @@ fn backends(gateway: &Gateway, config: &ActiveConfig, sample: &Sample, run: &Dry
                 if let Ok(key) = key
                     && let Some(status) = bucket_status(gateway, configured, key)
                 {
-                    budgets.push(forecast::bucket_forecast(&gateway.history.cluster, &status));
+                    budgets.push(forecast::bucket_forecast(&gateway.history.cluster, &status, &erased));
                 }
             });
 

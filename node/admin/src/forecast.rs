@@ -7,6 +7,7 @@ use tollgate_admin_types::forecast::{BucketForecast, Forecast, Refill};
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_ledger::cluster::Cluster;
+use tollgate_ledger::erased_names::ErasedNames;
 use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::time::Span;
@@ -50,15 +51,16 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
         all.extend(unused(cluster, &selection, &all));
     }
 
-    all.retain(|BucketUsage { budget, bucket: (_, name), .. }| {
-        listing.matches_search(|| format!("{} {}", budget.name, name.key.describe(&budget.per)))
+    let erased = ErasedNames::read(cluster);
+    all.retain(|usage| {
+        listing.matches_search(|| format!("{} {}", usage.budget.name, usage.describe(&erased)))
     });
     all.sort_by(|one, other| {
         let most_used_first = other.spent_millionths().cmp(&one.spent_millionths());
         most_used_first.then_with(|| bucket_name(one).cmp(bucket_name(other)))
     });
 
-    let buckets = listing.page(&all).map(|one| bucket_forecast(cluster, one)).collect();
+    let buckets = listing.page(&all).map(|one| bucket_forecast(cluster, one, &erased)).collect();
     Ok(Json(Forecast { now_ms: clock::stamp().0, total: all.len(), buckets }))
 }
 
@@ -91,7 +93,11 @@ fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec
 }
 
 /// Describes a bucket with its sampled spending history (`burn`), and the spend that this predicts.
-pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> BucketForecast {
+pub(crate) fn bucket_forecast(
+    cluster: &Cluster,
+    status: &BucketUsage,
+    erased: &ErasedNames,
+) -> BucketForecast {
     let BucketUsage { budget, bucket: (_, bucket), window, spent, forfeited, allowed } = status;
     let burn = status.burn(cluster);
     let forecast = status.forecast(cluster, &burn);
@@ -106,7 +112,7 @@ pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> Bucket
 
     BucketForecast {
         budget: budget.name.clone(),
-        r#for: bucket.key.describe(&budget.per),
+        r#for: status.describe(erased),
         counts: budget.unit.name().to_owned(),
         enforcement: budget.enforcement.into(),
         is_rate: status.is_rate_limit(),

@@ -15,6 +15,7 @@ pub mod backup;
 pub mod cluster;
 pub mod counters;
 pub mod directory;
+pub mod erased_names;
 mod executor;
 pub mod exhausted;
 pub mod export;

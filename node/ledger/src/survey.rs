@@ -15,6 +15,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::Window;
 
 use crate::cluster::Cluster;
+use crate::erased_names::ErasedNames;
 
 /// The number of buckets read each time the state lock is taken.
 const CHUNK_BUCKETS: u32 = 2_000;
@@ -69,6 +70,12 @@ impl BucketUsage {
             forfeited,
             allowed,
         }
+    }
+
+    /// Whom the bucket is for, as views show it.
+    pub fn describe(&self, erased: &ErasedNames) -> String {
+        let (_, name) = &self.bucket;
+        erased.shown_key(&self.budget.per, &name.key, self.window).describe(&self.budget.per)
     }
 
     /// The spent fraction of the limit, in millionths. A limit of 0 counts as fully spent.

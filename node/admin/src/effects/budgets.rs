@@ -8,6 +8,7 @@ use tollgate_admin_types::resources::{BucketEffect, BudgetEffect};
 use tollgate_config::edit::{EditAction, Edits};
 use tollgate_config::entry::name_of;
 use tollgate_crds::CompiledBudget;
+use tollgate_ledger::erased_names::ErasedNames;
 use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_ratelimit::budget::{Enforcement, Key};
 use tollgate_ratelimit::overrides::BucketLimit;
@@ -27,18 +28,21 @@ struct ChangedBudget {
     new: Arc<CompiledBudget>,
     /// The buckets that are in use.
     used: BTreeMap<Key, BucketUsage>,
+    erased: Arc<ErasedNames>,
 }
 
 impl Changed {
     /// Blocks while it reads the buckets.
     pub(super) fn find(admin: &Admin, edits: &Edits, configs: Configs<'_>) -> Self {
+        let erased = Arc::new(ErasedNames::read(&admin.gateway.history.cluster));
         let mut all = BTreeMap::new();
         for key in edits.changes.iter().map(|change| &change.key).filter(|key| key.kind == "Budget") {
             let name = format!("{}/{}", key.namespace, key.name);
             let is_changed = edits.actions.get(&name_of(key)) != Some(&EditAction::Unchanged);
             if is_changed && let Some(new) = configs.new.snapshot.quota.budgets.get(&name) {
                 let old = configs.old.snapshot.quota.budgets.get(&name).cloned();
-                all.insert(name, ChangedBudget { old, new: Arc::clone(new), used: BTreeMap::new() });
+                let erased = Arc::clone(&erased);
+                all.insert(name, ChangedBudget { old, new: Arc::clone(new), used: BTreeMap::new(), erased });
             }
         }
         if !all.is_empty() {
@@ -63,7 +67,7 @@ impl Changed {
         else {
             return capacity(budget, key);
         };
-        let effect = bucket_effect(usage, changed.old.as_deref().unwrap_or(budget), budget);
+        let effect = bucket_effect(usage, changed.old.as_deref().unwrap_or(budget), budget, &changed.erased);
         effect.allowed.saturating_sub(effect.spent)
     }
 
@@ -78,8 +82,8 @@ impl Changed {
 
 impl ChangedBudget {
     fn effect(&self) -> BudgetEffect {
-        let Self { old, new, used } = self;
-        let effect_on = |usage| bucket_effect(usage, old.as_ref().unwrap_or(new), new);
+        let Self { old, new, used, erased } = self;
+        let effect_on = |usage| bucket_effect(usage, old.as_ref().unwrap_or(new), new, erased);
         let mut buckets: Vec<_> = used.values().map(effect_on).collect();
         // The buckets that are furthest over their new limit, or closest to it, come first.
         buckets.sort_by_key(|bucket| Reverse(i128::from(bucket.spent) - i128::from(bucket.allowed)));
@@ -113,12 +117,17 @@ pub(super) fn describe_exhaustion(effect: &BudgetEffect) -> Option<String> {
 }
 
 /// A bucket keeps its adjustments, so its allowance changes by as much as its capacity.
-fn bucket_effect(usage: &BucketUsage, old: &CompiledBudget, new: &CompiledBudget) -> BucketEffect {
-    let BucketUsage { budget, bucket: (_, name), spent, allowed, .. } = usage;
+fn bucket_effect(
+    usage: &BucketUsage,
+    old: &CompiledBudget,
+    new: &CompiledBudget,
+    erased: &ErasedNames,
+) -> BucketEffect {
+    let BucketUsage { bucket: (_, name), spent, allowed, .. } = usage;
     let before = capacity(old, &name.key);
     let after = capacity(new, &name.key);
     BucketEffect {
-        r#for: name.key.describe(&budget.per),
+        r#for: usage.describe(erased),
         spent: *spent,
         allowed_before: *allowed,
         allowed: allowed.saturating_add(after).saturating_sub(before),
