@@ -82,7 +82,9 @@ impl Scanner {
             return Vec::new();
         }
         let mut resume = Vec::new();
-        let Scan { mut findings, mut table_signs, .. } = self.run(text, 0..text.len(), &mut resume);
+        let mut scan = self.run(text, 0..text.len(), &mut resume);
+        scan.search_key_tails();
+        let Scan { mut findings, mut table_signs, .. } = scan;
         table_signs.sort_unstable();
         self.scan_tables(text, &table_signs, &mut findings);
         sort(&mut findings);
@@ -259,6 +261,25 @@ impl Scan<'_> {
                 self.table_signs.push(start);
             }
             next_by_set[set] = find(set, start + 1);
+        }
+    }
+
+    /// Reports the ends of private keys for each rule that detects secrets.
+    fn search_key_tails(&mut self) {
+        let Self { scanner, text, .. } = *self;
+        if scanner.keywords.is_empty() {
+            return;
+        }
+        for tail in crate::detect::private_keys::tails(text) {
+            let mut patterns: Vec<&Pattern> = scanner
+                .patterns
+                .iter()
+                .filter(|pattern| pattern.label == crate::Detector::Secrets.label())
+                .collect();
+            patterns.dedup_by_key(|pattern| pattern.rule);
+            for pattern in patterns {
+                self.report(pattern, tail.clone());
+            }
         }
     }
 

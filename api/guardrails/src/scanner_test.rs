@@ -64,6 +64,8 @@ const TEXTS: &[(&str, &str)] = &[
     ("SECRET", "kind: Secret\ndata:\n  user: YWRtaW4x\n  url: «§»\n---\nkind: ConfigMap\ndata:\n  a: §\n\n"),
     ("SECRET", " 1\tapiVersion: v1\n 2\tdata:\n 3\t  a: \"«§»\"\n 4\tkind: Secret\n\n"),
     ("SECRET", "- name: AWS_SECRET_ACCESS_KEY\n  value: \"«§»\"\nAZURE_STORAGE_KEY=«§§==»"),
+    ("SECRET", "+kind: Secret\n+data:\n+  a: «§»\n-  b: «§»\n+type: §\n\n"),
+    ("SECRET", "k/s.yaml:2:kind: Secret\nk/s.yaml-3-data:\nk/s.yaml-4-  a.yml: «§»\nk/s.yaml:5:  b: «§»\n\n"),
     // URLs and vendors
     ("SECRET", "postgres://app:«t7Qm2x/w9RbK»@db:5432 redis://:«§»@cache «dckr_pat_§» «4820175936:AAq7Lr2Vx9Tb4Nc8Kd1Mf6Pg3Hs5Jw0Yz-_»"),
     ("", "postgres://user:password@db postgres://a:${DB_PW_1}@db http://host:8080/users/@me re_match_object_with_Groups_2"),
@@ -71,6 +73,8 @@ const TEXTS: &[(&str, &str)] = &[
     ("PASSWORD", "DB_PASSWORD=«x9$Lq,7w»\npassword: \"«Winter2031!»\" --password «k3Jx8Qw1Zp» <password>«h7$kq2Lm»</password>"),
     ("PASSWORD", "Authorization: Bearer «§», ?api_key=«§»&q=1 curl -u ann:«r8#Tq2Lx» x; mysql -p«r8Tq2Lx0» db"),
     ("", "password = args.password2 password: &[u8]) token=${GH_TOKEN_1} nextPageToken: \"§\" KEY_ID=§ password: \"example-123\""),
+    ("PASSWORD", "DB_PW=«k3Jx8Qw1Zp» redis-cli -h a -a «k3Jx8Qw2Zp» auth=(\"bo\", \"«k3Jx8Qw3Zp»\") smtp.login('bo', '«k3Jx8Qw4Zp»') "),
+    ("PASSWORD", "variable \"db_password\" {\n  type = string\n  default = \"«k3Jx8Qw5Zp»\"\n} \"SecureString\",\"Value\":\"«k3Jx8Qw6Zp»\" "),
     // Tables
     ("PHONE", "\n\nid,name,Phone,reference_of_the_order\n1,\"Lee, Ann\",«5552671»,7654321\n2,Bo,«5552672»,7654322\n\n3,Cy,5552673,1\n"),
     ("SSN", "\n\n| Name | SSN |\n|---|---|\n| Ann | «536221234» |\n| Bo | «536221235» |\n\n"),
@@ -184,6 +188,23 @@ fn values_are_found_and_lookalikes_are_not() {
         assert_eq!(
             found,
             ranges.into_iter().map(|range| ((*label).into(), &text[range])).collect::<Vec<_>>()
+        );
+    }
+}
+
+#[test]
+fn the_end_of_a_private_key_is_found_without_its_start() {
+    for marked in [
+        "«§§»\n«§§»\n«Ab1+cD==»\n-----END PRIVATE KEY-----\n",
+        "Output:\n 26\t«§§»\n 27\t-----END OPENSSH PRIVATE KEY-----\n«§§»\n-----END EC PRIVATE KEY-----",
+        "const LAST: &str =\n\"-----END PRIVATE KEY-----\";",
+        "§§\n-----END CERTIFICATE-----\n",
+    ] {
+        let (text, ranges) = sample(marked, &mut StdRng::seed_from_u64(1));
+        assert_eq!(
+            SCANNER.scan(&text).into_iter().map(|finding| finding.range).collect::<Vec<_>>(),
+            ranges,
+            "{text}"
         );
     }
 }

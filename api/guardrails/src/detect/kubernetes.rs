@@ -53,9 +53,9 @@ fn values(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     let mut line_end = 0;
     for whole_line in text.split_inclusive('\n') {
         line_end += whole_line.len();
-        let content = line_numbers::strip(whole_line);
+        let content = without_prefix(whole_line);
         let line = Line::read(content);
-        let is_separator = content.starts_with("---");
+        let is_separator = content.starts_with("---") || matches!(content.trim_end(), "+---" | " ---");
         if object.data_indent.is_some_and(|indent| line.indent <= indent || is_separator) {
             object.data_indent = None;
         }
@@ -76,6 +76,20 @@ fn values(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     }
     found.extend(object.into_credentials());
     found
+}
+
+/// The line without its number, and without the file's name that `grep` puts before that.
+fn without_prefix(line: &str) -> &str {
+    let first_word = line.split(' ').next().unwrap_or_default();
+    let name_end =
+        [".yaml", ".yml", ".json"].iter().find_map(|ending| Some(first_word.find(ending)? + ending.len()));
+    let line = name_end.and_then(|end| line[end..].strip_prefix([':', '-'])).unwrap_or(line);
+    // The lines around a match have a hyphen after their number.
+    let after_number = line.trim_start_matches(|c: char| c.is_ascii_digit());
+    match after_number.strip_prefix('-') {
+        Some(content) if after_number.len() < line.len() => content,
+        Some(_) | None => line_numbers::strip(line),
+    }
 }
 
 fn is_credential(line: &Line<'_>, is_encoded: bool) -> bool {
@@ -103,9 +117,9 @@ impl Object {
 }
 
 impl<'t> Line<'t> {
-    /// A line without a colon has an empty value.
+    /// A line without a colon has an empty value. The signs of a list and of a diff count as indentation.
     fn read(line: &'t str) -> Self {
-        let content = line.trim_start_matches([' ', '-']);
+        let content = line.trim_start_matches([' ', '-', '+']);
         let (name, rest) = content.split_once(':').unwrap_or((content, ""));
         let from_value = rest.trim_start_matches([' ', '"', '\'']);
         let value = from_value.split(" #").next().unwrap_or_default();

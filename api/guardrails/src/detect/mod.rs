@@ -6,7 +6,7 @@ mod kubernetes;
 pub(crate) mod labels;
 mod passwords;
 mod personal;
-mod private_keys;
+pub(crate) mod private_keys;
 mod secrets;
 mod values;
 

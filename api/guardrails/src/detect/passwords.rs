@@ -19,6 +19,14 @@ pub(super) const KEYWORD_PATTERNS: &[KeywordPattern] = &[
     // The options of common programs
     KeywordPattern { keywords: &["curl "], expression: r#"curl (?:[ -~]{0,120} )?(?:-u|--user) ["']?[A-Za-z0-9._@-]+:[!-~]{6,}"#, check: last_field },
     KeywordPattern { keywords: &["mysql", "sshpass", "docker login"], expression: r#"(?:mysql[a-z]*|sshpass|docker login)(?: [ -~]{0,120})? -p ?["']?[!-~]{6,}"#, check: after_option },
+    KeywordPattern { keywords: &["redis-cli"], expression: r#"redis-cli(?: [ -~]{0,120})? -a ["']?[!-~]{6,}"#, check: last_word },
+    KeywordPattern { keywords: &["_pw"], expression: r#"_(?:PW|pw)(?: ?= ?|"?: )["']?[!-~]{8,}"#, check: after_name },
+    // A user and a password as arguments, as in `auth=("ann", "…")`
+    KeywordPattern { keywords: &["auth", "login("], expression: r#"(?:auth ?= ?|Auth|login)\(["'][A-Za-z0-9._@-]{1,64}["'], ?["'][!-~]{8,}"#, check: second_argument },
+    // The default of a Terraform variable
+    KeywordPattern { keywords: &["pass", "secret"], expression: r#"(?:password|secret)" \{\r?\n(?: +[a-z]+ += [ -~]*\r?\n){0,3} +default += "[!-~]{8,}"#, check: last_word },
+    // A secure parameter of AWS Systems Manager
+    KeywordPattern { keywords: &["SecureString"], expression: r#"SecureString",\s{0,16}"Value": ?"[!-~]{8,}"#, check: parameter_value },
     // A line of PostgreSQL's `.pgpass`
     KeywordPattern { keywords: &[":5432:"], expression: r":5432:[A-Za-z0-9_*-]+:[A-Za-z0-9_*-]+:[!-~]{6,}", check: last_field },
     // The signature of a shared access signature of Azure
@@ -96,7 +104,34 @@ fn last_field(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
 
 /// Accepts the password after the option `-p`.
 fn after_option(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
-    let Some((_, rest)) = text.rsplit_once(" -p") else { return Vec::new() };
+    text.rsplit_once(" -p").map_or_else(Vec::new, |(_, rest)| password_starting(text, rest))
+}
+
+/// Accepts the password after the last space.
+fn last_word(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    text.rsplit_once(' ').map_or_else(Vec::new, |(_, rest)| password_starting(text, rest))
+}
+
+/// Accepts the password that is assigned to a name.
+fn after_name(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    let Some((_, rest)) = text.split_once(['=', ':']) else { return Vec::new() };
+    if rest.trim_start().starts_with(['"', '\'']) || !is_code(rest.trim_start()) {
+        password_starting(text, rest)
+    } else {
+        Vec::new()
+    }
+}
+
+fn second_argument(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    text.split_once(',').map_or_else(Vec::new, |(_, rest)| password_starting(text, rest))
+}
+
+fn parameter_value(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    text.split_once(':').map_or_else(Vec::new, |(_, rest)| password_starting(text, rest))
+}
+
+/// Accepts the password with which `rest`, the end of `text`, starts after spaces and quotes.
+fn password_starting(text: &str, rest: &str) -> Vec<Range<usize>> {
     password_at(text, text.len() - rest.trim_start_matches([' ', '"', '\'']).len())
 }
 

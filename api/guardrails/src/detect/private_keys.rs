@@ -7,7 +7,7 @@ use std::ops::Range;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 
-use super::values::is_base64;
+use super::values::{is_base64, is_random};
 use super::{Candidate, KeywordPattern};
 
 /// The end is optional, because a key may be cut off.
@@ -41,6 +41,7 @@ pub(super) const WITHOUT_HEADER: &str = concat!(
 
 /// Encoders write 64 or more characters on a line. The source code of a key parser has the `BEGIN` line without these.
 const MIN_LINE_BYTES: usize = 40;
+const FULL_LINE_BYTES: usize = 64;
 
 fn plain(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     let is_key = runs(text).any(is_long) && !is_decorated(text);
@@ -59,6 +60,41 @@ pub(super) fn encoded(candidate: Candidate<'_>) -> Option<Range<usize>> {
 
 pub(super) fn without_header(candidate: Candidate<'_>) -> Option<Range<usize>> {
     candidate.whole_if(!candidate.before.contains("-----"))
+}
+
+/// The lines before the `END` line of each key whose start is missing, as in the output of `tail`. No pattern can find
+/// them, because their sign comes last.
+pub(crate) fn tails(text: &str) -> Vec<Range<usize>> {
+    let mut values = Vec::new();
+    let mut from = 0;
+    let mut is_begin = false;
+    for at in memchr::memmem::find_iter(text.as_bytes(), "PRIVATE KEY") {
+        let searched = from..at;
+        from = at;
+        let line_start = text[searched.clone()].rsplit('\n').next().unwrap_or_default();
+        let follows_begin = std::mem::replace(&mut is_begin, line_start.contains("-----BEGIN "));
+        let Some((above, line)) = text[searched.clone()].rsplit_once('\n') else { continue };
+        if !line.contains("-----END ") {
+            continue;
+        }
+
+        let is_full =
+            |line: &str| runs(line).any(|run| run.len() >= FULL_LINE_BYTES && is_random(&line[run]));
+        // The last line is short, and PGP has a checksum after it.
+        let short_lines = above.rsplit('\n').take(3).take_while(|line| !is_full(line)).count();
+        let full_lines = above.rsplit('\n').skip(short_lines).take_while(|line| is_full(line)).count();
+        let bytes: usize = above.rsplit('\n').take(short_lines + full_lines).map(|line| line.len() + 1).sum();
+        let start = (above.len() + 1).saturating_sub(bytes);
+        // Up to three headers may follow the `BEGIN` line.
+        let has_start = follows_begin && above[..start].lines().count() <= 4;
+        if full_lines > 0 && short_lines < 3 && !has_start {
+            let offset = searched.start + start;
+            values.extend(
+                lines(&above[start..]).into_iter().map(|line| offset + line.start..offset + line.end),
+            );
+        }
+    }
+    values
 }
 
 fn is_decorated(text: &str) -> bool {
