@@ -79,6 +79,7 @@ fn extracted(file: &[u8]) -> Extracted {
 fn a_pdf_gives_words_lines_cells_forms_and_fields() {
     let text = "ann@example.org wrote\nName\tSSN\nin a form\nPhone: 5552671\n".to_owned();
     assert_eq!(extracted(&sample_pdf()), Extracted { text, has_images: true, is_incomplete: false });
+    assert_eq!(extracted(&["\u{feff}\n".as_bytes(), &sample_pdf()].concat()), extracted(&sample_pdf()));
 }
 
 #[test]

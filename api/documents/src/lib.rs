@@ -53,8 +53,9 @@ pub fn extract(file: &[u8], budget: &mut Budget) -> Extracted {
     // The parsers may panic at a damaged file, and the limit on a PDF's objects ends its parser in the same way.
     let result = catch_unwind(move || {
         let mut extracted = Extracted::default();
-        let read = if file.starts_with(b"%PDF") { pdf::read } else { docx::read };
-        let has_ended = read(file, &mut rest, &mut extracted).is_some();
+        let content = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).trim_ascii_start();
+        let read = if content.starts_with(b"%PDF") { pdf::read } else { docx::read };
+        let has_ended = read(content, &mut rest, &mut extracted).is_some();
         extracted.is_incomplete |= !has_ended;
         (extracted, rest)
     });

@@ -9,15 +9,26 @@ use crate::scan;
 
 /// Whether a file that starts like this has no text that can be read.
 fn is_binary(start: &[u8]) -> bool {
-    utf16_order(start).is_none()
-        && (start.starts_with(b"%PDF") || start.contains(&0) || is_mostly_invalid(start))
+    utf16_order(start).is_none() && (is_pdf(start) || start.contains(&0) || is_mostly_invalid(start))
+}
+
+/// Readers skip what a careless writer has put before the header.
+fn is_pdf(start: &[u8]) -> bool {
+    start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(start).trim_ascii_start().starts_with(b"%PDF")
+}
+
+/// Whether a text may be a PDF with encoded pages. Acrobat accepts the header anywhere in the first 1,024 bytes.
+fn may_be_pdf(file: &[u8]) -> bool {
+    let has = |part: &[u8], sign: &str| memchr::memmem::find(part, sign.as_bytes()).is_some();
+    has(&file[..file.len().min(1_024)], "%PDF-")
+        && has(&file[file.len().saturating_sub(1_024)..], "startxref")
 }
 
 /// What a file that starts like this is, unless it is text.
 pub fn binary_kind(start: &[u8]) -> Option<Kind> {
     if !is_binary(start) {
         None
-    } else if start.starts_with(b"%PDF") || start.starts_with(b"PK\x03\x04") {
+    } else if is_pdf(start) || start.starts_with(b"PK\x03\x04") {
         Some(Kind::Document)
     } else if imagesize::image_type(&[start.get(..32).unwrap_or(start), &[0; 32]].concat()).is_ok() {
         Some(Kind::Image)
@@ -48,6 +59,10 @@ pub(super) fn visit(file: &[u8], visitor: &mut Visitor<'_>) -> Option<Vec<u8>> {
         let document = if kind == Kind::Document { file } else { &[] };
         visitor(Span { kind, text: "", document, origin: Origin::of(Role::File) });
         return None;
+    }
+
+    if may_be_pdf(file) {
+        report_unreadable(visitor);
     }
 
     // Skip a byte order mark.

@@ -130,6 +130,8 @@ fn content_that_is_no_text_is_reported() {
         json!({"image_url": {"url": format!("data:image/png;base64,{binary}")}}),
         json!({"image_url": "https://example.com/a.png"}),
         json!({"source": {"type": "base64", "data": BASE64.encode(format!("%PDF{}", " ".repeat(200)))}}),
+        json!({"source": {"type": "base64", "data": BASE64.encode(format!("\n%PDF{}", " ".repeat(200)))}}),
+        json!({"source": {"type": "base64", "data": BASE64.encode(format!("a%PDF-{}startxref", " ".repeat(200)))}}),
         json!({"input_audio": {"data": binary}}),
         json!({"file_id": "file-1"}),
         json!({"input": [[1, 2]]}),
