@@ -58,12 +58,19 @@ impl Allowlist {
         }
     }
 
-    /// Whether a client's content may go to a place of the operator that is no backend, such as a node's disk. Only the
-    /// labels that the place has are compared.
+    /// Whether a client's content may go to a place of the operator that is no backend, such as a node's disk. A place
+    /// without labels is always allowed. One with labels is judged like a backend, so that a misspelled label is safe.
     pub fn allows_place(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.backend_labels
-            .iter()
-            .all(|(name, pattern)| labels.get(name).is_none_or(|value| matches(pattern, value)))
+        let has_label = |(name, _): &(String, String)| labels.contains_key(name);
+        labels.is_empty() || (self.backend_labels.iter().all(has_label) && !self.contradicts(labels))
+    }
+
+    /// Whether one of `labels` has a forbidden value.
+    pub fn contradicts(&self, labels: &BTreeMap<String, String>) -> bool {
+        let differs = |(name, pattern): &(String, String)| {
+            labels.get(name).is_some_and(|value| !matches(pattern, value))
+        };
+        self.backend_labels.iter().any(differs)
     }
 
     /// Whether backends must have labels.

@@ -76,11 +76,11 @@ pub(crate) fn residency(gateway: &Gateway, snapshot: &Snapshot, caller: &Caller)
     {
         labels.entry(REGION_LABEL.to_owned()).or_insert_with(|| region.clone());
     }
-    if caller.allowlists().all(|allowed| allowed.allows_place(&labels)) {
-        Residency::Allowed
-    } else {
-        Residency::Forbidden
-    }
+    let is_labelled = !gateway.history.content_labels.is_empty();
+    let allows = |allowed: &Allowlist| {
+        if is_labelled { allowed.allows_place(&labels) } else { !allowed.contradicts(&labels) }
+    };
+    if caller.allowlists().all(allows) { Residency::Allowed } else { Residency::Forbidden }
 }
 
 impl Recorder {
