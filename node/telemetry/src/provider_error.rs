@@ -15,7 +15,8 @@ const MAX_DETAIL_BYTES: usize = 64;
 pub const MAX_PROMPT_BYTES: usize = 256 << 10;
 /// Errors have these words anyway, so they tell nothing about a prompt that has them too.
 #[rustfmt::skip]
-const COMMON_WORDS: [&str; 72] = [
+const COMMON_WORDS: [&str; 90] = [
+    "is", "in", "of", "to", "or", "be", "an", "at", "it", "on", "no", "if", "by", "as", "we", "so", "up", "do",
     "the", "and", "for", "not", "you", "your", "this", "that", "with", "has", "have", "was", "are", "but", "can", "cannot", "must",
     "does", "from", "more", "than", "too", "many", "long", "only", "per", "use", "used", "try", "again", "later", "please", "error",
     "invalid", "failed", "found", "exist", "request", "requests", "requested", "response", "model", "message", "messages", "prompt",
@@ -132,7 +133,7 @@ fn quotes_prompt(error: &str, prompt: Option<&[u8]>) -> Option<bool> {
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| word.len() >= 3)
+    text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| word.len() >= 2)
 }
 
 #[cfg(test)]
@@ -143,12 +144,13 @@ mod tests {
 
     #[test]
     fn only_an_error_that_may_have_words_of_the_prompt_is_marked() {
-        let prompt = json!({"model": "gpt", "max_tokens": 1, "messages": [{"content": "Please dismiss Bob, the clerk"}]}).to_string();
+        let prompt = json!({"model": "gpt", "max_tokens": 1, "messages": [{"content": "Please dismiss Bob Li, the clerk"}]}).to_string();
         #[rustfmt::skip]
         let rows = [
             // status, message, whether the prompt is known, whether the error is marked
             (400, "Unsupported parameter: 'max_tokens'. Please use another with gpt.", true,  false),
             (400, "Invalid name 'Bob'",                                                true,  true),
+            (400, "Invalid name 'Li'",                                                 true,  true),
             (429, "No capacity for: dismiss",                                          true,  true),
             (400, "Invalid input: {'content': 'an earlier turn'}",                     true,  true),
             (400, "Invalid name 'Ann'",                                                false, true),
