@@ -116,6 +116,11 @@ impl Masks {
         true
     }
 
+    /// The values that can be restored.
+    pub fn values(&self) -> impl Iterator<Item = &MaskedValue> {
+        self.values.values()
+    }
+
     /// The values that [`Masks::mask`] has kept since the last call.
     pub fn take_new(&mut self) -> impl Iterator<Item = (Hash, &MaskedValue)> {
         std::mem::take(&mut self.new).into_iter().map(|hash| (hash, &self.values[&hash]))

@@ -56,7 +56,9 @@ impl Placeholder<'_> {
     pub fn is_certain(&self) -> bool {
         let word = self.label.trim_end_matches(is_separator);
         let ends_with_capitals = word.bytes().rev().take_while(u8::is_ascii_uppercase).count() >= 2;
-        self.label.ends_with('_') && (self.bracketed.is_some() || ends_with_capitals)
+        // Only decimal digits are more likely a number, as in `PHONE_123456789012`.
+        let has_letter = self.hash.0.iter().any(|byte| byte >> 4 > 9 || byte & 0xf > 9);
+        self.label.ends_with('_') && (self.bracketed.is_some() || (ends_with_capitals && has_letter))
     }
 
     /// The position of all that stands for the value, if its placeholder had this `label`.
@@ -88,6 +90,16 @@ pub fn find(text: &str) -> impl Iterator<Item = Placeholder<'_>> {
         let is_covered = start <= at && at < start + HASH_DIGITS;
         let hash = if is_word_start && is_covered { Hash::at(text, start)? } else { return None };
         Some(around(text, start..start + HASH_DIGITS, hash))
+    })
+}
+
+/// The offset of the first placeholder with this label whose hash has lost or gained a few digits.
+pub fn find_damaged(text: &str, label: &str) -> Option<usize> {
+    let start = format!("[{label}_");
+    text.match_indices(&start).map(|(at, _)| at).find(|at| {
+        let rest = &text.as_bytes()[at + start.len()..];
+        let digits = rest.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
+        (1..=4).contains(&digits.abs_diff(HASH_DIGITS)) && rest.get(digits) == Some(&b']')
     })
 }
 

@@ -123,6 +123,22 @@ pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Opti
     })
 }
 
+/// The ID of the response that a request of the Responses API continues.
+pub fn previous_response_id(request: &[u8]) -> Option<String> {
+    // Most bodies lack the name, and a search for it is faster than a walk over their members.
+    memchr::memmem::find(request, b"previous_response_id")?;
+    serde_json::from_slice(crate::scan::member(request, "previous_response_id")?).ok()
+}
+
+/// The ID of a response of the Responses API, from its body or from an event that has it.
+pub fn response_id(body: &[u8]) -> Option<String> {
+    let response = crate::scan::member(body, "response").unwrap_or(body);
+    if crate::scan::member(response, "object")? != b"\"response\"" {
+        return None;
+    }
+    serde_json::from_slice(crate::scan::member(response, "id")?).ok()
+}
+
 /// Whether a stored response is one that a client polls for.
 pub fn is_background(response: &[u8]) -> bool {
     crate::scan::member(response, "background") == Some(b"true")

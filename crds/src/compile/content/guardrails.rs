@@ -98,7 +98,8 @@ fn read(
         }
         // Masking replaces a value in the request with a placeholder, and `restore` puts the value back where the
         // response repeats that placeholder.
-        if *restore && (*action != GuardrailAction::Mask || !apply_to.includes(Phase::Request)) {
+        let masks = matches!(action, GuardrailAction::Mask | GuardrailAction::Withhold);
+        if *restore && !(masks && apply_to.includes(Phase::Request)) {
             return invalid(".restore", "a rule that masks requests");
         }
         if *unreadable != Unreadable::Allow && *action == GuardrailAction::Monitor {

@@ -42,7 +42,7 @@ impl Guard {
         mut reading: Reading,
     ) -> Result<Vec<Vec<Replacement>>, Refusal> {
         let phase = recipient.phase();
-        self.add_repeats(&mut reading);
+        self.add_repeats(phase, &mut reading);
         let withheld = self.withheld_results(&reading);
         let is_strict = self.refuses_placeholders(recipient, body);
 

@@ -10,6 +10,7 @@
 //! checks. Both produce *findings*: the ranges that a rule matches. A masked value is replaced by a placeholder, and a
 //! rule that *restores* puts the value back where the response repeats the placeholder.
 
+mod chains;
 mod decision;
 mod events;
 mod reading;
@@ -53,6 +54,8 @@ pub(crate) struct Guard {
     pub(crate) masks: Arc<Mutex<Masks>>,
     /// Where the caller's other calls find those values.
     pub(crate) vault: Option<Vault>,
+    /// The values of the turn before this one.
+    chain: Mutex<chains::Chain>,
     /// Whether the response may have the placeholders of earlier calls.
     pub(crate) expected: Expected,
     /// `None` leaves the external checks out.
@@ -94,6 +97,7 @@ impl Guard {
             rules,
             masks,
             vault: None,
+            chain: Mutex::default(),
             expected: Expected::Never,
             services,
             forbidden: Vec::new(),
@@ -132,6 +136,10 @@ impl Guard {
         format: Format<'_>,
     ) -> Result<Option<Bytes>, Refusal> {
         let phase = recipient.phase();
+        let inherits = recipient == Recipient::Backend && self.inherit_values(body).await;
+        if recipient == Recipient::Client {
+            self.pass_on_values(body);
+        }
         let mut reading =
             self.owner.run_sized(Effort::Scan, body.len(), || self.read(recipient, body, format)).await;
         if reading.has_documents() {
@@ -150,8 +158,11 @@ impl Guard {
         }
 
         // The rest takes time only if there is something to replace.
-        let bytes =
-            if reading.has_findings() || may_restore { body.len().max(reading.text_bytes()) } else { 0 };
+        let bytes = if reading.has_findings() || may_restore || inherits {
+            body.len().max(reading.text_bytes())
+        } else {
+            0
+        };
         let rewrite = || {
             let replacements = self.decide_all(recipient, body, reading)?;
             if replacements.iter().all(Vec::is_empty) {

@@ -185,11 +185,13 @@ impl Guard {
     }
 
     /// Adds a finding for every other occurrence of a value that is masked.
-    pub(super) fn add_repeats(&self, reading: &mut Reading) {
+    pub(super) fn add_repeats(&self, phase: Phase, reading: &mut Reading) {
         let is_masked = |finding: &Finding| self.rules[finding.rule].masks();
-        if std::mem::replace(&mut reading.has_repeats, true)
-            || !reading.findings.iter().flatten().any(is_masked)
-        {
+        if std::mem::replace(&mut reading.has_repeats, true) {
+            return;
+        }
+        let inherited = if phase == Phase::Request { self.inherited_findings() } else { Vec::new() };
+        if inherited.is_empty() && !reading.findings.iter().flatten().any(is_masked) {
             return;
         }
         let Reading { joined, parts, findings, .. } = reading;
@@ -197,7 +199,12 @@ impl Guard {
             text: &joined[part.range.clone()],
             is_signed: part.origin.is_signed,
         };
-        repeats::add(&parts.iter().map(text).collect::<Vec<_>>(), findings, is_masked);
+        // The inherited values act as texts before the body's own.
+        let earlier = inherited.iter().map(|(text, _)| repeats::Text { text, is_signed: false });
+        let texts: Vec<_> = earlier.chain(parts.iter().map(text)).collect();
+        findings.splice(..0, inherited.iter().map(|(_, finding)| vec![finding.clone()]));
+        repeats::add(&texts, findings, is_masked);
+        findings.drain(..inherited.len());
         for (part, findings) in parts.iter().zip(findings) {
             findings.retain(|finding| self.counts(finding, part.origin.role));
         }

@@ -85,6 +85,34 @@ impl Vault {
         })
     }
 
+    /// The ID under which the values of a response's turn are kept.
+    fn turn_id(&self, response_id: &str) -> String {
+        // A response is checked while it has the provider's ID, and the next request names the gateway's.
+        let provider_id = self.gateway.cipher().decrypt(response_id).map(|(_, id)| id);
+        let id = provider_id.as_deref().unwrap_or(response_id);
+        let hash = ring::digest::digest(&ring::digest::SHA256, id.as_bytes());
+        format!("mask-turn-{}-{}", self.end_user, hex::encode(&hash.as_ref()[..12]))
+    }
+
+    /// Keeps the values of a turn, which are a JSON list of labels with texts.
+    pub(super) fn store_turn(&self, response_id: &str, json: String) {
+        let entry = Entry { json: json.into(), previous: None, author: Arc::clone(&self.author) };
+        self.gateway.history.kept.items.insert(self.owner, self.turn_id(response_id), entry);
+    }
+
+    /// The labels and texts of a turn's values, from any node.
+    pub(super) async fn load_turn(&self, response_id: &str) -> Vec<(String, String)> {
+        let id = self.turn_id(response_id);
+        let json = match self.gateway.history.kept.items.get(&[self.owner], &id) {
+            Some((_, entry)) => Some(entry.json),
+            None => kept_peers::fetch_items(&self.gateway, &[self.owner], &[id], &self.author)
+                .await
+                .into_values()
+                .next(),
+        };
+        json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+    }
+
     /// Copies the values that this node lacks from the others.
     async fn fetch(&self, hashes: &BTreeSet<Hash>) {
         let mut wanted: Vec<Hash> =
@@ -180,7 +208,25 @@ impl Guard {
             }
             self.note(&self.rules[rule], recipient.phase(), Outcome::Unrestored);
         }
+        if is_strict && span.origin.role == Role::ToolCall {
+            self.refuse_damaged(span.text)?;
+        }
         Ok(self.masks().restore(span.text, reach_of(recipient)))
+    }
+
+    /// Objects to a placeholder that the model has copied with the wrong number of digits.
+    fn refuse_damaged(&self, text: &str) -> Result<(), Objection> {
+        if !text.contains('[') || self.masks().is_empty() {
+            return Ok(());
+        }
+        for (rule, restoring) in self.rules.iter().enumerate().filter(|(_, rule)| rule.restores) {
+            if let Some(offset) =
+                restoring.labels.iter().find_map(|label| placeholders::find_damaged(text, label))
+            {
+                return Err(Objection { rule, cause: Cause::Unrestorable, label: String::new(), offset });
+            }
+        }
+        Ok(())
     }
 
     /// The placeholders in `text` that a restoring rule may have made, and whose values this call lacks. Each comes

@@ -75,7 +75,7 @@ impl Guard {
     }
 
     fn outgoing(&self, phase: Phase, body: &[u8], format: Format<'_>, reading: &mut Reading) -> Outgoing {
-        self.add_repeats(reading);
+        self.add_repeats(phase, reading);
         let withheld = self.withheld_results(reading);
         let mut outgoing = Outgoing::default();
         for (index, part) in reading.parts.iter().enumerate() {

@@ -60,7 +60,7 @@ pub async fn run(
         if guard.has_services(phase) {
             guard.add_service_findings(phase, &[], Format::File, &mut reading).await?;
         }
-        guard.add_repeats(&mut reading);
+        guard.add_repeats(phase, &mut reading);
         findings = reading.findings.concat();
         let is_result = role == Role::ToolResult;
         let mut replacements = guard.decide_all(recipient, &[], reading)?;
