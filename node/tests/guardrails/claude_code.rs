@@ -12,12 +12,12 @@ use tollgate_harness::skip::skip;
 use super::{EMAIL, guardrail, placeholder, start_with};
 
 /// A signed thought and then `block`, whose `text` comes three characters at a time in the delta's `field`.
-fn response(thought: &str, block: &Value, (kind, field): (&str, &str), text: &str) -> Script {
+pub(super) fn response(thought: &str, block: &Value, (kind, field): (&str, &str), text: &str) -> Script {
     let usage = json!({"input_tokens": 1, "output_tokens": 1});
     let delta =
         |index: u8, delta: Value| json!({"type": "content_block_delta", "index": index, "delta": delta});
     let mut events = vec![
-        json!({"type": "message_start", "message": {"id": format!("msg_{}", text.len()), "role": "assistant", "model": "m", "content": [], "usage": usage}}),
+        json!({"type": "message_start", "message": {"id": format!("msg_{}{}", super::text(&block["id"]), text.len()), "role": "assistant", "model": "m", "content": [], "usage": usage}}),
         json!({"type": "content_block_start", "index": 0, "content_block": {"type": "thinking", "thinking": ""}}),
         delta(0, json!({"type": "thinking_delta", "thinking": thought})),
         delta(0, json!({"type": "signature_delta", "signature": "c2lnbmVk"})),

@@ -3,8 +3,11 @@
 mod citations;
 mod claude_code;
 mod content;
+mod editing;
 mod policy;
 mod presidio;
+mod restoring;
+mod roles;
 mod services;
 mod streams;
 
@@ -16,6 +19,7 @@ use crate::every_route::upstream::Upstream;
 use crate::every_route::{post, resource, routes};
 
 const EMAIL: &str = "ann.o@example.org";
+const KEY: &str = concat!("ghp_", "q7Lr2Vx9Tb4Nc8Kd1Mf6Pg3Hs5Jw0YzAeUiO");
 const MASK_EMAIL: &str = "{name: mail, detect: [email], action: Mask, applyTo: Both}";
 
 fn guardrail(rules: &str) -> String {
@@ -29,9 +33,13 @@ async fn start(upstream: &Upstream, more: &str) -> Gateway {
 
 /// The same with a scripted backend.
 async fn start_with(mock: &Mock, more: &str) -> Gateway {
+    Gateway::start(&(routes_to(mock).await + more)).await
+}
+
+async fn routes_to(mock: &Mock) -> String {
     let upstream = Upstream::start().await;
     let port = |address: std::net::SocketAddr| address.port().to_string();
-    Gateway::start(&(routes(&upstream).replace(&port(upstream.address), &port(mock.address)) + more)).await
+    routes(&upstream).replace(&port(upstream.address), &port(mock.address))
 }
 
 fn chat(texts: &[&str]) -> TestRequest {

@@ -1,6 +1,7 @@
 //! External checks, against scripted services.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use tollgate_harness::mock::{Mock, Script, Step};
 use super::streams::{Backend, chat_content, chat_stream};
 use super::{EMAIL, MASK_EMAIL, chat, guardrail, results, start, start_with, text};
 use crate::every_route::upstream::Upstream;
+use crate::every_route::{consumer, signed};
 
 const SECRET: &str = "---\nkind: Secret\nmetadata: {name: guard}\nstringData: {key: key-of-the-guard}\n";
 
@@ -216,4 +218,128 @@ async fn a_stream_is_checked_in_windows_that_overlap() {
         chat_content(&response) == "a ".repeat(400) && response.text().contains("content_filter"),
         "{response:?}"
     );
+}
+
+#[tokio::test]
+async fn a_service_that_answers_429_is_asked_again() {
+    let calls = AtomicUsize::new(0);
+    let service = Mock::start(move |request| {
+        if calls.fetch_add(1, Ordering::SeqCst) < 2 { Script::json(429, "{}") } else { vendor(request) }
+    })
+    .await;
+    let upstream = Upstream::start().await;
+    let gateway = start(&upstream, &guardrail(&rule("vendor", ("Generic", &service), "", ""))).await;
+    assert_eq!(
+        results(&gateway, &gateway.send(&chat(&["Hello"])).await.expect(200)).await,
+        ["request passed"]
+    );
+}
+
+#[tokio::test]
+async fn a_generic_service_gets_whole_tool_calls_without_masked_values() {
+    let service = Mock::start(|request| {
+        let function = body(request)["tool_calls"][0]["function"].clone();
+        let arguments: Value = serde_json::from_str(text(&function["arguments"])).unwrap_or_default();
+        let is_forbidden = function["name"] == "sql" && arguments["query"] == "DROP\n\"orders\"";
+        Script::json(200, json!({"action": if is_forbidden { "BLOCKED" } else { "NONE" }}).to_string())
+    })
+    .await;
+    let backend = Backend::start().await;
+    let rules = format!("{MASK_EMAIL}, {}", rule("vendor", ("Generic", &service), "", "applyTo: Responses"));
+    let gateway = start_with(&backend.mock, &guardrail(&rules)).await;
+    let arguments = json!({"for": EMAIL, "query": "DROP\n\"orders\""}).to_string();
+    let calls = |function: Value| json!({"role": "assistant", "tool_calls": [{"index": 0, "type": "function", "function": function}]});
+
+    let message = calls(json!({"name": "sql", "arguments": arguments}));
+    backend.play(Script::json(
+        200,
+        json!({"choices": [{"index": 0, "message": message, "finish_reason": "tool_calls"}]}).to_string(),
+    ));
+    gateway.send(&chat(&["Hello"])).await.expect(400);
+
+    let event = |choice: Value| {
+        format!("data: {}\n\n", json!({"object": "chat.completion.chunk", "choices": [choice]}))
+    };
+    let functions =
+        [json!({"name": "sql", "arguments": &arguments[..9]}), json!({"arguments": &arguments[9..]})];
+    let mut events =
+        Vec::from(functions.map(|function| event(json!({"index": 0, "delta": calls(function)}))));
+    events.extend([
+        event(json!({"index": 0, "delta": {}, "finish_reason": "tool_calls"})),
+        "data: [DONE]\n\n".to_owned(),
+    ]);
+    backend.play(Script::stream(events));
+    let stream = gateway.send(&chat(&["Hello"]).streamed()).await.expect(200);
+    assert!(stream.text().contains("content_filter") && !stream.text().contains("orders"), "{stream:?}");
+
+    let sent: Vec<_> = service.take_requests().iter().map(body).collect();
+    assert!(
+        sent[0]["texts"].to_string().contains("DROP") && !json!(sent).to_string().contains(EMAIL),
+        "{sent:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_service_withholds_only_the_tool_result_that_it_rejects() {
+    let upstream = Upstream::start().await;
+    let service = Mock::start(vendor).await;
+    let gateway =
+        start(&upstream, &guardrail(&rule("vendor", ("Generic", &service), "", "action: Withhold"))).await;
+    let result = |text: &str| json!({"role": "tool", "tool_call_id": "c", "content": text});
+    gateway
+        .send(&chat(&[]).with("messages", json!([result("a jailbreak"), result("the weather")])))
+        .await
+        .expect(200);
+    assert!(upstream.has_received("the weather") && !upstream.has_received("jailbreak"));
+    gateway.send(&chat(&["a jailbreak"])).await.expect(400);
+}
+
+#[tokio::test]
+async fn a_check_for_what_its_service_does_not_know_is_never_logged_as_passed() {
+    let upstream = Upstream::start().await;
+    let service = Mock::start(|request| match request.uri().path() {
+        "/supportedentities" => Script::json(200, r#"["PERSON", "TICKET"]"#),
+        "/analyze" => Script::json(200, "[]"),
+        _ => Script::json(200, r#"{"results": [{"flagged": false}]}"#),
+    })
+    .await;
+    for (kind, names, result) in [
+        ("Presidio", "entities: [person, TICKET]", "request passed"),
+        ("Presidio", "entities: [PERSON, EMAIL]", "request incomplete"),
+        ("OpenAIModeration", "categories: [self_harm]", "request passed"),
+        ("OpenAIModeration", "categories: [hate, violnce]", "request incomplete"),
+    ] {
+        let gateway = start(&upstream, &guardrail(&rule("a", (kind, &service), names, ""))).await;
+        assert_eq!(
+            results(&gateway, &gateway.send(&chat(&["Hello"])).await.expect(200)).await,
+            [result],
+            "{names}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_service_gets_no_content_that_the_caller_may_not_send_there() {
+    let upstream = Upstream::start().await;
+    let service = Mock::start(vendor).await;
+    let routes = crate::every_route::routes(&upstream)
+        .replace("{name: openai}\nspec", "{name: openai, labels: {region: eu}}\nspec");
+    let callers = consumer("eve", "limitedTo: {backendLabels: {region: eu}}") + &consumer("bob", "");
+    let at = |labels: &str| format!("type: Generic, url: 'http://{}', labels: {{{labels}}}", service.address);
+    for (settings, fields, status, calls) in [
+        (at("region: eu"), "", 200, 1),
+        (at(""), "", 200, 1),
+        (at("region: us"), "", 403, 0),
+        (at("Region: us"), "", 403, 0),
+        (at("region: us"), "applyTo: Responses", 403, 0),
+        (at("region: us"), "action: Monitor", 200, 0),
+        ("type: OpenAIModeration, backend: google".to_owned(), "", 403, 0),
+    ] {
+        let rule = guardrail(&format!("{{name: a, service: {{{settings}}}, {fields}}}"));
+        let gateway = Gateway::start(&format!("{routes}{callers}{rule}")).await;
+        let before = upstream.received_count();
+        gateway.send(&signed("eve", chat(&["Hello"]))).await.expect(status);
+        let seen = (service.take_requests().len(), upstream.received_count() > before);
+        assert_eq!(seen, (calls, status == 200), "{settings} {fields}");
+    }
 }

@@ -2,6 +2,7 @@
 
 mod content;
 mod destinations;
+mod privacy;
 mod records;
 
 use bytes::Bytes;
@@ -97,4 +98,16 @@ pub(crate) async fn run(gateway: &Gateway, command: &str, token: &str) -> (i32, 
     let admin = gateway.admin.address.to_string();
     let arguments: Vec<&str> = command.split(' ').chain(["--admin", &admin]).collect();
     Process::run(&arguments, &[("TOLLGATE_ADMIN_TOKEN", token)][..usize::from(!token.is_empty())]).await
+}
+
+/// The paths of the files below `directory` that have `text`.
+pub(crate) fn files_with(directory: &std::path::Path, text: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for path in std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        found.extend(files_with(&path, text));
+        if std::fs::read(&path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)) {
+            found.push(path.display().to_string());
+        }
+    }
+    found
 }

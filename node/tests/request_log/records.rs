@@ -182,8 +182,9 @@ async fn a_failed_tool_call_has_the_servers_error_unless_a_guardrail_masks_it() 
     let rows = [
         (json!({"result": {"content": []}}),                        "whole",     ""),
         (json!({"result": {"content": [], "isError": true}}),       "mcp_error", "has `isError`"),
-        (json!({"error": {"code": 7, "message": "it broke"}}),      "mcp_error", "it broke (7)"),
-        (json!({"error": {"code": 7, "message": "a@example.org"}}), "mcp_error", "what a guardrail has found)"),
+        (json!({"error": {"code": 7, "message": "it failed"}}),     "mcp_error", "it failed (7)"),
+        (json!({"error": {"code": 7, "message": "an argument"}}),   "mcp_error", "(hidden without readContent) (7)"),
+        (json!({"error": {"code": 7, "message": "a@example.org"}}), "mcp_error", "what a guardrail has found) (7)"),
     ];
     for (reply, reason, end) in rows {
         let call = message("tools/call", json!({"name": "upstream__echo", "arguments": {"reply": reply}}));
