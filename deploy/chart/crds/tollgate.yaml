@@ -1112,6 +1112,7 @@ spec:
                       enum:
                       - Block
                       - Mask
+                      - Withhold
                       - Monitor
                       type: string
                     applyTo:
@@ -1127,6 +1128,7 @@ spec:
                         description: A built-in detector.
                         enum:
                         - secrets
+                        - passwords
                         - email
                         - phone
                         - creditCard
@@ -1134,7 +1136,7 @@ spec:
                         - usSsn
                         - ipAddress
                         type: string
-                      maxItems: 7
+                      maxItems: 8
                       type: array
                       x-kubernetes-list-type: set
                     except:
@@ -1159,8 +1161,26 @@ spec:
                       maxItems: 256
                       type: array
                     restore:
-                      description: "Replaces the placeholders of the request's masked values with those values in its response."
+                      description: "Puts masked values back in responses, and gives them to MCP tools."
                       type: boolean
+                    roles:
+                      description: The texts that the rule reads. Defaults to all except Parameter.
+                      items:
+                        description: What a text is for.
+                        enum:
+                        - System
+                        - User
+                        - Assistant
+                        - ToolDefinition
+                        - ToolCall
+                        - ToolResult
+                        - File
+                        - Other
+                        - Parameter
+                        type: string
+                      maxItems: 9
+                      type: array
+                      x-kubernetes-list-type: set
                     service:
                       description: An external check.
                       properties:
@@ -1217,6 +1237,14 @@ spec:
                           minLength: 1
                           pattern: "^([1-9][0-9]*|DRAFT)$"
                           type: string
+                        labels:
+                          additionalProperties:
+                            maxLength: 128
+                            minLength: 1
+                            type: string
+                          description: "The labels of the service at `url`, for the `limitedTo.backendLabels` of callers. At most 32."
+                          maxProperties: 32
+                          type: object
                         language:
                           description: "Presidio: the language. Defaults to `en`."
                           maxLength: 128
@@ -1259,9 +1287,10 @@ spec:
                       - type
                       type: object
                     unreadable:
-                      description: "What happens to content that cannot be read or masked, such as images and signed thinking. Defaults to Allow."
+                      description: "What happens to content that cannot be read or masked, such as images, signed thinking, and a value in a PDF. Defaults to Allow."
                       enum:
                       - Allow
+                      - AllowImages
                       - Block
                       type: string
                     words:
