@@ -175,7 +175,10 @@ impl Keywords {
         for (index, pattern) in patterns.iter().enumerate() {
             let Search::AtKeywords { keywords, .. } = pattern.search else { continue };
             // The fastest search cannot ignore case.
-            for keyword in keywords.iter().flat_map(|keyword| spellings(keyword)) {
+            let ignores_case = pattern.expression.contains("(?i");
+            let spell =
+                |keyword: &&str| if ignores_case { spellings(keyword) } else { vec![(*keyword).to_owned()] };
+            for keyword in keywords.iter().flat_map(spell) {
                 by_keyword.entry(keyword).or_default().push(index);
             }
         }
@@ -261,4 +264,19 @@ fn validate_pattern(rule: usize, pattern: &str) -> Result<String, InvalidRule> {
         }
     }
     Ok(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Detector::{Passwords, Secrets};
+
+    /// `aho-corasick` searches with vector instructions only for up to 64 patterns.
+    #[test]
+    fn the_keywords_fit_the_fast_search() {
+        let rule = Rule { detectors: vec![Secrets, Passwords], ..Rule::default() };
+        for set in Keywords::compile(&rule.compile_patterns(0).unwrap()).unwrap() {
+            assert!(set.finder.patterns_len() <= 64, "{}", set.finder.patterns_len());
+        }
+    }
 }

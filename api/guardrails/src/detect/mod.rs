@@ -51,7 +51,8 @@ pub(crate) type Check = fn(Candidate<'_>) -> Option<Range<usize>>;
 
 /// A pattern for values that need no [`hints`], or that reach over several lines.
 pub(crate) struct KeywordPattern {
-    /// Every match starts with one of these, in one of its [`spellings`]. The pattern is tried only there.
+    /// Every match starts with one of these, or with one of its [`spellings`] if the expression ignores case. The
+    /// pattern is tried only there.
     pub(crate) keywords: &'static [&'static str],
     pub(crate) expression: &'static str,
     /// Returns the parts of a candidate that are values, in order.

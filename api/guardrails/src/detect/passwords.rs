@@ -20,9 +20,9 @@ pub(super) const KEYWORD_PATTERNS: &[KeywordPattern] = &[
     KeywordPattern { keywords: &["curl "], expression: r#"curl (?:[ -~]{0,120} )?(?:-u|--user) ["']?[A-Za-z0-9._@-]+:[!-~]{6,}"#, check: last_field },
     KeywordPattern { keywords: &["mysql", "sshpass", "docker login"], expression: r#"(?:mysql[a-z]*|sshpass|docker login)(?: [ -~]{0,120})? -p ?["']?[!-~]{6,}"#, check: after_option },
     KeywordPattern { keywords: &["redis-cli"], expression: r#"redis-cli(?: [ -~]{0,120})? -a ["']?[!-~]{6,}"#, check: last_word },
-    KeywordPattern { keywords: &["_pw"], expression: r#"_(?:PW|pw)(?: ?= ?|"?: )["']?[!-~]{8,}"#, check: after_name },
+    KeywordPattern { keywords: &["_pw", "_PW"], expression: r#"_(?:PW|pw)(?: ?= ?|"?: )["']?[!-~]{8,}"#, check: after_name },
     // A user and a password as arguments, as in `auth=("ann", "…")`
-    KeywordPattern { keywords: &["auth", "login("], expression: r#"(?:auth ?= ?|Auth|login)\(["'][A-Za-z0-9._@-]{1,64}["'], ?["'][!-~]{8,}"#, check: second_argument },
+    KeywordPattern { keywords: &["auth", "Auth", "login("], expression: r#"(?:auth ?= ?|Auth|login)\(["'][A-Za-z0-9._@-]{1,64}["'], ?["'][!-~]{8,}"#, check: second_argument },
     // The default of a Terraform variable
     KeywordPattern { keywords: &["pass", "secret"], expression: r#"(?:password|secret)" \{\r?\n(?: +[a-z]+ += [ -~]*\r?\n){0,3} +default += "[!-~]{8,}"#, check: last_word },
     // A secure parameter of AWS Systems Manager
