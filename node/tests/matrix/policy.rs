@@ -49,6 +49,8 @@ pub(super) enum Policy {
 
 /// The header that carries a call's content to the authorization service if the call has no body.
 pub(super) const NOTE_HEADER: &str = "x-note";
+const ALL_ROLES: &str =
+    "System, User, Assistant, ToolDefinition, ToolCall, ToolResult, File, Other, Parameter";
 pub(super) const SESSION_HEADER: &str = "agent-session-id";
 
 impl Policy {
@@ -187,7 +189,10 @@ impl Policy {
             }
             Self::GuardrailBlock => guardrail(&format!("patterns: [{DENIED}]")),
             Self::GuardrailMask => guardrail(&format!("patterns: [{DENIED}], action: Mask")),
-            Self::ResponseBlock => guardrail("patterns: ['.+'], applyTo: Responses"),
+            // Some responses, such as an empty list, have nothing but parameters.
+            Self::ResponseBlock => {
+                guardrail(&format!("patterns: ['.+'], applyTo: Responses, roles: [{ALL_ROLES}]"))
+            }
             Self::ContentLog => routes.to_owned() + &resource("ContentLog", "all", "") + &content_reader(""),
             Self::ExtAuth => with_ext_auth(routes) + &backend("auth", service),
             Self::Revocation

@@ -267,7 +267,7 @@ pub(super) fn object_write(write: Write, id: &str, text: &str) -> TestRequest {
             &json!({"items": [{"role": "user", "content": text}]}),
         ),
         Write::Search => post(&format!("/v1/vector_stores/{id}/search"), &json!({"query": text})),
-        Write::StartUpload => post("/upload/v1beta/files", &json!({"file": {"mimeType": text}}))
+        Write::StartUpload => post("/upload/v1beta/files", &json!({"file": {"displayName": text}}))
             .header("x-goog-upload-command", "start"),
     }
 }
