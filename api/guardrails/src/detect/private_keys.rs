@@ -41,6 +41,7 @@ pub(super) const WITHOUT_HEADER: &str = concat!(
 
 /// Encoders write 64 or more characters on a line. The source code of a key parser has the `BEGIN` line without these.
 const MIN_LINE_BYTES: usize = 40;
+/// The length of every line but the last, by RFC 7468. OpenSSH writes longer ones.
 const FULL_LINE_BYTES: usize = 64;
 
 fn plain(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
@@ -63,7 +64,7 @@ pub(super) fn without_header(candidate: Candidate<'_>) -> Option<Range<usize>> {
 }
 
 /// The lines before the `END` line of each key whose start is missing, as in the output of `tail`. No pattern can find
-/// them, because their sign comes last.
+/// them, because patterns search forward from a keyword, and only the `END` line shows that they are a key.
 pub(crate) fn tails(text: &str) -> Vec<Range<usize>> {
     let mut values = Vec::new();
     let mut from = 0;
@@ -80,7 +81,7 @@ pub(crate) fn tails(text: &str) -> Vec<Range<usize>> {
 
         let is_full =
             |line: &str| runs(line).any(|run| run.len() >= FULL_LINE_BYTES && is_random(&line[run]));
-        // The last line is short, and PGP has a checksum after it.
+        // Read upward from the `END` line. The key's last line is short, and PGP has a checksum after it.
         let short_lines = above.rsplit('\n').take(3).take_while(|line| !is_full(line)).count();
         let full_lines = above.rsplit('\n').skip(short_lines).take_while(|line| is_full(line)).count();
         let bytes: usize = above.rsplit('\n').take(short_lines + full_lines).map(|line| line.len() + 1).sum();
