@@ -20,6 +20,9 @@ pub(super) const KEYWORD_PATTERNS: &[KeywordPattern] = &[
     KeywordPattern { keywords: &["curl "], expression: r#"curl (?:[ -~]{0,120} )?(?:-u|--user) ["']?[A-Za-z0-9._@-]+:[!-~]{6,}"#, check: last_field },
     KeywordPattern { keywords: &["mysql", "sshpass", "docker login"], expression: r#"(?:mysql[a-z]*|sshpass|docker login)(?: [ -~]{0,120})? -p ?["']?[!-~]{6,}"#, check: after_option },
     KeywordPattern { keywords: &["redis-cli"], expression: r#"redis-cli(?: [ -~]{0,120})? -a ["']?[!-~]{6,}"#, check: last_word },
+    KeywordPattern { keywords: &["--token "], expression: r"--token [a-z0-9]{6}\.[a-z0-9]{16}", check: last_word },
+    // A sentence that names the account
+    KeywordPattern { keywords: &["assword for "], expression: r#"assword for (?:[!-~]{1,64} ){1,4}is ["'`]?[!-~]{8,}"#, check: end_of_sentence },
     KeywordPattern { keywords: &["_pw", "_PW"], expression: r#"_(?:PW|pw)(?: ?= ?|"?: )["']?[!-~]{8,}"#, check: after_name },
     // A user and a password as arguments, as in `auth=("ann", "…")`
     KeywordPattern { keywords: &["auth", "Auth", "login("], expression: r#"(?:auth ?= ?|Auth|login)\(["'][A-Za-z0-9._@-]{1,64}["'], ?["'][!-~]{8,}"#, check: second_argument },
@@ -112,6 +115,11 @@ fn last_word(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     text.rsplit_once(' ').map_or_else(Vec::new, |(_, rest)| password_starting(text, rest))
 }
 
+/// Accepts the password after the last space, without the punctuation that follows it.
+fn end_of_sentence(candidate: Candidate<'_>) -> Vec<Range<usize>> {
+    last_word(Candidate { text: candidate.text.trim_end_matches(['.', ',', ';']), ..candidate })
+}
+
 /// Accepts the password that is assigned to a name.
 fn after_name(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     let Some((_, rest)) = text.split_once(['=', ':']) else { return Vec::new() };
@@ -132,7 +140,7 @@ fn parameter_value(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
 
 /// Accepts the password with which `rest`, the end of `text`, starts after spaces and quotes.
 fn password_starting(text: &str, rest: &str) -> Vec<Range<usize>> {
-    password_at(text, text.len() - rest.trim_start_matches([' ', '"', '\'']).len())
+    password_at(text, text.len() - rest.trim_start_matches([' ', '"', '\'', '`']).len())
 }
 
 fn password_at(text: &str, start: usize) -> Vec<Range<usize>> {

@@ -41,6 +41,9 @@ const MAX_LOCAL_PART_BYTES: usize = 64;
 /// The length of the shortest IBAN, which is Norway's.
 const MIN_IBAN_BYTES: usize = 15;
 
+/// The country codes of Denmark, Norway and Singapore, whose numbers have only eight digits.
+const SHORT_PLANS: [&str; 3] = ["45", "47", "65"];
+
 /// Names such as `icon@2x.png` look like addresses.
 const FILE_EXTENSIONS: [&str; 10] =
     ["png", "jpg", "jpeg", "gif", "svg", "webp", "js", "css", "json", "service"];
@@ -264,7 +267,13 @@ fn is_international_phone(number: &str, candidate: Candidate<'_>) -> bool {
     let groups = groups(number);
     let digit_count = groups.concat().len();
     // Without separators the text may be just a signed number, so more digits are required.
-    let min_digits = if groups.len() == 1 && !candidate.follows(&labels::PHONE) { 11 } else { 8 };
+    let min_digits = if groups.len() > 1 || candidate.follows(&labels::PHONE) {
+        8
+    } else if SHORT_PLANS.iter().any(|country| groups[0].starts_with(country)) {
+        10
+    } else {
+        11
+    };
     let is_decimal = groups.len() == 2 && number.contains('.');
     (min_digits..=15).contains(&digit_count) && !groups[0].starts_with('0') && !is_decimal
 }
@@ -297,11 +306,25 @@ fn is_national_phone(number: &str, candidate: Candidate<'_>) -> bool {
     let has_area_code = number.contains(") ")
         && (10..=12).contains(&digit_count)
         && matches!(shape[..], [2..=4, 3..=5, 4] | [1, 3, 3, 2, 2]);
+    let has_national_shape = match shape[..] {
+        // Brazil and Japan, such as `11 91234-5678`.
+        [2, 4 | 5, 4] => number.rfind([' ', '-']) == number.rfind('-'),
+        // Russia's trunk prefix, such as `8 912 345 67 89`.
+        [1, 3, 3, 4] | [1, 3, 3, 2, 2] => groups[0] == "8",
+        // Sweden, such as `08-123 45 67`.
+        [2..=4, 2 | 3, 2] | [2..=4, 2 | 3, 2, 2] => {
+            let follows_area_code = number.get(shape[0]..).is_some_and(|rest| rest.starts_with('-'));
+            let has_spaces = number.matches(' ').count() == shape.len() - 2;
+            number.starts_with('0') && follows_area_code && has_spaces && digit_count >= 8
+        }
+        _ => false,
+    };
     // After a label, any length from a local number to the maximum of E.164 is enough.
     let has_phone_length = (7..=15).contains(&digit_count);
     is_american
         || has_trunk_prefix
         || has_area_code
+        || has_national_shape
         || (has_phone_length && candidate.follows(&labels::PHONE))
 }
 
