@@ -88,6 +88,7 @@ async fn an_erased_end_user_is_in_no_store_or_view_even_of_a_node_that_was_down(
     const MARKERS: [&str; 2] = ["zoltan", "lumbago"];
     let per_end_user = "per: [endUser], unit: requests, limit: 9, window: {every: day}";
     for budget in [String::new(), resource("Budget", "each", per_end_user)] {
+        let has_buckets = !budget.is_empty();
         let mock = Mock::start(quoting).await;
         let rule = "rules: [{name: mail, detect: [email], action: Mask, restore: true}]";
         let features =
@@ -151,12 +152,16 @@ async fn an_erased_end_user_is_in_no_store_or_view_even_of_a_node_that_was_down(
         .await;
         read_content(node, &other).await.expect(200);
         for index in 0..3 {
-            for (directory, marker) in ["requests", "incidents", "content"]
-                .into_iter()
-                .flat_map(|one| MARKERS.map(|marker| (one, marker)))
-            {
-                assert_eq!(files_with(&cluster.data(index).join(directory), marker), [""; 0]);
-            }
+            let data = cluster.data(index);
+            assert_eq!(files_with(data, MARKERS[1]), [""; 0]);
+            // A bucket needs its key until its window ends, and the journal and the Raft log record its leases.
+            let holds_buckets = |file: &String| {
+                let path = std::path::Path::new(file);
+                ["log", "snapshots", "journal"].iter().any(|store| path.starts_with(data.join(store)))
+            };
+            let mut named = files_with(data, MARKERS[0]);
+            named.retain(|file| !(has_buckets && holds_buckets(file)));
+            assert_eq!(named, [""; 0]);
         }
     }
 }
