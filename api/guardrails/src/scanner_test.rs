@@ -83,6 +83,7 @@ const TEXTS: &[(&str, &str)] = &[
     ("SECRET", "\n\nAccess key ID,Secret access key\nA,«§»\n\n"),
     ("PHONE", "«61 6783-3697», «66-2846-9532», «8 912 345 67 89», «08-890 88 08», «+4798152934»; 12 3456 7890, 08-29-30-49, +1760000000"),
     ("PASSWORD", "kubeadm join h:6443 --token «9a08jv.c0izixklcxtmnze7» and the password for the admin account is «k3Jx8Qw5Zp»."),
+    ("SECRET", "\n\napiVersion: v1\nstringData:\n  REDIS_AUTH: «8MR8w0NNHpPC»\nkind: Secret\n\n"),
     ("PHONE", "Téléphone : «0241002693», 电话«18837225294», Телефон «4951234567», «07209/611599», «(11) 91234-5678»"),
     // The fewest hints that a value can have.
     ("SECRET", "a{«AKIAQWERTYUIOPASDFGH»};«-----BEGIN PRIVATE KEY-----\n§\n-----END PRIVATE KEY-----»"),

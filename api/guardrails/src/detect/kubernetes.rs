@@ -15,7 +15,7 @@ use crate::line_numbers;
 pub(super) const SECRET: KeywordPattern = KeywordPattern {
     keywords: &["kind", "apiVersion"],
     expression: concat!(
-        r#"(?:kind"?: *["']?Secret["']?,?|apiVersion"?: *"?v1"?,?\r?\n(?u:[^\n])*data"?:(?: \{)?)\r?"#,
+        r#"(?:kind"?: *["']?Secret["']?,?|apiVersion"?: *"?v1"?,?\r?\n(?u:[^\n])*[dD]ata"?:(?: \{)?)\r?"#,
         r"(?:\n(?u:[^\n`\r][^\n]*))+"
     ),
     check: values,
