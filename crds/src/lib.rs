@@ -25,8 +25,8 @@ mod snapshot;
 mod variable_names;
 
 pub use compile::{
-    Compilation, CompileSettings, GatewayPorts, Replacement, aws_keys, certified_key, compile, compile_with,
-    google_account, read_amount, stages,
+    Compilation, CompileSettings, GatewayPorts, Replacement, aws_keys, aws_role, certified_key, compile,
+    compile_with, google_account, read_amount, stages,
 };
 pub use load::{
     API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, json_schema, parse, parse_as_is,
@@ -46,21 +46,21 @@ pub use resources::{
 pub use schema::{Audience, REDACTED, may_be_key, redact_url, yaml_of};
 pub use snapshot::{
     Access, AccessRequest, AccessRules, ActiveCheck, Actor, AddressDetection, AdminToken, AdminTokenTable,
-    Algorithm, Allowlist, ApiKey, ApiKeyAccess, Authorization, Aws, AwsFederation, AwsKeys, AwsSource,
-    AzureApp, AzureAppCredential, BackOff, Backend, BackendScope, Balancing, BetaFilter, BillingAccount,
-    BudgetRequest, BudgetTable, CLIENT_IDENTITY, CacheMarkers, Candidate, Capacity, Claim, ClaimHeader,
-    ClientValidation, CompiledBudget, Consumer, ConsumerTable, ContentLog, Cors, Cost, CostInputs, Coverage,
-    Credential, CredentialKind, CredentialOverride, Csrf, Distance, EarlyHeaders, Egress, Endpoint,
-    EvalError, ExtAuth, ExtAuthProtocol, Forbidden, FoundPrice, Google, GoogleAccount, GoogleFederation,
-    Grant, Guardrail, GuardrailRule, GuardrailService, HashKey, HeaderChanges, HeaderEdits, HealthCheck,
-    HostPattern, HttpChanges, HttpCheck, HttpMatchInput, HttpRule, HttpTable, InboundPort, Issuer,
-    IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, Listener, ListenerAddress, ListenerId,
-    ListenerTable, LoadBalancing, Locality, MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, MODEL_HEADER,
-    MatchedHttpRule, McpCaller, McpEndpoint, McpKey, McpKeyLocation, McpOperation, McpRoute, McpServer,
-    McpTransport, ModelFacts, ModelOverride, NO_SESSION, NameFilter, Network, ObjectIds, ObjectPolicy,
-    ObjectSharing, Objective, OidcClient, OpenAiFederation, OwnPrices, PathChange, Permissions, Person,
-    Picker, PickerFailureMode, Price, PriceOrigin, PriceTable, Protocol, Proxy, ProxyCredentials, Quota,
-    Redirect, ReferenceSet, RequestScope, ReservationMode, ResourceName, RetryPolicy, Role, Roots,
+    Algorithm, Allowlist, ApiKey, ApiKeyAccess, Authorization, Aws, AwsCaller, AwsFederation, AwsKeys,
+    AwsRole, AwsSource, AzureApp, AzureAppCredential, BackOff, Backend, BackendScope, Balancing, BetaFilter,
+    BillingAccount, BudgetRequest, BudgetTable, CLIENT_IDENTITY, CacheMarkers, Candidate, Capacity, Claim,
+    ClaimHeader, ClientValidation, CompiledBudget, Consumer, ConsumerTable, ContentLog, Cors, Cost,
+    CostInputs, Coverage, Credential, CredentialKind, CredentialOverride, Csrf, Distance, EarlyHeaders,
+    Egress, Endpoint, EvalError, ExtAuth, ExtAuthProtocol, Forbidden, FoundPrice, Google, GoogleAccount,
+    GoogleFederation, Grant, Guardrail, GuardrailRule, GuardrailService, HashKey, HeaderChanges, HeaderEdits,
+    HealthCheck, HostPattern, HttpChanges, HttpCheck, HttpMatchInput, HttpRule, HttpTable, InboundPort,
+    Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, Listener, ListenerAddress,
+    ListenerId, ListenerTable, LoadBalancing, Locality, MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION,
+    MODEL_HEADER, MatchedHttpRule, McpCaller, McpEndpoint, McpKey, McpKeyLocation, McpOperation, McpRoute,
+    McpServer, McpTransport, ModelFacts, ModelOverride, NO_SESSION, NameFilter, Network, ObjectIds,
+    ObjectPolicy, ObjectSharing, Objective, OidcClient, OpenAiFederation, OwnPrices, PathChange, Permissions,
+    Person, Picker, PickerFailureMode, Price, PriceOrigin, PriceTable, Protocol, Proxy, ProxyCredentials,
+    Quota, Redirect, ReferenceSet, RequestScope, ReservationMode, ResourceName, RetryPolicy, Role, Roots,
     RouteTable, Rule, Sensitive, ServiceAccount, SessionAffinity, SignIn, Snapshot, Tags, TenantTable,
     Threshold, TokenExchange, UpstreamTls, Verdict, certificate_names, is_pool, key_identity,
 };

@@ -8,12 +8,13 @@ use serde_json::json;
 use tollgate_harness::clouds::CloudMocks;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
+use tollgate_harness::stub::StubServer;
 use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 const HOUR: Duration = Duration::from_hours(1);
 
 /// A policy of this type for one backend; `credentials` is the content of the type's own field.
-fn policy(backend: &str, policy_type: &str, credentials: &str) -> String {
+pub(crate) fn policy(backend: &str, policy_type: &str, credentials: &str) -> String {
     let (first, rest) = policy_type.split_at(policy_type.find("Credentials").unwrap());
     let field = first.to_lowercase() + rest;
     format!(
@@ -229,5 +230,38 @@ async fn google_default_credentials_support_users_and_external_accounts() {
         let headers = mock_provider.last_request().await["headers"].take();
         assert!(headers["authorization"].as_str().unwrap().contains(token), "{content}: {headers}");
         assert_eq!(headers["x-goog-user-project"].as_str(), payer, "{content}");
+    }
+}
+
+/// The two kinds of credentials of a workforce pool, as google-auth sends them.
+#[tokio::test]
+async fn google_workforce_credentials_are_exchanged() {
+    let mock_provider = MockProvider::start(&[]).await;
+    let sts = StubServer::start(|request| {
+        let is_user = request.basic_auth("authorization").as_deref() == Some("c:s")
+            && request.field("refresh_token").as_deref() == Some("r");
+        let has_project = request.field("options").as_deref() == Some(r#"{"userProject":"payer"}"#);
+        (
+            if is_user || has_project { 200 } else { 400 },
+            json!({"access_token": "t", "expires_in": 3_600}).to_string(),
+        )
+    })
+    .await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let user = json!({"type": "external_account_authorized_user", "client_id": "c", "client_secret": "s", "refresh_token": "r", "token_url": sts.url()});
+    let external = json!({
+        "type": "external_account", "audience": "a", "subject_token_type": "t", "token_url": sts.url(),
+        "credential_source": {"file": file.path()}, "workforce_pool_user_project": "payer",
+    });
+    let manifest = GATEWAY.to_owned()
+        + &backend("gemini", "{name: GCPVertexAI}", &mock_provider.address())
+        + &policy("gemini", "GCPCredentials", "projectName: a-project, region: global")
+        + &route("all", "", &rule("gemini", "{name: gemini}", ""));
+    for content in [user, external] {
+        std::fs::write(&file, content.to_string()).unwrap();
+        let variables = [("GOOGLE_APPLICATION_CREDENTIALS", file.path().to_str().unwrap())];
+        let gateway =
+            Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
+        gateway.send(&TestRequest::chat("gemini")).await.expect(200);
     }
 }

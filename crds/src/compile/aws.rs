@@ -1,13 +1,14 @@
 //! Compiles `AWSCredentials` into a signing region and a source of access keys.
 
+use super::aws_profiles;
 use super::certificates;
 use super::credentials::read_secret;
 use super::index::Index;
 use super::oidc;
 use crate::load::Loaded;
-use crate::problem::Problem;
+use crate::problem::{Problem, Severity};
 use crate::resources::{AwsCredentials, AwsCredentialsFile, AwsOidcExchangeToken, OidcExchangeToken};
-use crate::snapshot::{Aws, AwsFederation, AwsKeys, AwsSource, Sensitive};
+use crate::snapshot::{Aws, AwsCaller, AwsFederation, AwsSource};
 
 /// The Secret key that holds the AWS credentials file.
 const SECRET_KEY: &str = "credentials";
@@ -31,9 +32,18 @@ pub(super) fn read(
         (None, None) => AwsSource::DefaultChain,
         (Some(AwsCredentialsFile { secret_ref, profile }), None) => {
             let field = "spec.awsCredentials.credentialsFile.secretRef";
-            AwsSource::Keys(read_secret(index, loaded, field, secret_ref, problems, |secret, problems| {
-                certificates::parse_text(secret, SECRET_KEY, problems, |file| keys(file, profile))
-            })?)
+            let parse = |file: &str| profile_source(file, profile, index.is_tenant(loaded));
+            let (source, ignored) =
+                read_secret(index, loaded, field, secret_ref, problems, |secret, problems| {
+                    certificates::parse_text(secret, SECRET_KEY, problems, parse)
+                })?;
+            if let Some(expected) = ignored {
+                let expected = format!("{expected}; the profile's own access key signs instead");
+                let problem =
+                    loaded.problem("spec.awsCredentials.credentialsFile.profile", profile, expected);
+                problems.push(Problem { severity: Severity::Ignored, ..problem });
+            }
+            source
         }
         (None, Some(AwsOidcExchangeToken { oidc, grant_type, aud, aws_role_arn })) => {
             let exchange =
@@ -52,87 +62,48 @@ pub(super) fn read(
     Some(Aws { region: region.clone(), service: None, source })
 }
 
-/// Reads the keys of `profile` from an AWS CLI credentials file, or from a config file (section `profile NAME`). Errors
-/// never quote the file, because its content is secret. An error completes the phrase "expected …".
-pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
-    let mut found = false;
-    let mut in_profile = false;
-    let mut id = None;
-    let mut secret = None;
-    let mut token = None;
-    for line in file.trim_start_matches('\u{feff}').lines().map(str::trim) {
-        if line.is_empty() || line.starts_with(['#', ';']) {
-            continue;
+/// Reads a profile from a Secret's file. Also returns why its keys are used although it asks for something else.
+/// A tenant's role must be assumed with the tenant's own keys.
+fn profile_source(file: &str, profile: &str, is_tenant: bool) -> Result<(AwsSource, Option<String>), String> {
+    let role = aws_profiles::role(&[file], profile).and_then(|role| match role {
+        Some(role) if is_tenant && !matches!(role.first_caller(), AwsCaller::Keys(_)) => {
+            Err(super::tenants::OWN_CREDENTIALS.to_owned())
         }
-        if let Some(name) = line.strip_prefix('[').and_then(|line| line.split(']').next()) {
-            let name = name.trim();
-            in_profile = name.strip_prefix("profile ").map_or(name, str::trim) == profile;
-            found |= in_profile;
-            continue;
-        }
-        if !in_profile {
-            continue;
-        }
-        let Some((name, value)) = line.split_once('=') else { continue };
-        let value = value.trim();
-        let value = if value.is_empty() { None } else { Some(value.to_owned()) };
-        match name.trim().to_ascii_lowercase().as_str() {
-            "aws_access_key_id" => id = value,
-            "aws_secret_access_key" => secret = value,
-            "aws_session_token" => token = value,
-            _ => {}
-        }
-    }
-    let missing = |name: &str| format!("profile {profile} to have {name}");
-    if !found {
-        return Err(format!("a credentials file with the profile [{profile}]"));
-    }
-    let keys = AwsKeys {
-        access_key_id: id.ok_or_else(|| missing("aws_access_key_id"))?,
-        secret_access_key: Sensitive::new(secret.ok_or_else(|| missing("aws_secret_access_key"))?),
-        session_token: token.map(Sensitive::new),
-    };
-
-    let is_header_value = |text: &str| http::HeaderValue::from_str(text).is_ok();
-    let is_token_valid = keys.session_token.as_ref().is_none_or(|token| is_header_value(token.expose()));
-    if is_header_value(&keys.access_key_id) && is_token_valid {
-        Ok(keys)
-    } else {
-        Err(missing("keys that are valid HTTP header values"))
+        role => Ok(role),
+    });
+    match (role, aws_profiles::keys(file, profile)) {
+        (Ok(Some(role)), _) => Ok((AwsSource::Role(Box::new(role)), None)),
+        (Ok(None), keys) => Ok((AwsSource::Keys(keys?), None)),
+        (Err(expected), Ok(keys)) => Ok((AwsSource::Keys(keys), Some(expected))),
+        (Err(expected), Err(_)) => Err(expected),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::keys;
+    use super::*;
 
     #[test]
-    fn profiles_are_found() {
-        let file = "\u{feff}[default]\naws_access_key_id = AKIA1\n  aws_secret_access_key=s/1+=\n\n; another\n[ work ]\nAWS_ACCESS_KEY_ID=AKIA2\r\naws_secret_access_key = s2\naws_session_token=t2\nregion=x\n[profile team]\naws_access_key_id=AKIA3\naws_secret_access_key=s3\n[half]\naws_access_key_id=AKIA4\n[empty]\naws_access_key_id=\naws_secret_access_key=s\n[ctl]\naws_access_key_id=A\u{1}\naws_secret_access_key=s\n";
+    fn only_the_platform_assumes_a_role_with_the_identity_of_the_node() {
+        let keys = "aws_access_key_id = A\naws_secret_access_key = s\n";
+        let by_node = "[default]\nrole_arn = r\ncredential_source = Ec2InstanceMetadata\n";
+        let by_keys = format!("[default]\nrole_arn = r\nsource_profile = own\n[own]\n{keys}");
         #[rustfmt::skip]
-        let cases = [
-            // profile    id, secret and token              or what is expected
-            ("default",   Some(("AKIA1", "s/1+=", None)),         ""),
-            ("work",      Some(("AKIA2", "s2",    Some("t2"))),   ""),
-            ("team",      Some(("AKIA3", "s3",    None)),         ""), // as a file of settings has it
-            ("half",      None,                                   "aws_secret_access_key"),
-            ("empty",     None,                                   "aws_access_key_id"),
-            ("absent",    None,                                   "profile [absent]"),
-            ("ctl",       None,                                   "valid HTTP header values"),
+        let rows = [
+            // file                       tenant  result
+            (by_node.to_owned(),          false,  "role"),
+            (by_node.to_owned(),          true,   "error"),
+            (format!("{by_node}{keys}"),  true,   "keys and a warning"),
+            (by_keys,                     true,   "role"),
         ];
-        for (profile, expected, why) in cases {
-            match (keys(file, profile), expected) {
-                (Ok(keys), Some((id, secret, token))) => {
-                    let found = keys.session_token.as_ref().map(|token| token.expose().to_owned());
-                    assert_eq!((&*keys.access_key_id, keys.secret_access_key.expose()), (id, secret));
-                    assert_eq!(found.as_deref(), token);
-                }
-                (Err(message), None) => {
-                    assert!(message.contains(why), "{message}");
-                    assert!(!message.contains("AKIA"), "it may be secret: {message}");
-                }
-                (made, _) => panic!("{profile}: {made:?}"),
-            }
+        for (file, is_tenant, expected) in rows {
+            let result = match profile_source(&file, "default", is_tenant) {
+                Ok((AwsSource::Role(_), None)) => "role",
+                Ok((AwsSource::Keys(_), Some(_))) => "keys and a warning",
+                Ok(_) => "something else",
+                Err(_) => "error",
+            };
+            assert_eq!(result, expected, "{file}");
         }
     }
 }

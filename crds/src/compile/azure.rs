@@ -38,8 +38,14 @@ pub(super) fn read(
             let path = "spec.azureCredentials.oidcExchangeToken";
             AzureAppCredential::Federated(oidc::read(index, loaded, path, exchange, problems)?)
         }
-        // Schema validation already rejects these cases.
-        (None, None) | (Some(_), Some(_)) => return None,
+        // A tenant, which is a namespace that is not one of the platform's, must not use the node's identity.
+        (None, None) if index.is_tenant(loaded) => {
+            problems.push(loaded.problem("spec.azureCredentials", "", super::tenants::OWN_CREDENTIALS));
+            return None;
+        }
+        (None, None) => AzureAppCredential::Node,
+        // Schema validation already rejects this case.
+        (Some(_), Some(_)) => return None,
     };
     Some(AzureApp { tenant: tenant_id.clone(), client_id: client_id.clone(), credential })
 }

@@ -12,6 +12,7 @@
 mod annotations;
 mod attach;
 mod aws;
+mod aws_profiles;
 mod azure;
 mod backends;
 mod balancing;
@@ -61,7 +62,7 @@ mod timeouts;
 mod tls;
 mod traffic_policies;
 
-pub use aws::keys as aws_keys;
+pub use aws_profiles::{keys as aws_keys, role as aws_role};
 pub use certificates::certified_key;
 pub use gateway_ports::GatewayPorts;
 pub use google::account as google_account;

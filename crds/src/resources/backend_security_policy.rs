@@ -41,8 +41,8 @@ pub struct BackendSecurityPolicySpec {
     pub(crate) anthropic_api_key: Option<SecretKey>,
     /// AWS credentials for signing requests (SigV4). If no source is set, the default credential chain is used.
     pub(crate) aws_credentials: Option<AwsCredentials>,
-    /// Credentials for obtaining Microsoft Entra access tokens. Exactly one of `clientSecretRef` and
-    /// `oidcExchangeToken` must be set.
+    /// Credentials for obtaining Microsoft Entra access tokens. If no source is set, the node's workload identity or
+    /// managed identity is used.
     pub(crate) azure_credentials: Option<AzureCredentials>,
     /// Credentials for obtaining Google Cloud access tokens. If no source is set, Application Default Credentials are
     /// used.
@@ -106,7 +106,7 @@ pub(crate) struct AwsCredentials {
 pub(crate) struct AwsCredentialsFile {
     /// The Secret that holds the file under the key credentials.
     pub(crate) secret_ref: SecretReference,
-    /// The profile to read from the file. Defaults to `default`.
+    /// The profile to read from the file. It has keys, or a `role_arn` to assume. Defaults to `default`.
     #[serde(default = "default_profile")]
     pub(crate) profile: String,
 }
@@ -172,11 +172,11 @@ pub(crate) struct OidcProvider {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "has(self.clientSecretRef) != has(self.oidcExchangeToken)",
-    "message": "must have exactly one of clientSecretRef, oidcExchangeToken",
+    "rule": "!(has(self.clientSecretRef) && has(self.oidcExchangeToken))",
+    "message": "must have at most one of clientSecretRef, oidcExchangeToken",
 }]))]
 pub(crate) struct AzureCredentials {
-    /// The client ID of the Entra application.
+    /// The client ID of the Entra application or of the managed identity.
     #[serde(rename = "clientID")]
     #[schemars(length(min = 1))]
     pub(crate) client_id: String,

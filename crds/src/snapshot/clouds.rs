@@ -72,6 +72,8 @@ pub enum AzureAppCredential {
     Secret(Sensitive),
     /// An OIDC token that the application's federated credential trusts.
     Federated(OidcClient),
+    /// The node's own workload identity or managed identity.
+    Node,
 }
 
 /// An OpenAI service account that trusts an OIDC provider.
@@ -109,6 +111,47 @@ pub enum AwsSource {
     DefaultChain,
     /// A role that is assumed with an OIDC token.
     Federated(Box<AwsFederation>),
+    /// A role that a profile names.
+    Role(Box<AwsRole>),
+}
+
+/// An IAM role, and who assumes it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct AwsRole {
+    /// The ARN of the role.
+    pub arn: String,
+    /// The identity that the role trusts.
+    pub caller: AwsCaller,
+    /// The value that the role's trust policy may require.
+    pub external_id: Option<String>,
+    /// The name that appears in AWS's logs.
+    pub session_name: Option<String>,
+    /// How long the role's keys last, in seconds.
+    pub duration_s: Option<u32>,
+}
+
+/// The identity that assumes a role.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum AwsCaller {
+    /// Static keys.
+    Keys(AwsKeys),
+    /// Another role.
+    Role(Box<AwsRole>),
+    /// The keys in the node's environment variables.
+    Environment,
+    /// The role of the node's container.
+    Container,
+    /// The role of the node's EC2 instance.
+    Instance,
+    /// The OIDC token in the file with this path.
+    WebIdentity(String),
+}
+
+impl AwsRole {
+    /// The identity with which a chain of roles starts.
+    pub fn first_caller(&self) -> &AwsCaller {
+        if let AwsCaller::Role(role) = &self.caller { role.first_caller() } else { &self.caller }
+    }
 }
 
 /// An IAM role that trusts an OIDC provider.

@@ -141,6 +141,7 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
         write!(f, ", as {client_id} of {tenant} by ")?;
         match credential {
             AzureAppCredential::Secret(secret) => write!(f, "{secret}")?,
+            AzureAppCredential::Node => f.write_str("the node's identity")?,
             AzureAppCredential::Federated(client) => write_client(f, client)?,
         }
     }
@@ -152,6 +153,7 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
                 write!(f, " by {} {}{token}", keys.access_key_id, keys.secret_access_key)?;
             }
             AwsSource::DefaultChain => f.write_str(" by default credentials")?,
+            AwsSource::Role(role) => write!(f, " by {}", role.arn)?,
             AwsSource::Federated(federation) => {
                 write!(f, " by {} for ", federation.role_arn)?;
                 write_client(f, &federation.client)?;

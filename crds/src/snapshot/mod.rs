@@ -53,8 +53,8 @@ pub use balancing::{ActiveCheck, Algorithm, Balancing, HashKey, HealthCheck, Htt
 pub use billing_account::{BackendScope, BillingAccount, Threshold};
 pub use client_validation::{ClientValidation, certificate_names};
 pub use clouds::{
-    Aws, AwsFederation, AwsKeys, AwsSource, AzureApp, AzureAppCredential, Google, GoogleAccount,
-    GoogleFederation, OidcClient, OpenAiFederation, ServiceAccount,
+    Aws, AwsCaller, AwsFederation, AwsKeys, AwsRole, AwsSource, AzureApp, AzureAppCredential, Google,
+    GoogleAccount, GoogleFederation, OidcClient, OpenAiFederation, ServiceAccount,
 };
 pub use content::{ContentLog, Coverage, Guardrail, GuardrailRule, GuardrailService};
 pub use cost::{Cost, CostInputs, EvalError};

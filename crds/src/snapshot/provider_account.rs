@@ -43,6 +43,7 @@ impl Backend {
                 AwsSource::Keys(keys) => key_identity(&keys.access_key_id),
                 // arn:aws:iam::ACCOUNT:role/NAME
                 AwsSource::Federated(role) => role.role_arn.split(':').nth(4).map(str::to_owned),
+                AwsSource::Role(role) => role.arn.split(':').nth(4).map(str::to_owned),
                 AwsSource::DefaultChain => None,
             };
         }

@@ -1428,7 +1428,7 @@ spec:
                     properties:
                       profile:
                         default: default
-                        description: "The profile to read from the file. Defaults to `default`."
+                        description: "The profile to read from the file. It has keys, or a `role_arn` to assume. Defaults to `default`."
                         type: string
                       secretRef:
                         description: The Secret that holds the file under the key credentials.
@@ -1584,10 +1584,10 @@ spec:
                 - secretRef
                 type: object
               azureCredentials:
-                description: "Credentials for obtaining Microsoft Entra access tokens. Exactly one of `clientSecretRef` and `oidcExchangeToken` must be set."
+                description: "Credentials for obtaining Microsoft Entra access tokens. If no source is set, the node's workload identity or managed identity is used."
                 properties:
                   clientID:
-                    description: The client ID of the Entra application.
+                    description: The client ID of the Entra application or of the managed identity.
                     minLength: 1
                     type: string
                   clientSecretRef:
@@ -1701,8 +1701,8 @@ spec:
                 - tenantID
                 type: object
                 x-kubernetes-validations:
-                - message: "must have exactly one of clientSecretRef, oidcExchangeToken"
-                  rule: "has(self.clientSecretRef) != has(self.oidcExchangeToken)"
+                - message: "must have at most one of clientSecretRef, oidcExchangeToken"
+                  rule: "!(has(self.clientSecretRef) && has(self.oidcExchangeToken))"
               credentialOverride:
                 description: Lets a request supply its own upstream credential. Exactly one source must be set.
                 maxProperties: 1
@@ -2229,7 +2229,7 @@ spec:
                     properties:
                       profile:
                         default: default
-                        description: "The profile to read from the file. Defaults to `default`."
+                        description: "The profile to read from the file. It has keys, or a `role_arn` to assume. Defaults to `default`."
                         type: string
                       secretRef:
                         description: The Secret that holds the file under the key credentials.
@@ -2385,10 +2385,10 @@ spec:
                 - secretRef
                 type: object
               azureCredentials:
-                description: "Credentials for obtaining Microsoft Entra access tokens. Exactly one of `clientSecretRef` and `oidcExchangeToken` must be set."
+                description: "Credentials for obtaining Microsoft Entra access tokens. If no source is set, the node's workload identity or managed identity is used."
                 properties:
                   clientID:
-                    description: The client ID of the Entra application.
+                    description: The client ID of the Entra application or of the managed identity.
                     minLength: 1
                     type: string
                   clientSecretRef:
@@ -2502,8 +2502,8 @@ spec:
                 - tenantID
                 type: object
                 x-kubernetes-validations:
-                - message: "must have exactly one of clientSecretRef, oidcExchangeToken"
-                  rule: "has(self.clientSecretRef) != has(self.oidcExchangeToken)"
+                - message: "must have at most one of clientSecretRef, oidcExchangeToken"
+                  rule: "!(has(self.clientSecretRef) && has(self.oidcExchangeToken))"
               credentialOverride:
                 description: Lets a request supply its own upstream credential. Exactly one source must be set.
                 maxProperties: 1
@@ -3473,7 +3473,7 @@ spec:
                               properties:
                                 profile:
                                   default: default
-                                  description: "The profile to read from the file. Defaults to `default`."
+                                  description: "The profile to read from the file. It has keys, or a `role_arn` to assume. Defaults to `default`."
                                   type: string
                                 secretRef:
                                   description: The Secret that holds the file under the key credentials.
@@ -5567,7 +5567,7 @@ spec:
                               properties:
                                 profile:
                                   default: default
-                                  description: "The profile to read from the file. Defaults to `default`."
+                                  description: "The profile to read from the file. It has keys, or a `role_arn` to assume. Defaults to `default`."
                                   type: string
                                 secretRef:
                                   description: The Secret that holds the file under the key credentials.

@@ -4,6 +4,7 @@
 use std::fs::DirBuilder;
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt as _;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,9 +15,10 @@ use object_store::client::{
 };
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, PutMode, RetryConfig};
+use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig};
 use ring::digest::{Context, SHA256};
 
+use crate::aws::s3::{self, S3Credentials};
 use crate::outbound;
 
 /// Larger files are transferred in parts of this size. S3 requires at least 5 MiB per part, and `outbound::call`
@@ -27,6 +29,11 @@ const CALL_TIMEOUT: Duration = Duration::from_mins(2);
 /// A directory, or a prefix in a bucket.
 pub struct Store {
     objects: Box<dyn ObjectStore>,
+    /// The same bucket with the identity that earlier releases used for it, if that may be another one. A node's
+    /// profile may be meant for Bedrock alone.
+    former: Option<Box<dyn ObjectStore>>,
+    /// Whether `former` is the first of the two that has worked.
+    uses_former: OnceLock<bool>,
     prefix: Path,
 }
 
@@ -43,14 +50,15 @@ impl Store {
         Self::open(location)
     }
 
-    /// Opens a directory, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
+    /// Opens a directory, or `s3://bucket/prefix` with the `AWS_*` environment variables and the default credential chain.
     pub fn open(location: &str) -> Result<Self, String> {
         if let Some(directory) = directory_of(location) {
             if !std::fs::metadata(directory).map_err(|error| format!("{directory}: {error}"))?.is_dir() {
                 return Err(format!("{directory} is not a directory"));
             }
             let objects = LocalFileSystem::new_with_prefix(directory).map_err(|error| error.to_string())?;
-            return Ok(Self { objects: Box::new(objects.with_fsync(true)), prefix: Path::default() });
+            let objects = Box::new(objects.with_fsync(true));
+            return Ok(Self { objects, former: None, uses_former: OnceLock::new(), prefix: Path::default() });
         }
         let rest = location.strip_prefix("s3://").filter(|rest| !rest.is_empty() && !rest.starts_with('/'));
         let rest = rest.ok_or("expected a folder or s3://BUCKET/PREFIX")?;
@@ -61,20 +69,48 @@ impl Store {
             // Not every S3-compatible server has `DeleteObjects`.
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 2, ..RetryConfig::default() });
-        Ok(Self {
-            objects: Box::new(builder.build().map_err(|error| error.to_string())?),
-            prefix: prefix.into(),
+        let build = |builder: AmazonS3Builder| -> Result<Box<dyn ObjectStore>, String> {
+            Ok(Box::new(builder.build().map_err(|error| error.to_string())?))
+        };
+        let credentials = S3Credentials::from_env();
+        credentials.check_variables()?;
+        let former = credentials.may_differ_from_library().then(|| build(builder.clone())).transpose()?;
+        let objects = build(builder.with_credentials(Arc::new(credentials)))?;
+        Ok(Self { objects, former, uses_former: OnceLock::new(), prefix: prefix.into() })
+    }
+
+    /// Runs one operation. Until one has worked, an operation that is denied is repeated with the former identity.
+    fn call<T>(&self, operation: impl AsyncFn(&dyn ObjectStore) -> object_store::Result<T>) -> io::Result<T> {
+        block_on(async move {
+            let former = match (self.former.as_deref(), self.uses_former.get()) {
+                (Some(former), Some(true)) => return operation(former).await,
+                (Some(former), None) => former,
+                (_, _) => return operation(&*self.objects).await,
+            };
+            match operation(&*self.objects).await {
+                Ok(result) => {
+                    self.uses_former.get_or_init(|| false);
+                    Ok(result)
+                }
+                Err(denial) if is_denial(&denial) => {
+                    let Ok(result) = operation(former).await else { return Err(denial) };
+                    self.uses_former.get_or_init(|| true);
+                    tracing::warn!(
+                        "S3 requests are signed without the AWS profile, by the identity of the environment or the machine: {denial}"
+                    );
+                    Ok(result)
+                }
+                Err(error) => Err(error),
+            }
         })
     }
 
     /// The size of a file, or `None` if it does not exist.
     pub fn size(&self, name: &str) -> io::Result<Option<u64>> {
-        block_on(async {
-            match self.objects.head(&self.path(name)).await {
-                Ok(metadata) => Ok(Some(metadata.size)),
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
-                Err(error) => Err(error),
-            }
+        self.call(async |objects| match objects.head(&self.path(name)).await {
+            Ok(metadata) => Ok(Some(metadata.size)),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error),
         })
     }
 
@@ -86,7 +122,8 @@ impl Store {
 
     /// The names of the files in a directory, in any order.
     pub fn list(&self, directory: &str) -> io::Result<Vec<String>> {
-        let listed = block_on(self.objects.list_with_delimiter(Some(&self.path(directory))))?;
+        let listed =
+            self.call(async |objects| objects.list_with_delimiter(Some(&self.path(directory))).await)?;
         Ok(listed.objects.iter().filter_map(|file| file.location.filename()).map(str::to_owned).collect())
     }
 
@@ -97,9 +134,11 @@ impl Store {
         for start in (0..size).step_by(PART_BYTES) {
             // Some S3-compatible servers do not respond correctly to range requests, so avoid them if possible.
             let part = if size <= PART_BYTES as u64 {
-                block_on(async { self.objects.get(&path).await?.bytes().await })?
+                self.call(async |objects| objects.get(&path).await?.bytes().await)?
             } else {
-                block_on(self.objects.get_range(&path, start..size.min(start + PART_BYTES as u64)))?
+                self.call(async |objects| {
+                    objects.get_range(&path, start..size.min(start + PART_BYTES as u64)).await
+                })?
             };
             context.update(&part);
             output.write_all(&part)?;
@@ -109,13 +148,15 @@ impl Store {
 
     /// Creates or replaces a file with one request.
     pub fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
-        block_on(self.objects.put(&self.path(name), bytes.into())).map(drop)
+        let payload = PutPayload::from(bytes);
+        self.call(async |objects| objects.put(&self.path(name), payload.clone()).await).map(drop)
     }
 
     /// Creates a file unless it exists, atomically. Returns whether it was created.
     pub fn put_if_absent(&self, name: &str, bytes: Bytes) -> io::Result<bool> {
-        block_on(async {
-            match self.objects.put_opts(&self.path(name), bytes.into(), PutMode::Create.into()).await {
+        let payload = PutPayload::from(bytes);
+        self.call(async |objects| {
+            match objects.put_opts(&self.path(name), payload.clone(), PutMode::Create.into()).await {
                 Ok(_) => Ok(true),
                 Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
                 Err(error) => Err(error),
@@ -125,16 +166,14 @@ impl Store {
 
     /// Reads a file of at most `PART_BYTES` with one request. Returns `None` if it does not exist.
     pub fn get(&self, name: &str) -> io::Result<Option<Bytes>> {
-        block_on(async {
-            match self.objects.get(&self.path(name)).await {
-                Ok(file) if file.meta.size <= PART_BYTES as u64 => file.bytes().await.map(Some),
-                Ok(_) => Err(object_store::Error::Generic {
-                    store: "store",
-                    source: format!("{name} is too large").into(),
-                }),
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
-                Err(error) => Err(error),
-            }
+        self.call(async |objects| match objects.get(&self.path(name)).await {
+            Ok(file) if file.meta.size <= PART_BYTES as u64 => file.bytes().await.map(Some),
+            Ok(_) => Err(object_store::Error::Generic {
+                store: "store",
+                source: format!("{name} is too large").into(),
+            }),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error),
         })
     }
 
@@ -150,7 +189,7 @@ impl Store {
         if count == 1 {
             return self.put(name, part(0)?);
         }
-        let mut upload = block_on(self.objects.put_multipart(&self.path(name)))?;
+        let mut upload = self.call(async |objects| objects.put_multipart(&self.path(name)).await)?;
         let sent = (0..count).try_for_each(|index| {
             let bytes = part(index)?;
             block_on(async { upload.put_part(bytes.into()).await })
@@ -164,11 +203,9 @@ impl Store {
 
     /// Deletes a file, if it exists.
     pub fn delete(&self, name: &str) -> io::Result<()> {
-        block_on(async {
-            match self.objects.delete(&self.path(name)).await {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-                Err(error) => Err(error),
-            }
+        self.call(async |objects| match objects.delete(&self.path(name)).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error),
         })
     }
 
@@ -196,6 +233,14 @@ fn directory_of(location: &str) -> Option<&str> {
     } else {
         Some(location)
     }
+}
+
+/// Whether there are no keys, or they are not good enough.
+fn is_denial(error: &object_store::Error) -> bool {
+    use object_store::Error::{Generic, PermissionDenied, Unauthenticated};
+    // A denied listing is a generic error.
+    matches!(error, PermissionDenied { .. } | Unauthenticated { .. })
+        || matches!(error, Generic { store, source } if *store == s3::ERROR_SOURCE || source.to_string().contains("403 Forbidden"))
 }
 
 fn block_on<T>(call: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {

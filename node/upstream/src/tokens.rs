@@ -71,7 +71,7 @@ async fn obtain(account: &Account, egress: &Egress) -> Result<Expiring<Token>, S
         Account::Google(GoogleAccount::Key(key)) => service_account_token(key, egress).await,
         Account::Google(GoogleAccount::Federated(pool)) => google::federated_token(pool, egress).await,
         Account::Google(GoogleAccount::ApplicationDefault) => default_credentials::token(egress).await,
-        Account::Azure(app) => TokenResponse::fetch(entra::token_request(app, egress).await?, egress).await,
+        Account::Azure(app) => entra::token(app, egress).await,
         Account::OpenAi(account) => openai_token(account, egress).await,
     };
     response?.to_expiring()

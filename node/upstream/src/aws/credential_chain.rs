@@ -1,12 +1,13 @@
-//! The default AWS credential chain, in the order of the AWS SDKs: environment variables, web identity (IRSA), shared
-//! files, the container endpoint (ECS, Pod Identity) and instance metadata (IMDSv2).
+//! The default AWS credential chain, in the order of the AWS SDKs: environment variables, a profile's role, web
+//! identity (IRSA), a profile's keys, the container endpoint (ECS, Pod Identity) and instance metadata (IMDSv2).
 //!
-//! The first configured source is used. If it fails, the chain does not fall back to another identity.
+//! The first configured source is used. If it fails, the chain does not fall back to another identity. A profile with a
+//! source that is not supported is skipped, with a warning that names the identity that signs instead.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use tollgate_crds::{AwsKeys, Egress, Sensitive, aws_keys};
+use tollgate_crds::{AwsCaller, AwsKeys, AwsRole, Egress, Sensitive, aws_keys, aws_role};
 
 use super::{metadata, sts};
 
@@ -27,6 +28,14 @@ pub(super) struct CredentialChain {
     pub(super) region: String,
     /// How AWS services are reached.
     pub(super) egress: Egress,
+    /// The last warning, which is not repeated at each refresh.
+    warning: Arc<Mutex<String>>,
+}
+
+/// A readable credentials file or config file.
+struct SharedFile {
+    path: PathBuf,
+    text: String,
 }
 
 impl CredentialChain {
@@ -39,7 +48,12 @@ impl CredentialChain {
         region: &str,
         variables: impl Fn(&str) -> Option<String> + Send + Sync + 'static,
     ) -> Self {
-        Self { variables: Arc::new(variables), region: region.to_owned(), egress: Egress::Direct }
+        Self {
+            variables: Arc::new(variables),
+            region: region.to_owned(),
+            egress: Egress::Direct,
+            warning: Arc::default(),
+        }
     }
 
     /// Returns the trimmed value of a variable, unless it is unset or empty.
@@ -47,24 +61,75 @@ impl CredentialChain {
         (self.variables)(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
     }
 
+    pub(super) fn is_instance_metadata_disabled(&self) -> bool {
+        self.variable("AWS_EC2_METADATA_DISABLED").is_some_and(|off| off.eq_ignore_ascii_case("true"))
+    }
+
     /// Returns the credentials of the first configured source.
     pub(super) async fn resolve(&self) -> Result<AwsCredentials, String> {
         if let Some(keys) = self.environment_keys()? {
             return Ok(AwsCredentials { keys, expires_at_s: None });
         }
-        if let Some(result) = sts::web_identity_credentials(self).await {
-            return result;
+        let files = self.shared_files();
+        let texts: Vec<&str> = files.iter().map(|file| file.text.as_str()).collect();
+        let skipped = match aws_role(&texts, &self.profile()) {
+            Ok(Some(role)) => return self.assume(&role).await,
+            Ok(None) => None,
+            Err(expected) => Some(format!("the AWS profile is skipped: expected {expected}")),
+        };
+        match (self.resolve_without_role(&files).await, skipped) {
+            (Ok((credentials, source)), Some(skipped)) => {
+                self.warn(format!("{skipped}. Requests are signed by {source} instead"));
+                Ok(credentials)
+            }
+            (Err(error), Some(skipped)) => Err(format!("{skipped}; {error}")),
+            (result, None) => result.map(|(credentials, _source)| credentials),
         }
-        if let Some(keys) = self.shared_file_keys()? {
-            return Ok(AwsCredentials { keys, expires_at_s: None });
-        }
-        if let Some(result) = metadata::container_credentials(self).await {
-            return result;
-        }
-        metadata::instance_credentials(self).await
     }
 
-    fn environment_keys(&self) -> Result<Option<AwsKeys>, String> {
+    /// The rest of the chain. Also describes the identity that it has found.
+    async fn resolve_without_role(&self, files: &[SharedFile]) -> Result<(AwsCredentials, String), String> {
+        if let Some(result) = sts::web_identity_credentials(self).await {
+            return Ok((result?, format!("the role {}", self.variable("AWS_ROLE_ARN").unwrap_or_default())));
+        }
+        if let Some(keys) = self.shared_file_keys(files)? {
+            let source = format!("the access key {}", keys.access_key_id);
+            return Ok((AwsCredentials { keys, expires_at_s: None }, source));
+        }
+        if let Some(result) = metadata::container_credentials(self).await {
+            return Ok((result?, "the container's role".to_owned()));
+        }
+        Ok((metadata::instance_credentials(self).await?, "the EC2 instance's role".to_owned()))
+    }
+
+    /// Obtains the keys of a role, and first those of its caller.
+    pub(super) async fn assume(&self, role: &AwsRole) -> Result<AwsCredentials, String> {
+        let assume = async {
+            let caller = match &role.caller {
+                AwsCaller::WebIdentity(file) => return sts::assume_with_token_file(self, file, role).await,
+                AwsCaller::Keys(keys) => keys.clone(),
+                AwsCaller::Role(earlier) => Box::pin(self.assume(earlier)).await?.keys,
+                AwsCaller::Environment => self.environment_keys()?.ok_or("AWS_ACCESS_KEY_ID is not set")?,
+                AwsCaller::Container => {
+                    let result = metadata::container_credentials(self).await;
+                    result.ok_or("the node has no container credential endpoint")??.keys
+                }
+                AwsCaller::Instance => metadata::instance_credentials(self).await?.keys,
+            };
+            sts::assume_with_keys(self, &caller, role).await
+        };
+        assume.await.map_err(|error| format!("cannot assume the role {}: {error}", role.arn))
+    }
+
+    fn warn(&self, warning: String) {
+        let mut last = self.warning.lock().unwrap_or_else(PoisonError::into_inner);
+        if *last != warning {
+            tracing::warn!("{warning}");
+            *last = warning;
+        }
+    }
+
+    pub(super) fn environment_keys(&self) -> Result<Option<AwsKeys>, String> {
         match (self.variable("AWS_ACCESS_KEY_ID"), self.variable("AWS_SECRET_ACCESS_KEY")) {
             (None, None) => Ok(None),
             (Some(access_key_id), Some(secret)) => Ok(Some(AwsKeys {
@@ -76,18 +141,26 @@ impl CredentialChain {
         }
     }
 
-    /// Reads static keys only. Profiles that refer to another source are not supported.
-    fn shared_file_keys(&self) -> Result<Option<AwsKeys>, String> {
-        let requested = self.variable("AWS_PROFILE");
-        let profile = requested.as_deref().unwrap_or("default");
-        let mut error = None;
-        for (variable, name) in
-            [("AWS_SHARED_CREDENTIALS_FILE", "credentials"), ("AWS_CONFIG_FILE", "config")]
-        {
+    fn profile(&self) -> String {
+        self.variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned())
+    }
+
+    fn shared_files(&self) -> Vec<SharedFile> {
+        let read = |(variable, name): (&str, &str)| {
             let home = || self.variable("HOME").map(|home| PathBuf::from(home).join(".aws").join(name));
-            let Some(path) = self.variable(variable).map(PathBuf::from).or_else(home) else { continue };
-            let Ok(file) = std::fs::read_to_string(&path) else { continue };
-            match aws_keys(&file, profile) {
+            let path = self.variable(variable).map(PathBuf::from).or_else(home)?;
+            Some(SharedFile { text: std::fs::read_to_string(&path).ok()?, path })
+        };
+        let names = [("AWS_SHARED_CREDENTIALS_FILE", "credentials"), ("AWS_CONFIG_FILE", "config")];
+        names.into_iter().filter_map(read).collect()
+    }
+
+    /// Reads the profile's static keys.
+    fn shared_file_keys(&self, files: &[SharedFile]) -> Result<Option<AwsKeys>, String> {
+        let requested = self.variable("AWS_PROFILE");
+        let mut error = None;
+        for SharedFile { path, text } in files {
+            match aws_keys(text, &self.profile()) {
                 Ok(keys) => return Ok(Some(keys)),
                 Err(expected) => error = error.or(Some(format!("{}: expected {expected}", path.display()))),
             }

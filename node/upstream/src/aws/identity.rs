@@ -23,7 +23,7 @@ pub async fn subject_token(url: &str, audience: &str, egress: &Egress) -> Result
         Some(region) => region,
         None => metadata::region(&chain).await?,
     };
-    let keys = chain.resolve().await?.keys;
+    let keys = CredentialChain::from_env(&region, egress.clone()).resolve().await?.keys;
     let url = url.replace(REGION_PLACEHOLDER, &region);
     let at = clock::now();
     let uri: Uri = url.parse().map_err(|error| format!("invalid URL {url}: {error}"))?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tollgate_crds::{Aws, AwsKeys, AwsSource, Egress};
+use tollgate_crds::{Aws, AwsCaller, AwsKeys, AwsRole, AwsSource, Egress};
 use tollgate_runtime::clock;
 
 use super::credential_chain::{AwsCredentials, CredentialChain};
@@ -29,6 +29,14 @@ impl Keyring {
                 let chain = chain.clone();
                 async move { with_lifetime(chain.resolve().await?) }
             }),
+            AwsSource::Role(role) => {
+                let role = Arc::new((**role).clone());
+                Renewal::start(role.arn.clone(), runtime, move || {
+                    let chain = chain.clone();
+                    let role = Arc::clone(&role);
+                    async move { with_lifetime(assume_stored_role(&chain, &role).await?) }
+                })
+            }
             AwsSource::Federated(federation) => {
                 let federation = Arc::new((**federation).clone());
                 Renewal::start(federation.role_arn.clone(), runtime, move || {
@@ -47,6 +55,16 @@ impl Keyring {
             Self::Temporary(keys) => keys.current().await,
         }
     }
+}
+
+/// Assumes a role that a Secret names. A resource must not make the node send any file that it can read.
+async fn assume_stored_role(chain: &CredentialChain, role: &AwsRole) -> Result<AwsCredentials, String> {
+    if let AwsCaller::WebIdentity(file) = role.first_caller()
+        && chain.variable("AWS_WEB_IDENTITY_TOKEN_FILE").as_ref() != Some(file)
+    {
+        return Err(format!("web_identity_token_file {file} is not the node's AWS_WEB_IDENTITY_TOKEN_FILE"));
+    }
+    chain.assume(role).await
 }
 
 fn with_lifetime(credentials: AwsCredentials) -> Result<Expiring<Arc<AwsKeys>>, String> {

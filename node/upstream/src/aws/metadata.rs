@@ -69,7 +69,7 @@ struct ImdsSession {
 
 impl ImdsSession {
     async fn open(chain: &CredentialChain) -> Result<Self, String> {
-        if chain.variable("AWS_EC2_METADATA_DISABLED").is_some_and(|off| off.eq_ignore_ascii_case("true")) {
+        if chain.is_instance_metadata_disabled() {
             return Err(NO_CREDENTIALS.to_owned());
         }
         let endpoint = chain.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");

@@ -8,6 +8,7 @@ mod credential_chain;
 pub mod identity;
 mod keyring;
 mod metadata;
+pub(crate) mod s3;
 pub mod sigv4;
 mod sts;
 
@@ -99,10 +100,33 @@ fn sign(
     headers: &mut HeaderMap,
 ) -> Result<(), String> {
     let UnsignedRequest { method, uri, body, at, .. } = *unsigned;
+    add_signature(
+        &HashedRequest { method, uri, body_hash: &hash(body) },
+        keys,
+        &Scope { region, service, at },
+        headers,
+    )
+}
+
+/// The parts of a request that its signature covers.
+struct HashedRequest<'a> {
+    method: &'a Method,
+    uri: &'a Uri,
+    /// The body's SHA-256, in hexadecimal.
+    body_hash: &'a str,
+}
+
+fn add_signature(
+    request: &HashedRequest<'_>,
+    keys: &AwsKeys,
+    scope: &Scope<'_>,
+    headers: &mut HeaderMap,
+) -> Result<(), String> {
+    let HashedRequest { method, uri, body_hash } = *request;
     let invalid_header = |_| "the AWS keys are not valid in an HTTP header".to_owned();
     let host = host(uri);
     headers.insert(header::HOST, HeaderValue::try_from(&host).map_err(|error| error.to_string())?);
-    let date = sigv4::date(at);
+    let date = sigv4::date(scope.at);
     headers.insert(DATE, HeaderValue::try_from(&date).map_err(|error| error.to_string())?);
     let mut signed = vec![("host", host.as_str()), ("x-amz-date", date.as_str())];
     // An earlier signature may have left the token of other keys.
@@ -116,10 +140,9 @@ fn sign(
         path: uri.path(),
         query: uri.query().unwrap_or_default(),
         headers: &signed,
-        body_hash: &hash(body),
+        body_hash,
     };
-    let scope = Scope { region, service, at };
-    let authorization = sigv4::authorization(keys, &scope, &signable);
+    let authorization = sigv4::authorization(keys, scope, &signable);
     headers.insert(header::AUTHORIZATION, sensitive(&authorization).map_err(invalid_header)?);
     Ok(())
 }

@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD as BASE64;
+use http::header::AUTHORIZATION;
 use serde::Deserialize;
 use serde_json::Value;
 use tollgate_crds::{Egress, google_account};
@@ -45,6 +48,7 @@ enum CredentialsFile {
     ServiceAccount {},
     AuthorizedUser(User),
     ExternalAccount(External),
+    ExternalAccountAuthorizedUser(WorkforceUser),
     ImpersonatedServiceAccount(Impersonated),
 }
 
@@ -58,6 +62,14 @@ struct User {
     quota_project_id: Option<String>,
 }
 
+/// The credentials of a user who logged in with gcloud through a workforce pool.
+#[derive(Deserialize)]
+struct WorkforceUser {
+    token_url: String,
+    #[serde(flatten)]
+    user: User,
+}
+
 /// An identity from an external provider.
 #[derive(Deserialize)]
 struct External {
@@ -67,6 +79,8 @@ struct External {
     credential_source: CredentialSource,
     service_account_impersonation_url: Option<String>,
     service_account_impersonation: Option<Impersonation>,
+    /// The project to bill for a workforce pool, which belongs to none.
+    workforce_pool_user_project: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -132,7 +146,7 @@ async fn token_from_file(text: &str, depth: u32, egress: &Egress) -> Result<Toke
         let location = format!("line {}, column {}", error.line(), error.column());
         format!(
             "expected credentials of type service_account, authorized_user, external_account or \
-             impersonated_service_account; parsing failed at {location}"
+             impersonated_service_account, or external_account_authorized_user; parsing failed at {location}"
         )
     })?;
     match file {
@@ -141,6 +155,7 @@ async fn token_from_file(text: &str, depth: u32, egress: &Egress) -> Result<Toke
             service_account_token(&account, egress).await
         }
         CredentialsFile::AuthorizedUser(user) => user.token(egress).await,
+        CredentialsFile::ExternalAccountAuthorizedUser(user) => user.token(egress).await,
         CredentialsFile::ExternalAccount(external) => external.token(egress).await,
         CredentialsFile::ImpersonatedServiceAccount(impersonated) => {
             let Impersonated { service_account_impersonation_url: url, source_credentials, delegates } =
@@ -168,6 +183,20 @@ impl User {
     }
 }
 
+impl WorkforceUser {
+    /// The client authenticates with a header, as in google-auth's `external_account_authorized_user`.
+    async fn token(self, egress: &Egress) -> Result<TokenResponse, String> {
+        let User { client_id, client_secret, refresh_token, quota_project_id } = self.user;
+        let fields = [("grant_type", "refresh_token"), ("refresh_token", &refresh_token)];
+        let mut request = form_request(&self.token_url, &fields)?;
+        let basic = format!("Basic {}", BASE64.encode(format!("{client_id}:{client_secret}")));
+        request.headers_mut().insert(AUTHORIZATION, basic.try_into().expect("base64 is valid in a header"));
+        let mut response = TokenResponse::fetch(request, egress).await?;
+        response.quota_project = quota_project_id;
+        Ok(response)
+    }
+}
+
 impl External {
     async fn token(&self, egress: &Egress) -> Result<TokenResponse, String> {
         let token = self.credential_source.token(&self.audience, egress).await?;
@@ -176,6 +205,7 @@ impl External {
             audience: &self.audience,
             token: &token,
             token_type: &self.subject_token_type,
+            user_project: self.workforce_pool_user_project.as_deref(),
         };
         let principal = google::exchange(&subject, egress).await?;
         let Some(url) = &self.service_account_impersonation_url else { return Ok(principal) };

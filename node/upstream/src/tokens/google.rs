@@ -36,6 +36,8 @@ pub(super) struct SubjectToken<'a> {
     pub(super) audience: &'a str,
     pub(super) token: &'a str,
     pub(super) token_type: &'a str,
+    /// The project to bill, for a workforce pool.
+    pub(super) user_project: Option<&'a str>,
 }
 
 /// The response of `generateAccessToken`.
@@ -58,6 +60,7 @@ pub(super) async fn federated_token(
         audience,
         token: &token,
         token_type: "urn:ietf:params:oauth:token-type:jwt",
+        user_project: None,
     };
     let principal = exchange(&subject, egress).await?;
     let Some(account) = service_account else { return Ok(principal) };
@@ -77,8 +80,9 @@ fn service_url(variable: &str, name: &str) -> String {
 
 /// Exchanges an external token for a federated token.
 pub(super) async fn exchange(subject: &SubjectToken<'_>, egress: &Egress) -> Result<TokenResponse, String> {
-    let SubjectToken { token_url, audience, token, token_type } = subject;
-    let fields = [
+    let SubjectToken { token_url, audience, token, token_type, user_project } = subject;
+    let options = user_project.map(|project| json!({"userProject": project}).to_string());
+    let mut fields = vec![
         ("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"),
         ("requested_token_type", "urn:ietf:params:oauth:token-type:access_token"),
         ("scope", SCOPE),
@@ -86,6 +90,7 @@ pub(super) async fn exchange(subject: &SubjectToken<'_>, egress: &Egress) -> Res
         ("subject_token_type", token_type),
         ("subject_token", token),
     ];
+    fields.extend(options.as_deref().map(|options| ("options", options)));
     TokenResponse::fetch(form_request(token_url, &fields)?, egress).await
 }
 
