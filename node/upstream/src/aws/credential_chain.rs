@@ -1,9 +1,10 @@
 //! The default AWS credential chain, in the order of the AWS SDKs: environment variables, a profile's role, web
 //! identity (IRSA), a profile's keys, the container endpoint (ECS, Pod Identity) and instance metadata (IMDSv2).
 //!
-//! The first configured source is used. If it fails, the chain does not fall back to another identity. A profile with a
-//! source that is not supported is skipped, with a warning that names the identity that signs instead.
+//! The first configured source is used. If it fails, the chain does not fall back to another identity. A profile that
+//! is skipped, for example because its source is not supported, gets a warning that names the identity that signs.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -30,6 +31,27 @@ pub(super) struct CredentialChain {
     pub(super) egress: Egress,
     /// The last warning, which is not repeated at each refresh.
     warning: Arc<Mutex<String>>,
+}
+
+/// Whose credentials the chain has found, with the ID of the access key or the ARN of the role.
+enum Identity {
+    Environment(String),
+    Web(String),
+    Profile(String),
+    Container,
+    Instance,
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Environment(id) => write!(f, "the access key {id} from the environment"),
+            Self::Web(arn) => write!(f, "the role {arn}"),
+            Self::Profile(id) => write!(f, "the profile's access key {id}"),
+            Self::Container => f.write_str("the container's role"),
+            Self::Instance => f.write_str("the EC2 instance's role"),
+        }
+    }
 }
 
 /// A readable credentials file or config file.
@@ -67,39 +89,58 @@ impl CredentialChain {
 
     /// Returns the credentials of the first configured source.
     pub(super) async fn resolve(&self) -> Result<AwsCredentials, String> {
-        if let Some(keys) = self.environment_keys()? {
-            return Ok(AwsCredentials { keys, expires_at_s: None });
-        }
+        let has_environment_keys = self.environment_keys()?.is_some();
         let files = self.shared_files();
-        let texts: Vec<&str> = files.iter().map(|file| file.text.as_str()).collect();
-        let skipped = match aws_role(&texts, &self.profile()) {
-            Ok(Some(role)) => return self.assume(&role).await,
-            Ok(None) => None,
-            Err(expected) => Some(format!("the AWS profile is skipped: expected {expected}")),
-        };
-        match (self.resolve_without_role(&files).await, skipped) {
-            (Ok((credentials, source)), Some(skipped)) => {
-                self.warn(format!("{skipped}. Requests are signed by {source} instead"));
-                Ok(credentials)
+        let skipped = match self.profile_role(&files) {
+            Ok(Some(role)) if !has_environment_keys || *role.first_caller() == AwsCaller::Environment => {
+                return self.assume(&role).await;
             }
-            (Err(error), Some(skipped)) => Err(format!("{skipped}; {error}")),
-            (result, None) => result.map(|(credentials, _source)| credentials),
+            Ok(Some(role)) => {
+                Some(format!("the role {} is skipped, because AWS_ACCESS_KEY_ID is set", role.arn))
+            }
+            Err(expected) => Some(format!("the AWS profile is skipped: expected {expected}")),
+            Ok(None) => None,
+        };
+        let (credentials, signer) = match (self.resolve_without_role(&files).await, &skipped) {
+            (Err(error), Some(skipped)) => return Err(format!("{skipped}; {error}")),
+            (result, _) => result?,
+        };
+
+        let is_profile = matches!(signer, Identity::Profile(_));
+        let unused = self.variable("AWS_PROFILE").filter(|_| !is_profile);
+        if let Some(reason) = skipped.or(unused.map(|name| format!("AWS_PROFILE={name} is not used"))) {
+            self.warn(format!("{reason}. Requests are signed by {signer} instead"));
         }
+        Ok(credentials)
     }
 
-    /// The rest of the chain. Also describes the identity that it has found.
-    async fn resolve_without_role(&self, files: &[SharedFile]) -> Result<(AwsCredentials, String), String> {
+    /// Whether the profile names a role.
+    pub(super) fn has_profile_role(&self) -> bool {
+        matches!(self.profile_role(&self.shared_files()), Ok(Some(_)))
+    }
+
+    fn profile_role(&self, files: &[SharedFile]) -> Result<Option<AwsRole>, String> {
+        let texts: Vec<&str> = files.iter().map(|file| file.text.as_str()).collect();
+        aws_role(&texts, &self.profile())
+    }
+
+    /// The chain without the profile's role.
+    async fn resolve_without_role(&self, files: &[SharedFile]) -> Result<(AwsCredentials, Identity), String> {
+        if let Some(keys) = self.environment_keys()? {
+            let identity = Identity::Environment(keys.access_key_id.clone());
+            return Ok((AwsCredentials { keys, expires_at_s: None }, identity));
+        }
         if let Some(result) = sts::web_identity_credentials(self).await {
-            return Ok((result?, format!("the role {}", self.variable("AWS_ROLE_ARN").unwrap_or_default())));
+            return Ok((result?, Identity::Web(self.variable("AWS_ROLE_ARN").unwrap_or_default())));
         }
         if let Some(keys) = self.shared_file_keys(files)? {
-            let source = format!("the access key {}", keys.access_key_id);
-            return Ok((AwsCredentials { keys, expires_at_s: None }, source));
+            let identity = Identity::Profile(keys.access_key_id.clone());
+            return Ok((AwsCredentials { keys, expires_at_s: None }, identity));
         }
         if let Some(result) = metadata::container_credentials(self).await {
-            return Ok((result?, "the container's role".to_owned()));
+            return Ok((result?, Identity::Container));
         }
-        Ok((metadata::instance_credentials(self).await?, "the EC2 instance's role".to_owned()))
+        Ok((metadata::instance_credentials(self).await?, Identity::Instance))
     }
 
     /// Obtains the keys of a role, and first those of its caller.

@@ -201,3 +201,33 @@ async fn reads_instance_metadata_credentials() {
         ]
     );
 }
+
+#[tokio::test]
+async fn keys_in_the_environment_never_hide_a_profile_silently() {
+    let directory = tempfile::tempdir().unwrap();
+    let xml = "<Credentials><AccessKeyId>ASIA1</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2030-01-01T00:00:00Z</Expiration></Credentials>";
+    let (url, served) = server(vec![("200 OK", xml.to_owned())], "authorization");
+    #[rustfmt::skip]
+    let rows = [
+        // the profile                                         signer   warning
+        ("role_arn = r\ncredential_source = Environment",      "ASIA1", ""),
+        ("role_arn = r\ncredential_source = EcsContainer",     "A0",    "the role r is skipped"),
+        ("sso_session = work",                                 "A0",    "the AWS profile is skipped"),
+        ("region = x",                                         "A0",    "AWS_PROFILE=work is not used"),
+    ];
+    for (settings, signer, warning) in rows {
+        let config = write(directory.path(), "config", &format!("[profile work]\n{settings}\n"));
+        let chain = chain_with(&[
+            ("AWS_ACCESS_KEY_ID", "A0"),
+            ("AWS_SECRET_ACCESS_KEY", "s0"),
+            ("AWS_PROFILE", "work"),
+            ("AWS_CONFIG_FILE", &config),
+            ("AWS_ENDPOINT_URL_STS", &url),
+        ]);
+        assert_eq!(chain.resolve().await.unwrap().keys.access_key_id, signer);
+        let warned = chain.warning.lock().unwrap().clone();
+        assert!(warned.starts_with(warning), "{warned}");
+        assert_eq!(warned.contains("signed by the access key A0"), signer == "A0", "{warned}");
+    }
+    assert!(served.join().unwrap()[0].contains("Credential=A0/"));
+}

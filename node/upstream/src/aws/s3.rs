@@ -46,7 +46,7 @@ impl S3Credentials {
     pub(crate) fn may_differ_from_library(&self) -> bool {
         let is_set = |name| self.chain.variable(name).is_some();
         if is_set("AWS_ACCESS_KEY_ID") {
-            return is_set("AWS_TOKEN");
+            return is_set("AWS_TOKEN") || self.chain.has_profile_role();
         }
         let has_own_variable = is_set("AWS_METADATA_ENDPOINT") || is_set("AWS_IMDSV1_FALLBACK");
         let has_role = is_set("AWS_WEB_IDENTITY_TOKEN_FILE")

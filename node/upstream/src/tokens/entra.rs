@@ -18,6 +18,8 @@ const ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
 const PUBLIC_AUTHORITY: &str = "https://login.microsoftonline.com";
 /// The instance metadata service of virtual machines.
 const IMDS: &str = "http://169.254.169.254";
+/// Azure's SDKs prefer the application that these describe to the machine's identity.
+const UNSUPPORTED_VARIABLES: [&str; 2] = ["AZURE_CLIENT_SECRET", "AZURE_CLIENT_CERTIFICATE_PATH"];
 const MANAGED_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Looks up an environment variable that is not empty.
@@ -33,6 +35,12 @@ pub(super) async fn token(app: &AzureApp, egress: &Egress) -> Result<TokenRespon
         }
         AzureAppCredential::Federated(client) => oidc::token(client, egress).await?,
         AzureAppCredential::Node => {
+            for name in UNSUPPORTED_VARIABLES.iter().filter(|name| variable(name).is_some()) {
+                tracing::warn!(
+                    "{name} is not supported. The node's own identity {} is used instead",
+                    app.client_id
+                );
+            }
             let Some(file) = variable("AZURE_FEDERATED_TOKEN_FILE") else {
                 return managed_token(managed_request(app, &variable)?).await;
             };
