@@ -6,6 +6,7 @@
 // Proving that the future of a connection is `Send` descends through every step of a request.
 #![recursion_limit = "256"]
 
+mod admin_token;
 mod commands;
 mod dispatch;
 mod join_store;

@@ -18,9 +18,11 @@ mod prices;
 mod reference_test;
 mod requests;
 mod resources;
+mod rotate;
 mod run;
 mod topics;
 mod values;
+mod wrapping;
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -47,6 +49,7 @@ pub(crate) use nodes::{NodeCommand, RegionCommand};
 pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
 pub(crate) use requests::RequestsArgs;
 pub(crate) use resources::{Apply, Delete, Diff, Get, History, Output, Rollback, Validate};
+pub(crate) use rotate::{RotateCommand, RotateKeyArgs};
 pub(crate) use run::Run;
 pub(crate) use topics::command;
 use values::secret;
@@ -249,20 +252,6 @@ pub(crate) struct Top {
     /// Measure for one interval, print the result and exit.
     #[arg(long)]
     pub(crate) once: bool,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum RotateCommand {
-    /// Create and print a new join token, and invalidate the old one. Existing members are not affected.
-    JoinToken {
-        /// Expire the new token after this many hours [default: never].
-        #[arg(long, value_name = "HOURS", value_parser = clap::value_parser!(u32).range(1..))]
-        valid_hours: Option<u32>,
-        #[command(flatten)]
-        target: AdminArgs,
-    },
-    /// Replace the gossip encryption key without interrupting communication between nodes.
-    GossipKey(AdminArgs),
 }
 
 /// Arguments of `tollgate refusals`.

@@ -107,6 +107,7 @@ async fn start_node(run: &Run, data: &Path, starting: &StartupServer) -> Result<
 
         let settings = Settings {
             data: data.to_owned(),
+            wrapping: run.loaded.wrapping.clone(),
             listener: bind_cluster_port(run)?,
             join: joining.addresses.clone(),
             join_timeout: if has_store { STORE_JOIN_TIMEOUT } else { Settings::JOIN_TIMEOUT },
@@ -142,7 +143,12 @@ async fn start_node(run: &Run, data: &Path, starting: &StartupServer) -> Result<
 /// Combines the flags with what the Secret or the store says. An existing member does not depend on either.
 async fn joining(run: &Run, data: &Path, starting: &StartupServer) -> Result<Joining, String> {
     let is_new = !NodeIdentity::exists_in(data);
-    let token = JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?;
+    // A member needs no token, and a rotation or a wrapping key may have removed the file that it once joined with.
+    let token = if is_new {
+        JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?
+    } else {
+        None
+    };
     let mut joining = Joining { addresses: run.join.clone(), token, secret: None, store: None };
 
     if let Some(name) = &run.join_secret {

@@ -119,6 +119,9 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("POST /v1/budgets/fail-open",   "", r#"{"seconds": 86401}"#, 400),
     ("POST /v1/cluster/join-token",  "", "", 200),
     ("POST /v1/cluster/gossip-key",  "", "", 200),
+    ("POST /v1/cluster/cluster-key", "", "", 200),
+    ("POST /v1/cluster/ca",          "", "", 200),
+    ("GET /v1/cluster/keys",         "", "", 200),
     ("POST /v1/snapshot",            "", "", 200),
     ("GET /v1/audit",                "", "", 200),
 ];
@@ -182,8 +185,8 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
     // A node audits this order in the background, so it has no fixed place.
     actions.retain(|action| *action != "fail-open");
     assert_eq!(
-        actions[..4],
-        ["gossip-key", "join-token", "confirm", "promote"],
+        actions[..6],
+        ["ca", "cluster-key", "gossip-key", "join-token", "confirm", "promote"],
         "only successful changes are audited"
     );
 }

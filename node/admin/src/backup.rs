@@ -50,8 +50,7 @@ pub(super) async fn state(
     }
 
     cluster.catch_up().map_err(no_quorum)?;
-    let secret = node.identity().secret().clone();
-    let bytes = backup::encrypt(node.replica(), &secret, &key)
+    let bytes = backup::encrypt(node.replica(), node.keyring(), &key)
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error))?;
     Ok(Binary(bytes.into()))
 }

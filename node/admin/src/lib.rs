@@ -17,6 +17,7 @@ mod budget_metrics;
 mod budgets;
 mod capacities;
 mod change;
+mod cluster_keys;
 mod consensus;
 mod console;
 mod content;
@@ -87,7 +88,7 @@ use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_telemetry::metrics::Gauges;
 
 pub use self::limits::ConcurrencyLimits;
-pub use self::shared_token::{UnprotectedAddress, check_address};
+pub use self::shared_token::{SharedToken, UnprotectedAddress, check_address};
 
 /// The backoff after `accept` fails, for example when file descriptors run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -109,7 +110,7 @@ pub struct Admin {
     pub draining: watch::Receiver<bool>,
     pub store: Arc<Store>,
     /// If set, required even on loopback, because the host may have other users or a reverse proxy.
-    pub token: Option<String>,
+    pub token: Option<SharedToken>,
     pub port: port::AdminPort,
     /// How this node's ports can be reached, for `tollgate doctor`.
     pub exposure: doctor::Exposure,

@@ -107,10 +107,13 @@ pub(super) fn count(name: &str, value: &str) -> Result<usize, ParamError> {
 
 /// Parses a join token's lifetime in hours. `None` means no expiry.
 pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, ParamError> {
-    only(query, "valid_hours", |name, value| {
-        let hours = value.parse::<u32>().ok().filter(|hours| *hours > 0);
-        hours.ok_or_else(|| ParamError::invalid_value(name, value, "a positive integer"))
-    })
+    only(query, "valid_hours", positive_integer)
+}
+
+/// Parses the value of the parameter `name`.
+pub(super) fn positive_integer(name: &str, value: &str) -> Result<u32, ParamError> {
+    let number = value.parse::<u32>().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| ParamError::invalid_value(name, value, "a positive integer"))
 }
 
 /// Parses a query whose only allowed parameter is `expected`. If the parameter is repeated, the last value is used.

@@ -60,10 +60,10 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
 /// admin only if there is neither a SignIn nor a shared token.
 fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let config = admin.gateway.config.latest();
-    let shared = admin.token.as_deref();
+    let shared = admin.token.as_ref();
     let finder = CredentialFinder { headers: request.headers(), query: "" };
     let bearer = finder.header(&header::AUTHORIZATION, "Bearer ");
-    if shared.is_some() && shared_token::authorized(shared, request.headers()) {
+    if shared.is_some_and(|token| token.is_in(request.headers())) {
         return Ok(Principal::admin(Credential::SharedToken));
     }
     if let Some(principal) = bearer.and_then(|text| authenticate_bearer(admin, &config, text)) {

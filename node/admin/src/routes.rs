@@ -31,10 +31,10 @@ use super::reply::{Content, JSON, Json};
 use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers};
 use super::route::{Kind, Route};
 use super::{
-    adjustments, audit, backends, backup, budgets, capacities, content, doctor, explain, fail_open, forecast,
-    forfeits, guardrails, history, incidents, keys, kubernetes, listing, me, models, nodes, offboard,
-    openapi, pseudonymize, reconciliation, refusals, regions, repairs, requests, resources, retention,
-    secrets, segments, sign_in, spending, status, tokens,
+    adjustments, audit, backends, backup, budgets, capacities, cluster_keys, content, doctor, explain,
+    fail_open, forecast, forfeits, guardrails, history, incidents, keys, kubernetes, listing, me, models,
+    nodes, offboard, openapi, pseudonymize, reconciliation, refusals, regions, repairs, requests, resources,
+    retention, secrets, segments, sign_in, spending, status, tokens,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -211,6 +211,11 @@ fn cluster() -> Vec<Route> {
             .query(secrets::JOIN_TOKEN_PARAMETERS).audited(),
         Route::new(Method::POST, "/v1/cluster/gossip-key", Admins, secrets::gossip_key, "Rotate the gossip encryption key.")
             .audited(),
+        Route::new(Method::GET, api::secrets::KEYS_PATH, Readers, cluster_keys::show, "Show the version of the cluster key on each node."),
+        Route::new(Method::POST, api::secrets::CLUSTER_KEY_PATH, Admins, cluster_keys::rotate_cluster_key, "Rotate the cluster key.")
+            .query(cluster_keys::CLUSTER_KEY_PARAMETERS).audited(),
+        Route::new(Method::POST, api::secrets::CA_PATH, Admins, cluster_keys::rotate_ca, "Rotate the CA, together with the cluster key and the join token.")
+            .query(cluster_keys::CA_PARAMETERS).audited(),
         Route::new(Method::POST, api::backup::PATH, Admins, backup::state, "Get an encrypted copy of the replicated state.")
             .kind(Kind::LedgerQuery).body([Content::of::<BackupRequest>(JSON)]),
         Route::new(Method::GET, "/v1/backup/volumes/{digest}/{part}", Admins, backup::segment, "Get 6 MiB of a segment. The first part is 0.")

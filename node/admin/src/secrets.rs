@@ -1,74 +1,90 @@
 //! Online rotation of the join token and the gossip key.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::secrets::{GossipKeyRotated, NewJoinToken};
 use tollgate_cluster::identity::secret::Purpose;
+use tollgate_cluster::identity::token::{Fingerprint, JoinToken};
 use tollgate_cluster::member::Member;
 use tollgate_cluster::state::ciphertext::Ciphertext;
-use tollgate_cluster::state::cluster::{Change, Setting};
+use tollgate_cluster::state::cluster::{Change, Cluster, Setting};
 use tollgate_cluster::state::{Applied, Proposal, Refused};
 use tollgate_runtime::clock;
 
 use super::admin_request::AdminRequest;
-use super::consensus::{ClusterError, catch_up, wait_until, write};
-use super::params;
+use super::consensus::{ClusterError, catch_up, wait_until, write_idempotent};
 use super::params::{Parameter, Values};
 use super::reply::{Json, JsonResult};
+use super::{Admin, params};
 
 /// How long to wait for reachable nodes to apply a rotation step. Other nodes read it from the log when they return.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 const HOUR: Duration = Duration::from_hours(1);
 
-pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [Parameter::new(
+pub(super) const VALID_HOURS: Parameter = Parameter::new(
     "valid_hours",
     Values::PositiveInteger,
     "The token's lifetime. By default it does not expire.",
-)];
+);
+pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [VALID_HOURS];
 
 /// Rotates the join token. The previous token becomes invalid.
 pub(super) async fn join_token(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<NewJoinToken> {
     let member = &admin.gateway.member;
-    let hours = params::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
+    let expires = token_expiry(params::valid_hours(uri.query()).map_err(ApiError::bad_request)?)?;
+    let settings = current_settings(member).await.map_err(ApiError::unavailable)?;
+    let authority = settings.secrets.authority.as_ref();
+    let authority = authority.ok_or_else(|| ApiError::unavailable("this cluster has no built-in CA"))?;
+
+    let token = JoinToken::new(member.node.name().cluster, Fingerprint::of(&authority.certificate), expires);
+    let setting = Setting::JoinToken(Some(token.hash().0));
+    commit(member, &settings, setting).await.map_err(ApiError::unavailable)?;
+    publish_join_token(&admin, &token);
+    Ok(Json(NewJoinToken { join_token: token.to_string() }))
+}
+
+/// When a new join token expires, according to the parameter `valid_hours`.
+pub(super) fn token_expiry(hours: Option<u32>) -> Result<Option<SystemTime>, ApiError> {
     let expires = hours.and_then(|hours| clock::system_time().checked_add(HOUR.checked_mul(hours)?));
     if hours.is_some() && expires.is_none() {
         return Err(ApiError::bad_request("valid_hours: value is too large"));
     }
+    Ok(expires)
+}
 
-    let token = member.node.identity().new_token(expires);
-    change(member, Setting::JoinToken(Some(token.hash().0))).await.map_err(ApiError::unavailable)?;
-    if let Err(error) = member.node.identity().save_token(&token) {
+/// Stores a committed join token where new nodes and operators look for it.
+pub(super) fn publish_join_token(admin: &Admin, token: &JoinToken) {
+    let member = &admin.gateway.member;
+    if let Err(error) = member.node.identity().save_token(token) {
         tracing::warn!(why = %error, "cannot save the new join token in the data directory");
     }
     // On Kubernetes, new nodes read the token from a Secret, which is updated in the background.
     if let Some(secret) = &admin.join_secret {
         member.runtime().spawn(secret.clone().replace(token.clone()));
     }
-    Ok(Json(NewJoinToken { join_token: token.to_string() }))
 }
 
 /// Rotates the gossip key in three steps: accept both keys, send with the new key, then drop the old key. All nodes can
 /// communicate at every step.
 pub(super) async fn gossip_key(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<GossipKeyRotated> {
     let member = &admin.gateway.member;
-    let (old, new) = {
-        let identity = member.node.identity();
-        let cluster = identity.name().cluster;
-        let secret = identity.secret().clone();
-        let encrypt = |key: &[u8]| Ciphertext(secret.encrypt(cluster, Purpose::GossipKeys, key));
-        let stored =
-            member.node.replica().with_state(|state| state.cluster()?.secrets.gossip_keys.last().cloned());
-        // Until the first rotation, the key is derived from the cluster's secret.
-        let old = stored.unwrap_or_else(|| encrypt(&secret.key(cluster, Purpose::GossipKeys)));
-        (old, encrypt(&rand::random::<[u8; 32]>()))
-    };
+    let settings = current_settings(member).await.map_err(ApiError::unavailable)?;
+    let cluster = member.node.keyring().cluster();
+    let secret = member.node.keyring().secret();
+    let encrypt = |key: &[u8]| Ciphertext(secret.encrypt(cluster, Purpose::GossipKeys, key));
+    // Until the first rotation, the key is derived from the cluster's secret.
+    let stored = settings.secrets.gossip_keys.last().cloned();
+    let old = stored.unwrap_or_else(|| encrypt(&secret.permanent_key(cluster, Purpose::GossipKeys)));
+    let new = encrypt(&rand::random::<[u8; 32]>());
 
     // Nodes accept every key in a list, and send with the last one.
     let steps = [vec![new.clone(), old.clone()], vec![old, new.clone()], vec![new]];
     let mut lagging = Vec::new();
     for keys in steps {
-        let entry = change(member, Setting::GossipKeys(keys)).await.map_err(ApiError::unavailable)?;
+        let settings = current_settings(member).await.map_err(ApiError::unavailable)?;
+        let entry =
+            commit(member, &settings, Setting::GossipKeys(keys)).await.map_err(ApiError::unavailable)?;
         lagging = wait_until_applied(member, entry).await;
     }
     Ok(Json(GossipKeyRotated { replaced: "gossip-key".to_owned(), away: lagging }))
@@ -97,14 +113,23 @@ enum ChangeError {
     UnexpectedResponse,
 }
 
-/// Commits a cluster setting and returns its log index.
-async fn change(member: &Member, setting: Setting) -> Result<u64, ChangeError> {
+async fn current_settings(member: &Member) -> Result<Cluster, ChangeError> {
     catch_up(member).await?;
-    // The change is refused if the settings no longer have this revision when it is applied.
-    let expects = member.node.replica().with_state(|state| state.cluster().map(|cluster| cluster.revision));
-    let expects = expects.ok_or(ChangeError::NoCluster)?;
-    match write(member, Proposal::Change(Box::new(Change { expects, setting }))).await? {
+    member.node.replica().with_state(|state| state.cluster().cloned()).ok_or(ChangeError::NoCluster)
+}
+
+/// Commits a cluster setting, unless the settings have changed since `based_on`. Returns its log index.
+async fn commit(member: &Member, based_on: &Cluster, setting: Setting) -> Result<u64, ChangeError> {
+    let change = Change { expects: based_on.revision, setting: setting.clone() };
+    match write_idempotent(member, Proposal::Change(Box::new(change))).await? {
         Applied::ClusterChanged { revision } => Ok(revision),
+        // After a change of leader, a retry conflicts with its own first attempt.
+        Applied::Refused(conflict @ Refused::Conflict { .. }) => {
+            let now = current_settings(member).await?;
+            let is_in_effect = setting == Setting::JoinToken(now.secrets.join_token)
+                || setting == Setting::GossipKeys(now.secrets.gossip_keys);
+            if is_in_effect { Ok(now.revision) } else { Err(ChangeError::Refused(conflict)) }
+        }
         Applied::Refused(error) => Err(ChangeError::Refused(error)),
         Applied::Nothing
         | Applied::Quota(_)

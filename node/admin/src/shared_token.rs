@@ -1,10 +1,50 @@
 //! The shared admin token (`TOLLGATE_ADMIN_TOKEN`), and what protects a node that has none.
 
+use std::fmt;
 use std::net::SocketAddr;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use http::uri::Authority;
 use http::{HeaderMap, Request, StatusCode, Uri, header};
 use tollgate_admin_types::error::ApiError;
+
+/// The values of the admin token that are valid now. There are several while it is being replaced. Clones share them.
+#[derive(Clone)]
+pub struct SharedToken(Arc<RwLock<Vec<String>>>);
+
+impl SharedToken {
+    /// Accepts these values.
+    pub fn new(values: Vec<String>) -> Self {
+        Self(Arc::new(RwLock::new(values)))
+    }
+
+    /// Accepts these values from now on. Returns whether they differ from the previous ones.
+    pub fn replace(&self, values: Vec<String>) -> bool {
+        let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let differs = *current != values;
+        *current = values;
+        differs
+    }
+
+    /// Checks the bearer token in constant time to prevent timing attacks.
+    pub(super) fn is_in(&self, headers: &HeaderMap) -> bool {
+        let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let Some(sent) = sent.and_then(|value| value.strip_prefix("Bearer ")) else { return false };
+        let is_sent = |token: &String| {
+            let difference =
+                sent.bytes().zip(token.bytes()).fold(0, |difference, (a, b)| difference | (a ^ b));
+            sent.len() == token.len() && difference == 0
+        };
+        let values = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        values.iter().any(is_sent) && !sent.is_empty() && !tollgate_crds::is_unexpanded_variable(sent)
+    }
+}
+
+impl fmt::Debug for SharedToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SharedToken(..)")
+    }
+}
 
 /// An admin address that other hosts could use without authentication.
 #[derive(Debug, thiserror::Error)]
@@ -14,22 +54,19 @@ pub struct UnprotectedAddress {
 }
 
 /// Rejects a non-loopback address if no token is set.
-pub fn check_address(address: SocketAddr, token: Option<&str>) -> Result<(), UnprotectedAddress> {
-    if address.ip().is_loopback() || token.is_some_and(|token| !token.is_empty()) {
-        Ok(())
-    } else {
-        Err(UnprotectedAddress { address })
-    }
+pub fn check_address(address: SocketAddr, token: Option<&SharedToken>) -> Result<(), UnprotectedAddress> {
+    if address.ip().is_loopback() || token.is_some() { Ok(()) } else { Err(UnprotectedAddress { address }) }
 }
 
 /// Checks the admin token. If the node has no admin token, rejects cross-site requests from browsers instead.
-pub(super) fn authenticate<B>(token: Option<&str>, request: &Request<B>) -> Result<(), ApiError> {
+pub(super) fn authenticate<B>(token: Option<&SharedToken>, request: &Request<B>) -> Result<(), ApiError> {
     if token.is_none() && is_cross_site(request.uri(), request.headers()) {
         let message = "without TOLLGATE_ADMIN_TOKEN, the host must be an IP address or localhost, and cross-origin requests are forbidden";
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
     let message = "expected the admin token as a bearer token; the CLI reads it from TOLLGATE_ADMIN_TOKEN";
-    authorized(token, request.headers())
+    token
+        .is_none_or(|token| token.is_in(request.headers()))
         .then_some(())
         .ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, message))
 }
@@ -47,17 +84,6 @@ fn is_cross_site(uri: &Uri, headers: &HeaderMap) -> bool {
     let origin = text(header::ORIGIN)
         .map(|origin| origin.trim_start_matches("http://").trim_start_matches("https://"));
     !is_local || origin.is_some_and(|origin| origin != host)
-}
-
-/// Checks the bearer token in constant time to prevent timing attacks.
-pub(super) fn authorized(token: Option<&str>, headers: &HeaderMap) -> bool {
-    let Some(token) = token else {
-        return true;
-    };
-    let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let sent = sent.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default();
-    let difference = sent.bytes().zip(token.bytes()).fold(0, |difference, (a, b)| difference | (a ^ b));
-    sent.len() == token.len() && difference == 0 && !tollgate_crds::is_unexpanded_variable(sent)
 }
 
 #[cfg(test)]
@@ -95,12 +121,12 @@ mod tests {
             ("127.0.0.1:1064", None, true),
             ("[::1]:1064", None, true),
             ("0.0.0.0:1064", None, false),
-            ("0.0.0.0:1064", Some(""), false),
             ("0.0.0.0:1064", Some("secret"), true),
         ];
         for (address, token, expected) in cases {
+            let token = token.map(|token: &str| SharedToken::new(vec![token.to_owned()]));
             assert_eq!(
-                check_address(address.parse().unwrap(), token).is_ok(),
+                check_address(address.parse().unwrap(), token.as_ref()).is_ok(),
                 expected,
                 "{address} {token:?}"
             );

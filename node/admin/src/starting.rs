@@ -21,7 +21,7 @@ use tollgate_cluster::run::Node;
 
 use super::port::AdminPort;
 use super::reply::Reply as _;
-use super::shared_token::authenticate;
+use super::shared_token::{SharedToken, authenticate};
 use super::{ACCEPT_BACKOFF, regions};
 
 /// The duration of a normal startup. Until it elapses, connections wait in the accept queue.
@@ -35,7 +35,7 @@ pub struct StartupServer {
     pub admin: std::net::TcpListener,
     pub clients: std::net::TcpListener,
     /// The admin token, which a recovery request must present.
-    pub token: Option<String>,
+    pub token: Option<SharedToken>,
     /// The admin port's TLS settings and path prefix.
     pub admin_port: AdminPort,
 }
@@ -118,7 +118,7 @@ impl StartupServer {
             (Port::Admin, regions::RECOVER_PATH, WaitingFor::Leader(node))
                 if request.method() == Method::POST =>
             {
-                return match authenticate(self.token.as_deref(), &request) {
+                return match authenticate(self.token.as_ref(), &request) {
                     Err(error) => error.into_response(),
                     Ok(()) => regions::recover_node(node, request.uri().query()).await.into_response(),
                 };
@@ -139,6 +139,9 @@ impl WaitingFor<'_> {
         let reason = match self {
             Self::DiskSpace => "its disk is full".to_owned(),
             Self::Cluster => "loading data or waiting to join the cluster".to_owned(),
+            Self::Leader(node) if node.is_forgotten() => {
+                "it was removed from its cluster, and has to join again with an empty data folder".to_owned()
+            }
             Self::Leader(node) => {
                 node.quorum_problem().unwrap_or_else(|| "no leader has responded".to_owned())
             }

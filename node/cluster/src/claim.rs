@@ -50,7 +50,7 @@ enum Status {
     Pending,
     /// The cluster has recorded the start of this run.
     Held(Run),
-    /// Another process runs as this node. The text says so to the operator.
+    /// Another process runs as this node, or this one lacks the cluster key. The text says so to the operator.
     Lost(String),
 }
 
@@ -118,8 +118,10 @@ impl Claim {
                 // The node is no member. Opening a session reports that.
                 Ok(_refused) => return Ok(()),
                 Err(error) => {
-                    if matches!(error, CallError::Refused(Refusal::Forgotten { .. })) {
-                        self.0.is_forgotten.store(true, Ordering::Relaxed);
+                    if let CallError::Refused(refusal @ Refusal::Forgotten { .. }) = &error
+                        && !self.0.is_forgotten.swap(true, Ordering::Relaxed)
+                    {
+                        tracing::warn!("{refusal}");
                     }
                     tracing::debug!("cannot register this node's start yet: {error}");
                     sleep(RETRY_DELAY).await;
@@ -160,7 +162,8 @@ impl Claim {
         }
     }
 
-    fn lose(&self, reason: String) {
+    /// Makes this process stop, with a message for the operator.
+    pub(crate) fn lose(&self, reason: String) {
         self.0.status.send_replace(Status::Lost(reason));
     }
 

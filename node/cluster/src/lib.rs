@@ -6,6 +6,7 @@
 //!                          └─▶ snapshots  allow the log to be compacted
 //!  gossip ──▶ members ──▶ raft            selects voters among the live nodes
 //!  identity                               authentication: cluster ID, node ID, certificates, join token
+//!  keyring                                the cluster secret of a running node, which rotations extend
 //!  run                                    assembles the parts into a node
 //!  member                                 a running node and its wallet: health checks, leaving and shutdown
 //!  wallet ──▶ transport ──▶ raft          reports this node's spending to the leader
@@ -27,6 +28,7 @@ mod duplicate;
 pub mod engine;
 pub mod gossip;
 pub mod identity;
+pub mod keyring;
 pub mod member;
 pub mod members;
 pub mod planted;

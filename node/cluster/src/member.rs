@@ -13,9 +13,10 @@ use tokio::time::{Instant, sleep};
 use crate::gossip::view::ServingState;
 use crate::identity::directory::REMOVED_MARKER;
 use crate::run::{Node, Reference, Wallets};
-use crate::state::Proposal;
 use crate::state::nodes::NodeRemoval;
 use crate::state::presence::{self, PresenceChange};
+use crate::state::{Applied, Proposal};
+use crate::transport::{CallError, Refusal};
 use crate::wallet::clock;
 
 /// The cluster node, its wallet and the runtime that runs them.
@@ -283,19 +284,24 @@ impl Member {
         true
     }
 
-    /// Removes this node from the cluster for good.
+    /// Removes this node from the cluster for good, and then erases its keys.
     async fn remove_from_cluster(&self) {
-        let has_last_logs = self.has_last_logs.load(Ordering::Relaxed);
         let removal = NodeRemoval { node: self.node.id(), at: clock::stamp() };
-        match self.node.forward().write_idempotent(Proposal::Forget(removal), LEAVE_TIMEOUT).await {
-            Ok(_) => {
-                let data =
-                    if has_last_logs { "has the only copy of some logs" } else { "is no longer needed" };
-                tracing::info!("left the cluster permanently; the data folder {data}");
-                let _also_detected_at_start = std::fs::write(self.data.join(REMOVED_MARKER), "");
-            }
-            Err(error) => tracing::error!("cannot remove this node from the cluster: {error}"),
+        let written = self.node.forward().write_idempotent(Proposal::Forget(removal), LEAVE_TIMEOUT).await;
+        match written.map(|written| written.applied) {
+            // The refusal answers a retry of a removal that was committed.
+            Ok(Applied::Forgotten) | Err(CallError::Refused(Refusal::Forgotten { .. })) => {}
+            Ok(other) => return tracing::error!("cannot remove this node from the cluster: {other:?}"),
+            Err(error) => return tracing::error!("cannot remove this node from the cluster: {error}"),
         }
+
+        let _also_detected_at_start = std::fs::write(self.data.join(REMOVED_MARKER), "");
+        if let Err(error) = self.node.identity().erase() {
+            tracing::error!("cannot erase this node's keys, so delete its data folder: {error}");
+        }
+        let has_last_logs = self.has_last_logs.load(Ordering::Relaxed);
+        let data = if has_last_logs { "has the only copy of some logs" } else { "is no longer needed" };
+        tracing::info!("left the cluster permanently; the data folder {data}");
     }
 }
 

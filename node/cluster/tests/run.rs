@@ -16,6 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 fn settings(data: &Path, name: &str, seed: Option<&Node>) -> Settings {
     Settings {
         data: data.to_owned(),
+        wrapping: tollgate_cluster::identity::wrapping::Wrapping::default(),
         listener: ClusterListener::bind("127.0.0.1:0".parse().unwrap(), None).unwrap(),
         join: seed.iter().map(|node| node.member().address.clone()).collect(),
         token: None,

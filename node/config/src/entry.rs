@@ -10,8 +10,8 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
-use tollgate_cluster::identity::ClusterId;
-use tollgate_cluster::identity::secret::{ClusterSecret, DecryptError, Purpose};
+use tollgate_cluster::identity::secret::{DecryptError, Purpose};
+use tollgate_cluster::keyring::Keyring;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::resources::{MAX_MANIFEST_BYTES, Manifest, ResourceKey};
 use tollgate_crds::{Audience, Loaded, Problem, ResourceSource, Severity};
@@ -249,8 +249,7 @@ impl StoredResource {
 /// Converts entries to and from their stored form.
 #[derive(Clone)]
 pub(crate) struct EntryCodec {
-    pub secret: ClusterSecret,
-    pub cluster: ClusterId,
+    pub keyring: Keyring,
 }
 
 impl EntryCodec {
@@ -260,7 +259,9 @@ impl EntryCodec {
 
         // The key is authenticated too, so the ciphertext cannot be moved to another resource.
         let name = key.to_string();
-        let encrypted = self.secret.encrypt_named(self.cluster, Purpose::Resources, (&bytes[..], &*name));
+        let secret = self.keyring.secret();
+        let encrypted =
+            secret.encrypt_named(self.keyring.cluster(), Purpose::Resources, (&bytes[..], &*name));
         Manifest::Encrypted(Ciphertext(encrypted))
     }
 
@@ -280,8 +281,12 @@ impl EntryCodec {
         match manifest {
             Manifest::Plain(bytes) => Entry::decode(bytes),
             Manifest::Encrypted(Ciphertext(bytes)) => {
-                let decrypted =
-                    self.secret.decrypt_named(self.cluster, Purpose::Resources, (bytes, &key.to_string()));
+                let secret = self.keyring.secret();
+                let decrypted = secret.decrypt_named(
+                    self.keyring.cluster(),
+                    Purpose::Resources,
+                    (bytes, &key.to_string()),
+                );
                 Entry::decode(&decrypted?)
             }
         }
@@ -327,10 +332,13 @@ impl fmt::Display for Source {
 
 #[cfg(test)]
 mod tests {
+    use tollgate_cluster::identity::ClusterId;
+    use tollgate_cluster::identity::secret::ClusterSecret;
+
     use super::*;
 
     fn codec() -> EntryCodec {
-        EntryCodec { secret: ClusterSecret::random(), cluster: ClusterId::random() }
+        EntryCodec { keyring: Keyring::fixed(ClusterId::random(), ClusterSecret::random()) }
     }
 
     fn entry(text: &str) -> (ResourceKey, Entry) {

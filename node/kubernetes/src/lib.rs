@@ -53,7 +53,7 @@ use tollgate_telemetry::metrics::Metrics;
 use appointment::{Appointment, Registration};
 use client::{Activity, Connection};
 
-pub use admin_secret::{AdminTokenError, load_admin_token};
+pub use admin_secret::{AdminSecret, AdminTokenError};
 pub use client::{ClusterIdError, ConnectError};
 pub use join_secret::{JoinSecret, JoinSecretError, JoinSettings, StartAction};
 pub use services::ServiceOptions;

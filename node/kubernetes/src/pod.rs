@@ -11,17 +11,16 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::Api;
 use tokio::time::error::Elapsed;
-use tollgate_cluster::identity::directory::REMOVED_MARKER;
-use tollgate_cluster::identity::directory::{Directory, DirectoryError};
+use tollgate_cluster::identity::directory::{
+    ADMIN_TOKEN_FILE, Directory, DirectoryError, PREVIOUS, REMOVED_MARKER,
+};
 use tollgate_cluster::run::Node;
 use tollgate_cluster::transport::{CallError, Refusal};
 
 use super::client::{self, Activity, ConnectError};
 
-/// The subdirectory that keeps the data of the node that was removed last.
-const PREVIOUS: &str = "previous";
 /// The entries of the data directory that do not belong to one node.
-const KEPT: [&str; 5] = [PREVIOUS, REMOVED_MARKER, "lock", "lost+found", super::admin_secret::TOKEN_FILE];
+const KEPT: [&str; 5] = [PREVIOUS, REMOVED_MARKER, "lock", "lost+found", ADMIN_TOKEN_FILE];
 const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -133,6 +133,7 @@ fn row(day: u32, index: u32, users: u32) -> (RowKey, Row) {
 fn settings(data: &Path) -> FillResult<Settings> {
     Ok(Settings {
         data: data.to_owned(),
+        wrapping: tollgate_cluster::identity::wrapping::Wrapping::default(),
         listener: ClusterListener::bind(([127, 0, 0, 1], 0).into(), None)?,
         join: Vec::new(),
         token: None,

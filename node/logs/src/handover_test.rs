@@ -23,7 +23,7 @@ fn node(id: u64, retention_ms: u64) -> Node {
     let content = ContentStore::new(content::Setup {
         directory: data.path().join(disk::CONTENT),
         max_bytes: 1 << 30,
-        secret: Box::new(|| [1; 32]),
+        secret: Box::new(|version| (version == 0).then_some([1; 32])),
         policies: Box::new(|| Vec::new().into()),
         export: None,
         clock: LogClock::default(),

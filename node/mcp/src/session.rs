@@ -13,8 +13,8 @@ use ring::{digest, hmac};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tollgate_api::mcp::STATELESS;
-use tollgate_cluster::identity::ClusterId;
-use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
+use tollgate_cluster::identity::secret::Purpose;
+use tollgate_cluster::keyring::Keyring;
 
 /// The max length of a session ID. The gateway never issues a longer one.
 const MAX_ID_BYTES: usize = 64 * 1024;
@@ -76,15 +76,14 @@ impl BackendSession {
 
 /// Encrypts and authenticates the state.
 pub(crate) struct StateCipher {
-    secret: ClusterSecret,
-    cluster: ClusterId,
+    keyring: Keyring,
     task_key: hmac::Key,
 }
 
 impl StateCipher {
-    pub(super) fn new(secret: ClusterSecret, cluster: ClusterId) -> Self {
-        let task_key = hmac::Key::new(hmac::HMAC_SHA256, &secret.key(cluster, Purpose::Tasks));
-        Self { secret, cluster, task_key }
+    pub(super) fn new(keyring: Keyring) -> Self {
+        let task_key = keyring.secret().permanent_key(keyring.cluster(), Purpose::Tasks);
+        Self { keyring, task_key: hmac::Key::new(hmac::HMAC_SHA256, &task_key) }
     }
 
     /// Encrypts a value. The result is valid only for `scope`. A session's scope is the name of its route.
@@ -97,7 +96,8 @@ impl StateCipher {
             result.expect("compressing in memory cannot fail");
             plaintext = compressed;
         }
-        BASE64.encode(self.secret.encrypt_named(self.cluster, Purpose::Sessions, (&plaintext, scope)))
+        let secret = self.keyring.spread_secret();
+        BASE64.encode(secret.encrypt_named(self.keyring.cluster(), Purpose::Sessions, (&plaintext, scope)))
     }
 
     /// Decrypts a value. Returns `None` if it is malformed or was encrypted by another cluster or for another scope.
@@ -106,8 +106,9 @@ impl StateCipher {
             return None;
         }
         let ciphertext = BASE64.decode(id).ok()?;
+        let secret = self.keyring.secret();
         let plaintext =
-            self.secret.decrypt_named(self.cluster, Purpose::Sessions, (&ciphertext, scope)).ok()?;
+            secret.decrypt_named(self.keyring.cluster(), Purpose::Sessions, (&ciphertext, scope)).ok()?;
         match &plaintext[..] {
             [COMPRESSED, rest @ ..] => {
                 serde_json::from_reader(BufReader::new(DeflateDecoder::new(rest))).ok()
@@ -153,11 +154,14 @@ pub(crate) fn random_id() -> String {
 
 #[cfg(test)]
 mod tests {
+    use tollgate_cluster::identity::ClusterId;
+    use tollgate_cluster::identity::secret::ClusterSecret;
+
     use super::*;
 
     #[test]
     fn a_task_id_is_valid_only_for_its_owner() {
-        let cipher = StateCipher::new(ClusterSecret::random(), ClusterId::random());
+        let cipher = StateCipher::new(Keyring::fixed(ClusterId::random(), ClusterSecret::random()));
         for (id, node) in [("t-1", None), ("a.b.c", Some(0)), ("", Some(u64::MAX))] {
             let signed = cipher.sign_task("ann", id, node);
             assert_eq!(cipher.verify_task("ann", &signed), Some((id, node)));
@@ -169,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_session_with_150_servers_fits_in_a_header() {
-        let cipher = StateCipher::new(ClusterSecret::random(), ClusterId::random());
+        let cipher = StateCipher::new(Keyring::fixed(ClusterId::random(), ClusterSecret::random()));
         let leg = |number| BackendSession {
             server: format!("server-{number}"),
             id: Some(hex::encode(rand::random::<[u8; 16]>())),

@@ -71,8 +71,7 @@ pub struct McpState {
 impl McpState {
     /// `files` may define stdio servers.
     pub fn new(member: &Member, files: Vec<PathBuf>) -> Self {
-        let identity = member.node.identity();
-        let cipher = Arc::new(StateCipher::new(identity.secret().clone(), identity.name().cluster));
+        let cipher = Arc::new(StateCipher::new(member.node.keyring().clone()));
         let pool = Arc::new(Pool::new(files));
         let list_cache = Arc::new(ListCache::new());
         let servers = Arc::new(ServerCaches::new());

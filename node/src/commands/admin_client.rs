@@ -95,7 +95,10 @@ pub(super) fn send_request(
         (None, Some(path)) => {
             let text = std::fs::read_to_string(path)
                 .map_err(|error| format!("--admin-token-file {}: {error}", path.display()))?;
-            Some(text.trim().to_owned())
+            // A node's variable may have a token that starts like a comment.
+            Some(
+                crate::admin_token::lines(&text).into_iter().next().unwrap_or_else(|| text.trim().to_owned()),
+            )
         }
         (None, None) => sessions::current(target)?.map(|tokens| tokens.session_token),
     };

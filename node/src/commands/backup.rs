@@ -6,19 +6,32 @@ use http::{Method, StatusCode};
 use tollgate_admin_types::backup::{BackupRequest, PATH};
 use tollgate_admin_types::budgets::BudgetList;
 use tollgate_cluster::backup::{BackupKey, RestoreDirectory};
+use tollgate_cluster::identity::wrapping::Wrapping;
 use tollgate_cluster::state::archive::Digest;
 use tollgate_ledger::backup::{self, BackupOptions, BackupSource, OnMissing, Report, RestoreOptions};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::admin_client::{RequestBody, operator_name, send_request};
 use super::output::{fetch, print_result, warn_of_missing_regions};
 use crate::settings::{BackupArgs, RestoreArgs};
 
 pub(crate) fn backup(args: &BackupArgs) -> ExitCode {
+    show_store_warnings();
     print_result(create(args))
 }
 
 pub(crate) fn restore(args: &RestoreArgs) -> ExitCode {
+    show_store_warnings();
     print_result(prepare_data(args))
+}
+
+/// The S3 client logs it if another identity signs than the configured one.
+fn show_store_warnings() {
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
+    let warnings = Targets::new().with_target("tollgate_upstream", tracing::Level::WARN);
+    tracing_subscriber::registry().with(lines.without_time().with_target(false)).with(warnings).init();
 }
 
 fn create(args: &BackupArgs) -> Result<String, String> {
@@ -49,7 +62,12 @@ fn create(args: &BackupArgs) -> Result<String, String> {
 
 fn prepare_data(args: &RestoreArgs) -> Result<String, String> {
     let data = args.data()?;
-    let target = RestoreDirectory::begin(&data)?;
+    let current = args.wrapping.load(&data).map_err(|error| error.to_string())?;
+    let (with_key, token) = match current {
+        Some(_) => (" and the same wrapping key", "that `tollgate rotate join-token` prints".to_owned()),
+        None => ("", format!("in {}", data.join("join-token").display())),
+    };
+    let target = RestoreDirectory::begin(&data)?.with_wrapping(Wrapping { current, previous: None });
     let passphrase = args.passphrase.read()?;
     let operator = operator_name().unwrap_or_else(|| "somebody".to_owned());
     let report = backup::restore(
@@ -63,10 +81,9 @@ fn prepare_data(args: &RestoreArgs) -> Result<String, String> {
         },
     )?;
     Ok(format!(
-        "restored {}\nStart the new cluster with: tollgate run --data {}\nOther nodes join it with the token in {}\n",
+        "restored {}\nStart the new cluster with: tollgate run --data {}{with_key}\nOther nodes join it with the token {token}\n",
         summarize(&report),
-        data.display(),
-        data.join("join-token").display()
+        data.display()
     ))
 }
 

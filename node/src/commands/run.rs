@@ -1,10 +1,13 @@
 //! `tollgate run`: runs a node.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
+use std::error::Error;
 use std::io::{IsTerminal, Write as _};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
+use tollgate_cluster::identity::node_identity::NodeIdentity;
+use tollgate_cluster::identity::wrapping::Wrapping;
 use tollgate_telemetry::node_log::NodeLog;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -14,6 +17,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::fail;
+use crate::admin_token;
 use crate::settings::Run;
 use crate::wiring::{self, ExitReason};
 
@@ -33,7 +37,8 @@ pub(crate) fn run(mut settings: Box<Run>) -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_target(false);
     tracing_subscriber::registry().with(lines.with_filter(filter)).init();
-    let outcome = load_admin_token(&mut settings).and_then(|()| wiring::run(&settings));
+    let outcome =
+        load_secrets(&mut settings).map_err(|error| error.to_string()).and_then(|()| wiring::run(&settings));
     log.finish();
     match outcome {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
@@ -62,17 +67,14 @@ fn log_panics(log: NodeLog) {
     }));
 }
 
-fn load_admin_token(settings: &mut Run) -> Result<(), String> {
-    let is_missing = settings.admin_token.as_ref().is_none_or(String::is_empty);
-    if is_missing && let Some(secret) = &settings.in_kubernetes.admin_token_secret {
-        let token = tollgate_kubernetes::load_admin_token(secret, &settings.data()?);
-        settings.admin_token = Some(token.map_err(|error| error.to_string())?);
-    }
-    if settings.admin_token.as_deref().is_some_and(tollgate_crds::is_unexpanded_variable) {
-        tracing::warn!(
-            "the admin token is the name of a variable that was not expanded, so the admin API refuses it"
-        );
-    }
+/// The wrapping key comes first, so that a wrong one changes nothing.
+fn load_secrets(settings: &mut Run) -> Result<(), Box<dyn Error>> {
+    let data = settings.data()?;
+    let wrapping =
+        Wrapping { current: settings.wrapping.load(&data)?, previous: settings.previous_wrapping.load()? };
+    NodeIdentity::check_wrapping(&data, &wrapping)?;
+    settings.loaded.wrapping = wrapping;
+    settings.loaded.admin_token = admin_token::load(settings, &data)?;
     Ok(())
 }
 

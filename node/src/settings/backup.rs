@@ -47,6 +47,8 @@ pub(crate) struct RestoreArgs {
     /// Skip missing and damaged segments instead of failing.
     #[arg(long)]
     pub(crate) partial: bool,
+    #[command(flatten)]
+    pub(crate) wrapping: super::wrapping::WrappingArgs,
 }
 
 /// Where the passphrase comes from. It is not an argument, because other users can see those.

@@ -46,7 +46,9 @@ pub(crate) struct KubernetesArgs {
 
     /// Kubernetes Secret that holds the admin token under the key `token`. Used if --admin-token is not set.
     ///
-    /// If the Secret is empty, the node generates the token. The node saves it as `admin-token` in its data directory.
+    /// If the Secret is empty, the node generates the token. The node follows changes, and also accepts a token under
+    /// the key `previous-token`. It saves a copy in --admin-token-file or, unless it has a wrapping key, as
+    /// `admin-token` in its data directory.
     #[arg(long, value_name = "SECRET")]
     pub(crate) admin_token_secret: Option<String>,
 }

@@ -5,12 +5,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+use tollgate_admin::SharedToken;
+use tollgate_cluster::identity::wrapping::Wrapping;
 use tollgate_cluster::state::presence::RemoveAfter;
 use tollgate_crds::CompileSettings;
 use tollgate_ratelimit::quota_state::regions::Rules;
 use tollgate_runtime::clock;
 
 use super::values::{self, nonzero_seconds, secret};
+use super::wrapping::{PreviousWrappingArgs, WrappingArgs};
 use super::{
     DEFAULT_ADMIN, DEFAULT_CLUSTER, DEFAULT_CONTROLLER, DEFAULT_LISTEN, HistoryArgs, KubernetesArgs, Switch,
     metrics, network, requests,
@@ -58,6 +61,11 @@ pub(crate) struct Run {
     /// Token that the admin API requires, even on loopback.
     #[arg(long, env = "TOLLGATE_ADMIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub(crate) admin_token: Option<String>,
+
+    /// File with the admin tokens that are valid, one on each line. Reloaded on change. Takes precedence over
+    /// --admin-token.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) admin_token_file: Option<PathBuf>,
 
     #[command(flatten)]
     pub(crate) network: network::NetworkArgs,
@@ -218,6 +226,22 @@ pub(crate) struct Run {
 
     #[command(flatten)]
     pub(super) logs: requests::LogArgs,
+
+    #[command(flatten)]
+    pub(crate) wrapping: WrappingArgs,
+
+    #[command(flatten)]
+    pub(crate) previous_wrapping: PreviousWrappingArgs,
+
+    #[arg(skip)]
+    pub(crate) loaded: LoadedSecrets,
+}
+
+/// The secrets that the arguments refer to. They are loaded before anything else happens.
+#[derive(Debug, Default)]
+pub(crate) struct LoadedSecrets {
+    pub(crate) wrapping: Wrapping,
+    pub(crate) admin_token: Option<SharedToken>,
 }
 
 impl Run {

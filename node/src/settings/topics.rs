@@ -21,7 +21,7 @@ pub(super) const COMMANDS: [(&str, &[&str]); 7] = [
 
 /// Each topic with the prefixes of its options. The longest prefix decides.
 #[rustfmt::skip]
-const RUN_OPTIONS: [(&str, &[&str]); 10] = [
+const RUN_OPTIONS: [(&str, &[&str]); 11] = [
     ("Configuration",     &["file", "mcp-config", "data", "prices-"]),
     ("Client port",       &["listen", "host", "port", "gateway-ports", "trusted-proxy", "path-prefix", "client-url"]),
     ("Admin port",        &["admin"]),
@@ -34,6 +34,7 @@ const RUN_OPTIONS: [(&str, &[&str]); 10] = [
                             "admission-wait", "drain-timeout", "kept-turns-size"]),
     ("Logs and metrics",  &["access-log", "metric-", "request-log", "content-"]),
     ("Ledger and alerts", &["ledger-", "budget-webhook", "spend-alert", "health-alerts"]),
+    ("Wrapping key",      &["wrapping-", "previous-wrapping-"]),
     ("Backups",           &["backup-"]),
 ];
 

@@ -129,7 +129,7 @@ impl Node {
             is_serving,
             draining: draining.clone(),
             store,
-            token: settings.admin_token.clone().filter(|token| !token.is_empty()),
+            token: settings.loaded.admin_token.clone(),
             port: admin_port,
             exposure,
             join_secret,

@@ -22,7 +22,7 @@ pub(super) struct BoundListeners {
 
 impl BoundListeners {
     pub(super) fn bind(settings: &Run) -> Result<Self, String> {
-        admin::check_address(settings.admin, settings.admin_token.as_deref())
+        admin::check_address(settings.admin, settings.loaded.admin_token.as_ref())
             .map_err(|error| error.to_string())?;
         let admin = std::net::TcpListener::bind(settings.admin)
             .map_err(|error| format!("--admin {}: {error}", settings.admin))?;
@@ -35,7 +35,7 @@ impl BoundListeners {
         Ok(StartupServer {
             admin: self.admin.try_clone()?,
             clients: self.clients.as_fd().try_clone_to_owned()?.into(),
-            token: settings.admin_token.clone().filter(|token| !token.is_empty()),
+            token: settings.loaded.admin_token.clone(),
             admin_port: self.admin_port.clone(),
         })
     }
@@ -88,7 +88,7 @@ pub(super) fn client_port(
 }
 
 pub(super) fn exposure(settings: &Run, admin_port: &AdminPort) -> Exposure {
-    let has_admin_token = settings.admin_token.as_ref().is_some_and(|token| !token.is_empty());
+    let has_admin_token = settings.loaded.admin_token.is_some();
     Exposure {
         listen: settings.listen(),
         admin: settings.admin,

@@ -102,6 +102,9 @@ const RULES: &[(&str, Rule)] = &[
     ("POST /v1/budgets/fail-open",                     ADMINS),
     ("POST /v1/cluster/join-token",                    ADMINS),
     ("POST /v1/cluster/gossip-key",                    ADMINS),
+    ("POST /v1/cluster/cluster-key",                   ADMINS),
+    ("POST /v1/cluster/ca",                            ADMINS),
+    ("GET /v1/cluster/keys",                           READERS),
     ("POST /v1/backup",                                ADMINS),
     ("GET /v1/backup/volumes/{digest}/{part}",         ADMINS),
     ("POST /v1/snapshot",                              ADMINS),
@@ -132,7 +135,10 @@ async fn every_route_has_a_rule_that_holds_for_every_role() {
         };
         assert_eq!(anonymous.status, 401, "{route}");
         for (role, session) in ROLES.iter().zip(&sessions) {
-            let response = world.send(session, &with_parameters(route, "x"), &Value::Null).await;
+            // Without an overlap, a new cluster key would end the sessions of this test.
+            let rotates_key = ["POST /v1/cluster/cluster-key", "POST /v1/cluster/ca"].contains(route);
+            let query = if rotates_key { "?overlap_seconds=3600" } else { "" };
+            let response = world.send(session, &(with_parameters(route, "x") + query), &Value::Null).await;
             let is_refused = [401, 403].contains(&response.status);
             assert_eq!(is_refused, !allowed.contains(role), "{route} as {role}: {}", response.text());
             if !is_refused {

@@ -230,3 +230,21 @@ async fn a_person_who_signs_in_is_explained_and_can_be_pseudonymized() {
         assert!(!text.contains("example.com"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn a_new_cluster_key_ends_sign_ins_unless_they_overlap() {
+    let world = World::start().await;
+    let (session, model) = world.sign_in("mia", &["team-search"]).await;
+    for (command, status) in [
+        ("rotate cluster-key --overlap 1h", 200),
+        ("rotate ca --overlap 1d", 200),
+        ("rotate cluster-key", 401),
+        ("rotate cluster-key --overlap 1h", 401),
+    ] {
+        world.run(ADMIN, command, 0).await;
+        world.send(&session, "GET /v1/me", &Value::Null).await.expect(status);
+        assert_eq!(world.chat(&model, "small").await, status);
+    }
+    let (session, _) = world.sign_in("mia", &["team-search"]).await;
+    world.get(&session, "/v1/me").await;
+}

@@ -75,6 +75,7 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
     let (catalog, held_back) = super::prices::status(&config.view.resources);
     let mut warnings = config.snapshot.unmetered_routes();
     warnings.extend(held_back);
+    warnings.extend(super::cluster_keys::warnings(member));
     warnings.extend(config.snapshot.backends.iter().filter_map(|backend| {
         let (preset, day) = backend.closed_preset()?;
         Some(format!("the backend {} uses {preset}, whose service closed on {day}", backend.name))

@@ -18,6 +18,7 @@ pub use self::restore::RestoreDirectory;
 pub(crate) use self::restore::prepare_first_start;
 use crate::identity::ClusterId;
 use crate::identity::secret::{ClusterSecret, Purpose};
+use crate::keyring::Keyring;
 use crate::raft::replica::Replica;
 use crate::state::State;
 use crate::state::archive::Segment;
@@ -72,13 +73,13 @@ impl FromStr for BackupKey {
 }
 
 /// Copies the replica's state at one log position. Returns the cluster ID, followed by the encrypted snapshot.
-pub fn encrypt(replica: &Replica, secret: &ClusterSecret, key: &BackupKey) -> Result<Vec<u8>, String> {
+pub fn encrypt(replica: &Replica, keyring: &Keyring, key: &BackupKey) -> Result<Vec<u8>, String> {
     let state = replica.with_state(State::clone);
     // Read the index after the copy, so that it is not too low.
     let (last_applied, _members) = replica.position();
     let index = last_applied.map_or(0, |position| position.index);
     let cluster = ClusterId::from_bytes(state.cluster_id()).ok_or("there is no cluster yet")?;
-    Backup { state, index, cluster, secret: secret.clone() }.encrypt(key)
+    Backup { state, index, cluster, secret: keyring.secret() }.encrypt(key)
 }
 
 /// The key that protects the IDs which clients get for objects stored at providers, such as files. A cluster derives it
@@ -90,7 +91,7 @@ pub(crate) fn object_key(state: &State, cluster: ClusterId, secret: &ClusterSecr
     {
         return inherited;
     }
-    secret.key(cluster, Purpose::Objects)
+    secret.permanent_key(cluster, Purpose::Objects)
 }
 
 impl Backup {

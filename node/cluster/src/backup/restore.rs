@@ -13,6 +13,7 @@ use crate::consensus::seed;
 use crate::identity::ClusterId;
 use crate::identity::directory::Directory;
 use crate::identity::node_identity::NodeIdentity;
+use crate::identity::wrapping::Wrapping;
 use crate::state::State;
 use crate::state::history::AuditEntry;
 use crate::state::nodes::{FIRST_NODE, Member};
@@ -35,6 +36,12 @@ impl RestoreDirectory {
         let directory = Directory::open(path).map_err(|error| error.to_string())?;
         directory.replace(RESTORED, &[]).map_err(|error| error.to_string())?;
         Ok(Self(directory))
+    }
+
+    /// Sets the key that protects the new cluster's keys on this disk.
+    #[must_use]
+    pub fn with_wrapping(self, wrapping: Wrapping) -> Self {
+        Self(self.0.with_wrapping(wrapping))
     }
 
     /// The directory's path.

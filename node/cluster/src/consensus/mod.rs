@@ -88,7 +88,7 @@ pub(crate) struct Consensus {
     pub(crate) batcher: Batcher,
     /// Keeps this node from voting while its log lacks entries that it once had.
     pub(crate) abstention: Abstention,
-    log: Log,
+    pub(crate) log: Log,
     /// Dropping the set aborts the background tasks.
     _tasks: JoinSet<()>,
     /// Must be dropped last, because Raft writes to the log until it has stopped.

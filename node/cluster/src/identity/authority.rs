@@ -32,9 +32,25 @@ pub struct Authority {
 impl Authority {
     /// Creates the CA of a new cluster.
     pub fn create(cluster: ClusterId, now: SystemTime) -> Self {
+        Self::with_version(cluster, 0, now)
+    }
+
+    /// Creates the CA that replaces this one with `version` of the cluster secret. Also returns its *link*: its
+    /// certificate as signed by this CA.
+    pub fn successor(&self, version: u32, now: SystemTime) -> (Self, CertificateDer<'static>) {
+        let next = Self::with_version(self.cluster, version, now);
+        let mut link = parameters(self.cluster, version, now);
+        // The links of later CAs may follow this one.
+        link.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let link = into_der(link.signed_by(next.issuer.key(), &self.issuer));
+        (next, link)
+    }
+
+    fn with_version(cluster: ClusterId, version: u32, now: SystemTime) -> Self {
         let key = new_key();
-        let certificate = into_der(parameters(cluster, now).self_signed(&key));
-        Self { cluster, certificate, issuer: Issuer::new(parameters(cluster, now), key) }
+        let parameters = parameters(cluster, version, now);
+        let certificate = into_der(parameters.self_signed(&key));
+        Self { cluster, certificate, issuer: Issuer::new(parameters, key) }
     }
 
     /// Loads the CA from the certificate and the encrypted key that the cluster stores.
@@ -54,8 +70,11 @@ impl Authority {
         if parsed.subject_public_key_info().as_ref() != key.subject_public_key_info() {
             return Err(AuthorityError::KeyMismatch);
         }
+        // A CA's key is encrypted once, with the version that is in its subject.
+        let version = ClusterSecret::version_of(encrypted_key)
+            .map_err(|error| AuthorityError::Key(error.to_string()))?;
         // A certificate identifies its issuer by subject and key, so the time in these parameters does not matter.
-        Ok(Self { cluster, certificate, issuer: Issuer::new(parameters(cluster, UNIX_EPOCH), key) })
+        Ok(Self { cluster, certificate, issuer: Issuer::new(parameters(cluster, version, UNIX_EPOCH), key) })
     }
 
     /// The CA certificate, in DER.
@@ -124,10 +143,12 @@ impl PublicKeyData for RawPublicKey<'_> {
     }
 }
 
-fn parameters(cluster: ClusterId, now: SystemTime) -> CertificateParams {
+fn parameters(cluster: ClusterId, version: u32, now: SystemTime) -> CertificateParams {
     let mut parameters = CertificateParams::default();
-    parameters.distinguished_name = common_name(&format!("Tollgate cluster {cluster}"));
-    // The CA may sign node certificates, but no intermediate CAs.
+    // With equal subjects, a verifier would have to try the links in every order.
+    let suffix = if version == 0 { String::new() } else { format!(" CA {version}") };
+    parameters.distinguished_name = common_name(&format!("Tollgate cluster {cluster}{suffix}"));
+    // webpki does not apply this to a trust anchor, so it does not rule out the link of the next CA.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters.serial_number = Some(serial_number());

@@ -16,6 +16,9 @@ pub struct ClusterId([u8; 16]);
 const LETTER_BITS: u8 = 0xc0;
 
 impl ClusterId {
+    /// Takes the place of the ID in the derivation of a key that is needed to read the ID.
+    pub(super) const UNKNOWN: Self = Self([0; 16]);
+
     /// Generates a new ID.
     pub fn random() -> Self {
         let mut bytes: [u8; 16] = rand::random();

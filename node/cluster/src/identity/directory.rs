@@ -3,19 +3,32 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+
+use super::wrapping::{UnwrapError, Wrapping};
 
 /// A data directory that stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
+    wrapping: Wrapping,
     /// The operating system releases the lock however the process exits.
     _lock: File,
 }
 
+/// Whether a file had to be written again to be wrapped as configured.
+pub(super) enum Rewrapped {
+    Yes,
+    No,
+}
+
 /// A file with this name marks the data directory of a node that is no longer a member.
 pub const REMOVED_MARKER: &str = "removed";
+/// The subdirectory that keeps the data of the node that was removed last.
+pub const PREVIOUS: &str = "previous";
+/// The file from which commands in a pod read the admin token.
+pub const ADMIN_TOKEN_FILE: &str = "admin-token";
 const LOCK: &str = "lock";
 /// The size limit for reading a file. Tollgate never writes a larger one.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -43,7 +56,18 @@ impl Directory {
         lock.set_len(0)
             .and_then(|()| lock.write_all(pid.as_bytes()))
             .map_err(io_error("write the lock file in"))?;
-        Ok(Self { path: path.to_owned(), _lock: lock })
+        Ok(Self { path: path.to_owned(), wrapping: Wrapping::default(), _lock: lock })
+    }
+
+    /// Sets the keys that protect the files with secrets.
+    #[must_use]
+    pub fn with_wrapping(self, wrapping: Wrapping) -> Self {
+        Self { wrapping, ..self }
+    }
+
+    /// Whether the files with secrets are written wrapped.
+    pub const fn is_wrapped(&self) -> bool {
+        self.wrapping.current.is_some()
     }
 
     /// The directory's path.
@@ -66,6 +90,49 @@ impl Directory {
             return Err(self.corrupt(name, format!("the file is larger than {MAX_FILE_BYTES} bytes")));
         }
         Ok(Some(content))
+    }
+
+    /// Reads a file with secrets. Returns `None` if it does not exist.
+    pub(super) fn read_secret(&self, name: &str) -> Result<Option<Vec<u8>>, DirectoryError> {
+        let Some(stored) = self.read(name)? else { return Ok(None) };
+        let unwrapped = self.wrapping.unwrap(stored);
+        Ok(Some(unwrapped.map_err(|cause| DirectoryError::unwrap(self.path.join(name), cause))?.content))
+    }
+
+    /// Replaces a file with secrets. With a wrapping key, the old content is overwritten too.
+    pub(super) fn replace_secret(&self, name: &str, content: &[u8]) -> Result<(), DirectoryError> {
+        let stored = self.wrapping.wrap(content);
+        if self.is_wrapped() { self.overwrite(name, &stored) } else { self.replace(name, &stored) }
+    }
+
+    /// Writes a file with secrets again, if it exists and is not wrapped as configured.
+    pub(super) fn rewrap(&self, name: &str) -> Result<Rewrapped, DirectoryError> {
+        let Some(stored) = self.read(name)? else { return Ok(Rewrapped::No) };
+        let unwrapped = self.wrapping.unwrap(stored);
+        let unwrapped = unwrapped.map_err(|cause| DirectoryError::unwrap(self.path.join(name), cause))?;
+        if !unwrapped.is_outdated {
+            return Ok(Rewrapped::No);
+        }
+        self.replace_secret(name, &unwrapped.content)?;
+        Ok(Rewrapped::Yes)
+    }
+
+    /// Like `replace`, but also overwrites the blocks of the old file.
+    pub(super) fn overwrite(&self, name: &str, content: &[u8]) -> Result<(), DirectoryError> {
+        let old = OpenOptions::new().write(true).open(self.path.join(name));
+        self.replace(name, content)?;
+        let _best_effort = old.and_then(fill_with_zeros);
+        Ok(())
+    }
+
+    /// Like `remove`, but also overwrites the blocks of the file, and of a replacement that a crash has left behind.
+    pub(super) fn erase(&self, name: &str) -> Result<(), DirectoryError> {
+        for name in [name, &format!("{name}.new")] {
+            let old = OpenOptions::new().write(true).open(self.path.join(name));
+            self.remove(name)?;
+            let _best_effort = old.and_then(fill_with_zeros);
+        }
+        Ok(())
     }
 
     /// Replaces a file atomically. The new content is durable when this returns.
@@ -96,6 +163,16 @@ impl Directory {
     pub(crate) fn corrupt(&self, name: &str, reason: impl Into<String>) -> DirectoryError {
         DirectoryError::Corrupt { path: self.path.join(name), reason: reason.into() }
     }
+}
+
+/// Overwrites a file that was unlinked. One that still has another name belongs to somebody's copy, and is left alone.
+fn fill_with_zeros(mut file: File) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    if metadata.nlink() == 0 {
+        io::copy(&mut io::repeat(0).take(metadata.len()), &mut file)?;
+        file.sync_data()?;
+    }
+    Ok(())
 }
 
 /// An error from using a data directory. The directory's contents are unchanged.
@@ -132,6 +209,22 @@ pub enum DirectoryError {
         /// What is wrong with the file.
         reason: String,
     },
+    /// A wrapped file cannot be opened with the keys that were given.
+    #[error("cannot open {path}: {cause}")]
+    Wrapped {
+        /// The file's path.
+        path: PathBuf,
+        /// What is wrong with the keys.
+        cause: UnwrapError,
+    },
+    /// The node has left its cluster.
+    #[error(
+        "{path}: this node has left its cluster and erased its keys. Start with an empty data folder, as a new node"
+    )]
+    Erased {
+        /// The directory's path.
+        path: PathBuf,
+    },
     /// A file was written by a newer version of Tollgate.
     #[error(
         "{path} has format {got}, but this version supports up to {supported}: run the newer Tollgate that wrote it"
@@ -147,6 +240,13 @@ pub enum DirectoryError {
 }
 
 impl DirectoryError {
+    pub(super) fn unwrap(path: PathBuf, cause: UnwrapError) -> Self {
+        match cause {
+            UnwrapError::Corrupt => Self::Corrupt { path, reason: cause.to_string() },
+            UnwrapError::NoKey | UnwrapError::WrongKey => Self::Wrapped { path, cause },
+        }
+    }
+
     fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
         Self::Io { action, path: path.to_owned(), source }
     }

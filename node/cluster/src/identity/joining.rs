@@ -23,7 +23,7 @@ pub struct JoiningNode {
 }
 
 /// The credentials that the cluster returns to a joining node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinGrant {
     /// The node's Raft ID.
     pub node: u64,
@@ -63,6 +63,7 @@ impl JoiningNode {
         if let Some(StoredRequest { request, key }) = FILE.read(directory)? {
             let key =
                 KeyPair::try_from(key).map_err(|error| directory.corrupt(FILE.name, error.to_string()))?;
+            directory.rewrap(FILE.name)?;
             return Ok(Self { request, key });
         }
         let key = new_key();
@@ -99,7 +100,7 @@ impl JoiningNode {
     }
 
     pub(super) fn remove_file(directory: &Directory) -> Result<(), DirectoryError> {
-        directory.remove(FILE.name)
+        directory.erase(FILE.name)
     }
 }
 

@@ -5,8 +5,9 @@
 //!  data directory (0700, one process)
 //!    lock        held while a process runs; contains its PID
 //!    identity    cluster, node, incarnation, cluster secret, certificate and key; replaced atomically
+//!    later-keys  the versions of the cluster secret after the first, if there are any
 //!    joining     request ID and key of a join in progress, so that a retry is recognized as the same node
-//!    join-token  the token that other nodes use to join
+//!    join-token  the token that other nodes use to join; named join-token.wrapped if there is a wrapping key
 //!    restored    the state from a backup, until the node's first start
 //! ```
 //!
@@ -18,6 +19,7 @@
 pub mod authority;
 mod cluster_id;
 pub mod directory;
+pub(crate) mod envelope;
 mod joining;
 mod leaf;
 mod name;
@@ -25,6 +27,8 @@ pub mod node_identity;
 mod record;
 pub mod secret;
 pub mod token;
+mod token_file;
+pub mod wrapping;
 
 pub use self::cluster_id::ClusterId;
 pub use self::joining::{Admitted, JoinGrant, JoiningNode};

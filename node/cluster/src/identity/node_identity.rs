@@ -9,23 +9,28 @@ use std::fmt;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rcgen::KeyPair;
+use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 
 use super::authority::{Authority, LEAF_LIFETIME, RENEW_AFTER, new_key};
-use super::directory::{Directory, DirectoryError};
+use super::directory::{ADMIN_TOKEN_FILE, Directory, DirectoryError, PREVIOUS, Rewrapped};
+use super::envelope::EnvelopeKey;
 use super::joining::{Admitted, JoinGrant};
 use super::record::FileFormat;
-use super::secret::ClusterSecret;
+use super::secret::{ClusterSecret, Key};
 use super::token::{Fingerprint, JoinToken, TokenHash, unix_seconds};
-use super::{ClusterId, JoiningNode, Leaf, NodeName};
+use super::wrapping::Wrapping;
+use super::{ClusterId, JoiningNode, Leaf, NodeName, token_file};
 use crate::state::ciphertext::Ciphertext;
 use crate::state::cluster::{self, Secrets};
+use crate::state::keys::{Holder, PublicKeys};
 
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
-/// The name of the file with the join token.
-const TOKEN: &str = "join-token";
+/// The versions of the cluster secret after the first.
+const LATER_KEYS: FileFormat = FileFormat { name: "later-keys", magic: *b"TGLK", format: 1 };
+/// What replaces the identity of a node that has left. Without the file, a restart would found a new cluster.
+const ERASED: &[u8] = b"erased\n";
 /// A certificate that was issued later than this from now has a wrong date.
 const MAX_CLOCK_SKEW: Duration = Duration::from_hours(12);
 
@@ -42,6 +47,9 @@ pub enum OpenedDirectory {
 pub struct NodeIdentity {
     directory: Directory,
     stored: StoredIdentity,
+    secret: ClusterSecret,
+    /// Whether the keys were erased from the directory, and must not be written again.
+    is_erased: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -52,14 +60,15 @@ struct StoredIdentity {
     incarnation: u64,
     /// The machine's boot ID at the latest start.
     boot: String,
-    secret: ClusterSecret,
+    /// The first version of the cluster secret.
+    secret: Key,
     /// The CA certificate, in DER.
     authority: Vec<u8>,
     /// The encrypted CA key, on the bootstrap node only. It is needed until the cluster's first entry is committed.
     encrypted_authority_key: Option<Vec<u8>>,
     /// This node's certificate, in DER.
     certificate: Vec<u8>,
-    /// The private key of `certificate`, in PKCS #8 DER.
+    /// The private key of `certificate`, in PKCS #8 DER. It never changes, because the cluster knows the node by it.
     key: Vec<u8>,
     /// When `certificate` was issued, in Unix seconds.
     issued_s: u64,
@@ -71,17 +80,48 @@ impl NodeIdentity {
         directory.join(FILE.name).exists()
     }
 
+    /// Fails if the directory has an identity that these keys do not open. Changes nothing.
+    pub fn check_wrapping(directory: &Path, wrapping: &Wrapping) -> Result<(), DirectoryError> {
+        let path = directory.join(FILE.name);
+        // `open` reports any other problem.
+        let Ok(stored) = std::fs::read(&path) else { return Ok(()) };
+        wrapping.unwrap(stored).map(drop).map_err(|cause| DirectoryError::unwrap(path, cause))
+    }
+
     /// Loads the identity, if there is one. An existing node starts a new incarnation, which is persisted before use.
+    /// Afterwards, its files are wrapped as the directory is configured.
     pub fn open(directory: Directory) -> Result<OpenedDirectory, DirectoryError> {
-        let Some(mut stored) = FILE.read::<StoredIdentity>(&directory)? else {
+        if directory.read(FILE.name)?.as_deref() == Some(ERASED) {
+            return Err(DirectoryError::Erased { path: directory.path().to_owned() });
+        }
+        let stored = FILE.read::<StoredIdentity>(&directory)?;
+        rewrap_previous(&directory);
+        let Some(mut stored) = stored else {
             return Ok(OpenedDirectory::Empty(directory));
         };
+        if let Err(error) = KeyPair::try_from(stored.key.as_slice()) {
+            return Err(directory.corrupt(FILE.name, error.to_string()));
+        }
+        let later: Vec<Key> = LATER_KEYS.read(&directory)?.unwrap_or_default();
+        let secret = ClusterSecret::from_versions(stored.secret, &later);
+
+        token_file::rewrap(&directory)?;
+        match (directory.rewrap(FILE.name)?, directory.is_wrapped()) {
+            (Rewrapped::Yes, true) => tracing::info!("encrypted this node's keys with the new wrapping key"),
+            (Rewrapped::Yes, false) => {
+                tracing::warn!(
+                    "this node's keys are no longer encrypted, because it has only a previous wrapping key"
+                );
+            }
+            (Rewrapped::No, _) => {}
+        }
+        directory.rewrap(LATER_KEYS.name)?;
         stored.boot = read_boot_id();
         stored.incarnation += 1;
         FILE.replace(&directory, &stored)?;
         // A crash right after joining may have left the file of the join request behind.
         JoiningNode::remove_file(&directory)?;
-        Ok(OpenedDirectory::Existing(Box::new(Self { directory, stored })))
+        Ok(OpenedDirectory::Existing(Box::new(Self { directory, stored, secret, is_erased: false })))
     }
 
     /// Creates a new cluster's first node, with the ID `node`, and writes the join token to the directory.
@@ -92,7 +132,8 @@ impl NodeIdentity {
         let key = new_key();
         let certificate = issue_certificate(&authority, node, &key, now);
         // Write the token first, so that it exists whenever the identity does.
-        write_token(&directory, &JoinToken::new(cluster, authority.fingerprint(), None))?;
+        token_file::erase(&directory)?;
+        token_file::write(&directory, &JoinToken::new(cluster, authority.fingerprint(), None))?;
         let encrypted_authority_key = Some(authority.encrypted_key(&secret));
         let authority = authority.certificate().to_vec();
         // The first node admits itself: it builds the grant that a joining node would receive.
@@ -125,15 +166,17 @@ impl NodeIdentity {
             node,
             incarnation,
             boot,
-            secret,
+            secret: secret.first(),
             authority,
             encrypted_authority_key,
             certificate,
             key,
             issued_s,
         };
+        // The identity comes last, because it makes the directory a node's.
+        write_later_keys(&directory, &secret)?;
         FILE.replace(&directory, &stored)?;
-        Ok(Self { directory, stored })
+        Ok(Self { directory, stored, secret, is_erased: false })
     }
 
     /// The node's ID and cluster.
@@ -149,7 +192,7 @@ impl NodeIdentity {
     /// Starts a new incarnation that is greater than `used`. It is persisted before use.
     pub fn skip_incarnations(&mut self, used: u64) -> Result<u64, DirectoryError> {
         self.stored.incarnation = self.stored.incarnation.max(used) + 1;
-        FILE.replace(&self.directory, &self.stored)?;
+        FILE.replace(self.writable()?, &self.stored)?;
         Ok(self.stored.incarnation)
     }
 
@@ -166,9 +209,58 @@ impl NodeIdentity {
         self.stored.incarnation
     }
 
-    /// The cluster secret.
+    /// The cluster secret as it is stored. The `Keyring` of a running node may already have a newer version.
     pub fn secret(&self) -> &ClusterSecret {
-        &self.stored.secret
+        &self.secret
+    }
+
+    /// Stores a secret that has more versions.
+    pub(crate) fn store_secret(&mut self, secret: &ClusterSecret) -> Result<(), DirectoryError> {
+        write_later_keys(self.writable()?, secret)?;
+        self.secret = secret.clone();
+        Ok(())
+    }
+
+    /// The key that opens this node's envelopes.
+    pub(crate) fn envelope_key(&self) -> EnvelopeKey {
+        EnvelopeKey::derive(self.stored.cluster, &self.stored.key)
+    }
+
+    /// What this node reports to its cluster.
+    pub(crate) fn holder(&self) -> Holder {
+        let Fingerprint(certificate) = Fingerprint::of(&self.key_pair().subject_public_key_info());
+        let keys = PublicKeys { certificate, envelope: self.envelope_key().public() };
+        Holder { keys, version: self.secret.version(), is_wrapped: self.is_wrapped() }
+    }
+
+    /// Whether a wrapping key protects the keys on this node's disk.
+    pub const fn is_wrapped(&self) -> bool {
+        self.directory.is_wrapped()
+    }
+
+    /// Erases all keys and tokens from the directory. The node can never start again.
+    pub(crate) fn erase(&mut self) -> Result<(), DirectoryError> {
+        self.is_erased = true;
+        // Each step is tried, because a full disk allows no replacement, but does allow a removal.
+        let results = [
+            token_file::erase(&self.directory),
+            self.directory.erase(ADMIN_TOKEN_FILE),
+            self.directory.erase(LATER_KEYS.name),
+            self.directory.overwrite(FILE.name, ERASED),
+        ];
+        results.into_iter().collect()
+    }
+
+    fn writable(&self) -> Result<&Directory, DirectoryError> {
+        if self.is_erased {
+            return Err(DirectoryError::Erased { path: self.directory.path().to_owned() });
+        }
+        Ok(&self.directory)
+    }
+
+    fn key_pair(&self) -> KeyPair {
+        KeyPair::try_from(self.stored.key.as_slice())
+            .expect("the key was generated here, or checked by `open`")
     }
 
     /// The cluster's CA certificate.
@@ -221,15 +313,17 @@ impl NodeIdentity {
         UNIX_EPOCH + Duration::from_secs(self.stored.issued_s) + LEAF_LIFETIME
     }
 
-    /// Generates a new key and issues a certificate that is valid for another year. If that cannot be stored, nothing
-    /// changes, so the renewal stays due.
+    /// Issues a certificate that is valid for another year, and trusts `authority` from now on. If that cannot be
+    /// stored, nothing changes, so the renewal stays due.
     pub fn renew(&mut self, authority: &Authority, now: SystemTime) -> Result<(), DirectoryError> {
-        let key = new_key();
         let mut renewed = self.stored.clone();
-        renewed.certificate = issue_certificate(authority, renewed.node, &key, now).to_vec();
-        renewed.key = key.serialize_der();
+        renewed.certificate = issue_certificate(authority, renewed.node, &self.key_pair(), now).to_vec();
         renewed.issued_s = unix_seconds(now);
-        FILE.replace(&self.directory, &renewed)?;
+        if renewed.authority != authority.certificate().as_ref() {
+            renewed.authority = authority.certificate().to_vec();
+            renewed.encrypted_authority_key = None;
+        }
+        FILE.replace(self.writable()?, &renewed)?;
         self.stored = renewed;
         Ok(())
     }
@@ -237,28 +331,20 @@ impl NodeIdentity {
     /// Reads the join token from the directory. Only the node that bootstrapped the cluster or rotated the token has
     /// one.
     pub fn token(&self) -> Result<Option<JoinToken>, DirectoryError> {
-        let Some(text) = self.directory.read(TOKEN)? else { return Ok(None) };
-        let corrupt = |reason: String| self.directory.corrupt(TOKEN, reason);
-        let text = String::from_utf8(text).map_err(|_| corrupt("expected one line of ASCII".to_owned()))?;
-        text.parse().map(Some).map_err(corrupt)
-    }
-
-    /// Generates a token, which takes effect once its hash is in the replicated state. Then store it with `save_token`.
-    pub fn new_token(&self, expires: Option<SystemTime>) -> JoinToken {
-        JoinToken::new(self.stored.cluster, Fingerprint::of(&self.stored.authority), expires)
+        token_file::read(&self.directory)
     }
 
     /// Removes the directory's token unless it matches the current hash, because a replaced token is no longer valid.
     pub fn remove_stale_token(&self, current: Option<TokenHash>) -> Result<(), DirectoryError> {
         match self.token()? {
-            Some(token) if Some(token.hash()) != current => self.directory.remove(TOKEN),
+            Some(token) if Some(token.hash()) != current => token_file::erase(&self.directory),
             Some(_) | None => Ok(()),
         }
     }
 
     /// Writes a token to the directory, readable only by its owner.
     pub fn save_token(&self, token: &JoinToken) -> Result<(), DirectoryError> {
-        write_token(&self.directory, token)
+        token_file::write(self.writable()?, token)
     }
 }
 
@@ -271,8 +357,20 @@ fn issue_certificate(
     authority.issue(node, key.public_key_raw(), now).expect("generated keys are P-256")
 }
 
-fn write_token(directory: &Directory, token: &JoinToken) -> Result<(), DirectoryError> {
-    directory.replace(TOKEN, format!("{token}\n").as_bytes())
+/// Wraps the keys of a removed node whose data was set aside in this directory. They are those of the same cluster.
+fn rewrap_previous(directory: &Directory) {
+    for name in [FILE.name, LATER_KEYS.name, token_file::PLAIN, token_file::WRAPPED] {
+        if let Err(error) = directory.rewrap(&format!("{PREVIOUS}/{name}")) {
+            tracing::warn!("cannot apply the wrapping key to a removed node's data: {error}");
+        }
+    }
+}
+
+fn write_later_keys(directory: &Directory, secret: &ClusterSecret) -> Result<(), DirectoryError> {
+    if secret.later().is_empty() {
+        return directory.erase(LATER_KEYS.name);
+    }
+    LATER_KEYS.replace(directory, &secret.later())
 }
 
 fn read_boot_id() -> String {

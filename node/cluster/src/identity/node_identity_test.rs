@@ -8,6 +8,7 @@ use super::*;
 use crate::identity::authority::AuthorityError;
 use crate::identity::secret::Purpose;
 use crate::identity::token::TokenRejection;
+use crate::identity::wrapping::WrappingKey;
 
 const NOW: Duration = Duration::from_hours(500_000);
 
@@ -139,7 +140,7 @@ fn a_certificate_is_renewed_before_two_thirds_of_its_life() {
     identity.renew(&authority, now() + 243 * day).unwrap();
     assert!(!identity.renewal_is_due(now() + 243 * day));
     assert_ne!(identity.leaf().chain[0], before.chain[0]);
-    assert_ne!(identity.leaf().key, before.key);
+    assert_eq!(identity.leaf().key, before.key, "the cluster knows the node by its key");
     let renewed = identity.leaf().chain;
     drop(identity);
     assert_eq!(reopened(data.path()).leaf().chain, renewed);
@@ -168,7 +169,7 @@ fn a_token_is_replaced() {
     let data = tempfile::tempdir().unwrap();
     let identity = bootstrapped(data.path());
     let old = identity.token().unwrap().unwrap();
-    let new = identity.new_token(None);
+    let new = JoinToken::new(old.cluster, Fingerprint::of(&identity.authority()), None);
     identity.save_token(&new).unwrap();
     assert_eq!(identity.token().unwrap().unwrap(), new);
     assert_eq!((old.cluster, old.fingerprint), (new.cluster, new.fingerprint));
@@ -190,4 +191,79 @@ fn authority_requires_its_own_key() {
     for wrong in [&b""[..], &[4; 64], &[3; 65]] {
         assert!(matches!(one.issue(2, wrong, now()), Err(AuthorityError::PublicKey { .. })));
     }
+}
+
+/// Whether any file in the directory has these bytes.
+fn has(path: &Path, bytes: &[u8]) -> bool {
+    let mut files = fs::read_dir(path).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap());
+    files.any(|content| content.windows(bytes.len()).any(|window| window == bytes))
+}
+
+/// Creates a node whose secret has two versions. Returns everything that a thief would want from its directory.
+fn secrets_of_new_node(path: &Path) -> [Vec<u8>; 4] {
+    let mut identity = bootstrapped(path);
+    let secret = identity.secret().rotated();
+    identity.store_secret(&secret).unwrap();
+    let token = identity.token().unwrap().unwrap().to_string();
+    [secret.first().to_vec(), secret.later()[0].to_vec(), identity.stored.key.clone(), token.into_bytes()]
+}
+
+#[test]
+fn a_wrapping_key_is_adopted_replaced_and_removed() {
+    let data = tempfile::tempdir().unwrap();
+    let secrets = secrets_of_new_node(data.path());
+    let key = |byte: Option<u8>| Some(WrappingKey::new(&[byte?; 32]).unwrap());
+    #[rustfmt::skip]
+    let starts = [
+        // current  previous  opens  is wrapped afterwards
+        (None,      None,     true,  false),
+        (Some(1),   None,     true,  true),
+        (None,      None,     false, true),
+        (Some(2),   None,     false, true),
+        (Some(2),   Some(1),  true,  true),
+        (Some(1),   None,     false, true),
+        (Some(2),   None,     true,  true),
+        (None,      Some(2),  true,  false),
+    ];
+    for (step, (current, previous, opens, is_wrapped)) in starts.into_iter().enumerate() {
+        let wrapping = Wrapping { current: key(current), previous: key(previous) };
+        assert_eq!(NodeIdentity::check_wrapping(data.path(), &wrapping).is_ok(), opens, "step {step}");
+        let opened = NodeIdentity::open(Directory::open(data.path()).unwrap().with_wrapping(wrapping));
+        assert_eq!(opened.is_ok(), opens, "step {step}");
+        if let Ok(OpenedDirectory::Existing(identity)) = opened {
+            assert_eq!(identity.secret().later()[0][..], secrets[1]);
+            assert_eq!(identity.token().unwrap().unwrap().to_string().as_bytes(), secrets[3]);
+        }
+        assert_eq!(
+            secrets.each_ref().map(|secret| has(data.path(), secret)),
+            [!is_wrapped; 4],
+            "step {step}"
+        );
+    }
+}
+
+#[test]
+fn the_keys_of_a_removed_node_on_the_same_disk_are_wrapped_too() {
+    let data = tempfile::tempdir().unwrap();
+    let previous = data.path().join(PREVIOUS);
+    let secrets = secrets_of_new_node(&previous);
+    let wrapping = Wrapping { current: WrappingKey::new(&[1; 32]).ok(), previous: None };
+    NodeIdentity::open(Directory::open(data.path()).unwrap().with_wrapping(wrapping)).unwrap();
+    assert!(!secrets.iter().any(|secret| has(&previous, secret)));
+}
+
+#[test]
+fn erased_keys_stay_erased() {
+    let data = tempfile::tempdir().unwrap();
+    let secrets = secrets_of_new_node(data.path());
+    let mut identity = reopened(data.path());
+    let unlinked = fs::File::open(data.path().join("identity")).unwrap();
+    identity.erase().unwrap();
+    identity.next_incarnation().unwrap_err();
+    drop(identity);
+
+    assert!(!secrets.iter().any(|secret| has(data.path(), secret)));
+    assert!(std::io::read_to_string(unlinked).unwrap().bytes().all(|byte| byte == 0));
+    let error = NodeIdentity::open(Directory::open(data.path()).unwrap()).unwrap_err();
+    assert!(matches!(error, DirectoryError::Erased { .. }), "{error}");
 }

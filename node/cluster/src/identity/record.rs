@@ -1,4 +1,5 @@
 //! The encoding of files in the data directory: magic bytes, format version, checksum and a postcard value.
+//! All these files have keys, so they are wrapped if there is a wrapping key.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,7 +23,7 @@ impl FileFormat {
         &self,
         directory: &Directory,
     ) -> Result<Option<T>, DirectoryError> {
-        let Some(content) = directory.read(self.name)? else { return Ok(None) };
+        let Some(content) = directory.read_secret(self.name)? else { return Ok(None) };
         let corrupt = |reason: String| directory.corrupt(self.name, reason);
         let Some((header, body)) = content.split_first_chunk::<HEADER_BYTES>() else {
             return Err(corrupt(format!("expected at least {HEADER_BYTES} bytes, got {}", content.len())));
@@ -59,7 +60,7 @@ impl FileFormat {
         content.extend(self.format.to_le_bytes());
         content.extend(self.checksum(self.format, &body).to_le_bytes());
         content.extend(body);
-        directory.replace(self.name, &content)
+        directory.replace_secret(self.name, &content)
     }
 
     fn checksum(&self, format: u32, body: &[u8]) -> u32 {

@@ -1,16 +1,23 @@
-//! The cluster secret, and encryption with keys derived from it.
+//! The cluster secret, which the manual calls the cluster key, and encryption with keys derived from it.
 
 use std::fmt;
+use std::sync::Arc;
 
 use ring::aead::{self, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::hkdf;
-use serde::{Deserialize, Serialize};
 
 use super::ClusterId;
 
-/// 256 random bits known only to the nodes of one cluster.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterSecret([u8; 32]);
+/// One version of the secret: 256 random bits.
+pub(crate) type Key = [u8; 32];
+
+/// All versions of a secret that only the nodes of one cluster know. The newest encrypts, and each decrypts what it has
+/// encrypted. Clones are cheap.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ClusterSecret {
+    /// Oldest first, and never empty.
+    versions: Arc<[Key]>,
+}
 
 /// The purpose of a derived key. Keys for different purposes or clusters are independent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,26 +36,92 @@ pub enum Purpose {
     Tasks,
     /// The IDs of objects that providers store.
     Objects,
+    /// Stored prompts and responses, from version 1 on.
+    Content,
+    /// The earlier versions of the secret.
+    EarlierVersions,
+    /// A new version on its way to one node.
+    Envelope,
+    /// The files in the data directory that have keys. The secret is the wrapping key.
+    Wrapping,
 }
 
-/// The first byte of encrypted data. It is followed by a random nonce, the ciphertext and the tag.
+/// The first byte of data that version 0 has encrypted. It is followed by a random nonce, the ciphertext and the tag.
 const FORMAT: u8 = 1;
+/// The first byte for later versions. The version comes before the nonce, in four little-endian bytes.
+const VERSIONED_FORMAT: u8 = 2;
 
 impl ClusterSecret {
     /// Generates the secret of a new cluster.
     pub fn random() -> Self {
-        Self(rand::random())
+        Self::from_key(rand::random())
     }
 
-    /// Uses a backup's key in place of a cluster's secret.
-    pub(crate) const fn from_key(key: [u8; 32]) -> Self {
-        Self(key)
+    /// Uses any key, such as a backup's, as a secret with one version.
+    pub(crate) fn from_key(key: Key) -> Self {
+        Self::from_versions(key, &[])
     }
 
-    /// Derives the key for a purpose, using HKDF-SHA256 (RFC 5869) with the cluster ID as salt.
-    pub fn key(&self, cluster: ClusterId, purpose: Purpose) -> [u8; 32] {
-        let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, &cluster.bytes());
-        expand_key(&salt.extract(&self.0), purpose)
+    /// Derives a secret with one version from other secret data, using HKDF-SHA256 (RFC 5869).
+    pub(super) fn derive(salt: &[u8], data: &[u8], purpose: Purpose) -> Self {
+        Self::from_key(derive_key(salt, data, purpose))
+    }
+
+    pub(crate) fn from_versions(first: Key, later: &[Key]) -> Self {
+        Self { versions: [&[first], later].concat().into() }
+    }
+
+    /// Returns this secret with one more version.
+    #[must_use]
+    pub fn rotated(&self) -> Self {
+        Self { versions: [&self.versions[..], &[rand::random()]].concat().into() }
+    }
+
+    /// The newest version.
+    pub fn version(&self) -> u32 {
+        u32::try_from(self.later().len()).unwrap_or(u32::MAX)
+    }
+
+    pub(crate) fn first(&self) -> Key {
+        self.versions[0]
+    }
+
+    /// The versions from 1 on.
+    pub(crate) fn later(&self) -> &[Key] {
+        &self.versions[1..]
+    }
+
+    pub(super) fn newest(&self) -> Key {
+        self.versions[self.versions.len() - 1]
+    }
+
+    /// Encrypts all earlier versions with the newest.
+    pub(crate) fn encrypt_earlier(&self, cluster: ClusterId) -> Vec<u8> {
+        let earlier = self.versions[..self.versions.len() - 1].as_flattened();
+        Self::from_key(self.newest()).encrypt(cluster, Purpose::EarlierVersions, earlier)
+    }
+
+    /// Restores all versions from the newest and the result of `encrypt_earlier`.
+    pub(super) fn from_newest(cluster: ClusterId, newest: Key, earlier: &[u8]) -> Result<Self, DecryptError> {
+        let earlier = Self::from_key(newest).decrypt(cluster, Purpose::EarlierVersions, earlier)?;
+        let (earlier, _nothing) = earlier.as_chunks();
+        Ok(Self { versions: [earlier, &[newest]].concat().into() })
+    }
+
+    /// The key for a purpose that no rotation changes, because the values that it produces must stay the same.
+    pub fn permanent_key(&self, cluster: ClusterId, purpose: Purpose) -> [u8; 32] {
+        derive_key(&cluster.bytes(), &self.first(), purpose)
+    }
+
+    /// The key for a purpose in one version, if this secret has that version.
+    pub fn key(&self, version: u32, cluster: ClusterId, purpose: Purpose) -> Option<[u8; 32]> {
+        let key = self.versions.get(version as usize)?;
+        Some(derive_key(&cluster.bytes(), key, purpose))
+    }
+
+    /// The version that has encrypted this data.
+    pub fn version_of(encrypted: &[u8]) -> Result<u32, DecryptError> {
+        split_version(encrypted).map(|(version, _rest)| version)
     }
 
     /// Encrypts with a random nonce, so equal inputs give different outputs.
@@ -74,9 +147,12 @@ impl ClusterSecret {
         (plain, name): (&[u8], &str),
     ) -> Vec<u8> {
         let nonce: [u8; aead::NONCE_LEN] = rand::random();
-        let body =
-            encrypt_with_nonce(&self.cipher(cluster, purpose), nonce, &associated_data(purpose, name), plain);
-        [&[FORMAT][..], &nonce, &body].concat()
+        let cipher = cipher(&derive_key(&cluster.bytes(), &self.newest(), purpose));
+        let body = encrypt_with_nonce(&cipher, nonce, &associated_data(purpose, name), plain);
+        match self.version() {
+            0 => [&[FORMAT][..], &nonce, &body].concat(),
+            version => [&[VERSIONED_FORMAT][..], &version.to_le_bytes(), &nonce, &body].concat(),
+        }
     }
 
     /// Decrypts data that `encrypt_named` produced for the same name.
@@ -86,26 +162,18 @@ impl ClusterSecret {
         purpose: Purpose,
         (encrypted, name): (&[u8], &str),
     ) -> Result<Vec<u8>, DecryptError> {
-        let (format, rest) = encrypted.split_first().ok_or(DecryptError::TooShort { bytes: 0 })?;
-        if *format != FORMAT {
-            return Err(DecryptError::UnsupportedFormat { supported: FORMAT, got: *format });
-        }
+        let (version, rest) = split_version(encrypted)?;
+        let key = self.key(version, cluster, purpose).ok_or(DecryptError::UnknownVersion { version })?;
         let (nonce, body) =
             rest.split_first_chunk().ok_or(DecryptError::TooShort { bytes: encrypted.len() })?;
         let mut body = body.to_vec();
         let aad = associated_data(purpose, name);
-        let plain_bytes = self
-            .cipher(cluster, purpose)
+        let plain_bytes = cipher(&key)
             .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&aad[..]), &mut body)
             .map_err(|_| DecryptError::AuthenticationFailed { purpose })?
             .len();
         body.truncate(plain_bytes);
         Ok(body)
-    }
-
-    fn cipher(&self, cluster: ClusterId, purpose: Purpose) -> LessSafeKey {
-        let key = UnboundKey::new(&CHACHA20_POLY1305, &self.key(cluster, purpose));
-        LessSafeKey::new(key.expect("the cipher takes a 32-byte key"))
     }
 }
 
@@ -119,11 +187,34 @@ impl Purpose {
             Self::Backup => "tollgate backup v1",
             Self::Tasks => "tollgate tasks v1",
             Self::Objects => "tollgate objects v1",
+            Self::Content => "tollgate content v1",
+            Self::EarlierVersions => "tollgate earlier versions v1",
+            Self::Envelope => "tollgate envelope v1",
+            Self::Wrapping => "tollgate wrapping v1",
         }
     }
 }
 
-fn expand_key(extracted: &hkdf::Prk, purpose: Purpose) -> [u8; 32] {
+/// Returns the version that has encrypted the data, and the data from its nonce on.
+fn split_version(encrypted: &[u8]) -> Result<(u32, &[u8]), DecryptError> {
+    let too_short = DecryptError::TooShort { bytes: encrypted.len() };
+    match encrypted.split_first().ok_or(too_short)? {
+        (&FORMAT, rest) => Ok((0, rest)),
+        (&VERSIONED_FORMAT, rest) => {
+            let (version, rest) = rest.split_first_chunk().ok_or(too_short)?;
+            Ok((u32::from_le_bytes(*version), rest))
+        }
+        (&got, _) => Err(DecryptError::UnsupportedFormat { supported: VERSIONED_FORMAT, got }),
+    }
+}
+
+fn cipher(key: &[u8; 32]) -> LessSafeKey {
+    LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).expect("the cipher takes a 32-byte key"))
+}
+
+/// HKDF-SHA256 (RFC 5869).
+fn derive_key(salt: &[u8], secret: &[u8], purpose: Purpose) -> [u8; 32] {
+    let extracted = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(secret);
     let info = [purpose.label().as_bytes()];
     let mut key = [0; 32];
     let filled = extracted.expand(&info, hkdf::HKDF_SHA256).and_then(|okm| okm.fill(&mut key));
@@ -172,6 +263,14 @@ pub enum DecryptError {
         supported: u8,
         /// The data's version.
         got: u8,
+    },
+    /// The data was encrypted with a version of the secret that this node does not have.
+    #[error(
+        "the data was encrypted with version {version} of the cluster key, which this node does not have"
+    )]
+    UnknownVersion {
+        /// The data's version.
+        version: u32,
     },
     /// The data was modified, or was encrypted by another cluster or for another purpose.
     #[error("cannot decrypt {purpose:?} data: it was modified or encrypted with another key")]
@@ -229,6 +328,28 @@ mod tests {
     #[test]
     fn newer_ciphertext_format_is_reported() {
         let opened = ClusterSecret::random().decrypt(ClusterId::random(), Purpose::Resources, &[9; 40]);
-        assert_eq!(opened, Err(DecryptError::UnsupportedFormat { supported: 1, got: 9 }));
+        assert_eq!(opened, Err(DecryptError::UnsupportedFormat { supported: 2, got: 9 }));
+    }
+
+    #[test]
+    fn a_new_version_reads_old_data_but_not_the_reverse() {
+        let cluster = ClusterId::random();
+        let old = ClusterSecret::random();
+        let new = old.rotated().rotated();
+        let read = |secret: &ClusterSecret, data: &[u8]| secret.decrypt(cluster, Purpose::Resources, data);
+        assert_eq!(read(&new, &old.encrypt(cluster, Purpose::Resources, b"old")).unwrap(), b"old");
+
+        let encrypted = new.encrypt(cluster, Purpose::Resources, b"new");
+        assert_eq!(read(&new, &encrypted).unwrap(), b"new");
+        assert_eq!(read(&old, &encrypted), Err(DecryptError::UnknownVersion { version: 2 }));
+        assert!(
+            read(&old.rotated().rotated(), &encrypted).is_err(),
+            "a version does not follow from the last"
+        );
+        assert_eq!(
+            new.permanent_key(cluster, Purpose::Objects),
+            old.permanent_key(cluster, Purpose::Objects)
+        );
+        assert_eq!(ClusterSecret::from_newest(cluster, new.newest(), &new.encrypt_earlier(cluster)), Ok(new));
     }
 }

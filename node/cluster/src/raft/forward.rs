@@ -369,6 +369,7 @@ fn with_leader_time(mut proposal: Proposal) -> Proposal {
         | Proposal::AuditedEdit(..)
         | Proposal::RecordedEdit(_)
         | Proposal::FilesLoaded(_)
+        | Proposal::Keys(_)
         | Proposal::Record(_)
         | Proposal::Presence(_) => {}
     }

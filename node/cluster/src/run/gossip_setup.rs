@@ -13,6 +13,7 @@ use crate::identity::ClusterId;
 use crate::identity::node_identity::NodeIdentity;
 use crate::identity::secret::Purpose;
 use crate::identity::token::TokenHash;
+use crate::keyring;
 use crate::raft::replica::Replica;
 use crate::state::ciphertext::Ciphertext;
 use crate::sync::lock;
@@ -31,7 +32,7 @@ pub(super) fn start_gossip(settings: &Settings, started: &Started) -> Result<Gos
         listen: settings.listener.listen,
         advertise,
         seeds,
-        keys: keyring(&started.global.replica, &started.identity),
+        keys: gossip_keys(&started.global.replica, &started.keyring),
         info: NodeInfo {
             member: started.member.clone(),
             admin: settings.admin.clone(),
@@ -52,26 +53,23 @@ fn resolve(advertise: &str) -> Result<SocketAddr, StartError> {
 
 /// Returns the active gossip keys from the replicated state; the newest one is used for sending. If none is stored,
 /// uses the initial key derived from the cluster secret.
-fn keyring(replica: &Replica, identity: &Mutex<NodeIdentity>) -> Keyring {
-    let (name, secret) = {
-        let identity = lock(identity);
-        (identity.name(), identity.secret().clone())
-    };
+fn gossip_keys(replica: &Replica, cluster_keys: &keyring::Keyring) -> Keyring {
     let encrypted = replica.with_state(|state| {
         state.cluster().map(|cluster| cluster.secrets.gossip_keys.clone()).unwrap_or_default()
     });
+    let cluster = cluster_keys.cluster();
+    let secret = cluster_keys.secret();
     let mut keys: Vec<Key> = Vec::new();
     for Ciphertext(stored) in &encrypted {
-        match secret.decrypt(name.cluster, Purpose::GossipKeys, stored) {
-            Ok(bytes) => keys.extend(derive_key(&bytes, name.cluster)),
+        match secret.decrypt(cluster, Purpose::GossipKeys, stored) {
+            Ok(bytes) => keys.extend(derive_key(&bytes, cluster)),
             Err(reason) => tracing::error!("cannot decrypt a stored gossip key: {reason}"),
         }
     }
 
     // The stored keys are ordered oldest first. The last one is for sending, and the one before it is still accepted.
-    let initial = secret.key(name.cluster, Purpose::GossipKeys);
-    let send =
-        keys.pop().or_else(|| derive_key(&initial, name.cluster)).expect("32 bytes are enough for a key");
+    let initial = secret.permanent_key(cluster, Purpose::GossipKeys);
+    let send = keys.pop().or_else(|| derive_key(&initial, cluster)).expect("32 bytes are enough for a key");
     Keyring { send, also: keys.pop() }
 }
 
@@ -84,7 +82,7 @@ fn derive_key(secret: &[u8], cluster: ClusterId) -> Option<Key> {
 /// After each change to the cluster settings, switches to the current gossip keys and removes a replaced join token.
 pub(super) async fn track_key_rotation(
     replica: Replica,
-    identity: Arc<Mutex<NodeIdentity>>,
+    (identity, cluster_keys): (Arc<Mutex<NodeIdentity>>, keyring::Keyring),
     events: Events,
     gossip: Arc<Gossip>,
 ) {
@@ -95,7 +93,7 @@ pub(super) async fn track_key_rotation(
         let count = changes.borrow_and_update().cluster;
         if count != last_count {
             last_count = count;
-            gossip.rotate(keyring(&replica, &identity));
+            gossip.rotate(gossip_keys(&replica, &cluster_keys));
             let token =
                 replica.with_state(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
             let identity = lock(&identity);

@@ -1,12 +1,11 @@
-//! Background tasks of a node: membership reconciliation on the leader, and peer address tracking and certificate
-//! renewal on every node.
+//! Background tasks of a node: membership reconciliation on the leader, and peer address tracking on every node.
 //!
 //! A node is *registered* in the replicated state when it joins, and *forgotten* or *expired* when it is removed. The
 //! controller makes Raft's own membership follow that registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -15,11 +14,8 @@ use tokio::sync::watch;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::join_hooks::open_authority;
-use crate::clock;
 use crate::consensus::Changes;
 use crate::gossip::view::View;
-use crate::identity::node_identity::NodeIdentity;
 use crate::members::Step;
 use crate::members::history::{History, Observation, Thresholds};
 use crate::members::plan::{PlanInput, plan};
@@ -27,13 +23,10 @@ use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
-use crate::sync::lock;
-use crate::transport::{Credentials, Keys, Peers};
+use crate::transport::Peers;
 
 /// Time between two runs of the membership controller.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
-/// Time between two checks whether the certificate must be renewed. A clock that is set right can make it due at once.
-const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The membership controller.
 #[derive(Clone)]
@@ -196,27 +189,4 @@ fn nodes_in_region(view: &View, local_id: u64) -> Vec<u64> {
         .filter(|(_, peer)| peer.applied > 0 && Some(&peer.info.member.region) == region)
         .map(|(node, _)| *node)
         .collect()
-}
-
-/// Renews this node's certificate when it is due. Every node has the cluster's CA key and signs its own certificate.
-pub(super) async fn renew_certificate(identity: Arc<Mutex<NodeIdentity>>, replica: Replica, keys: Keys) {
-    let mut ticker = interval(RENEWAL_CHECK_INTERVAL);
-    loop {
-        ticker.tick().await;
-        // A late date only makes a certificate last longer, but an early one could make it expire at once.
-        let now = clock::to_system_time(clock::stamp().max(replica.with_state(|state| state.quota().now())));
-        if !lock(&identity).renewal_is_due(now) {
-            continue;
-        }
-        let renewed =
-            open_authority(&replica, &identity).map_err(|error| error.to_string()).and_then(|authority| {
-                let mut identity = lock(&identity);
-                identity.renew(&authority, now).map_err(|error| error.to_string())?;
-                keys.replace(&Credentials::from_identity(&identity)).map_err(|error| error.to_string())
-            });
-        match renewed {
-            Ok(()) => tracing::info!("renewed this node's certificate"),
-            Err(error) => tracing::warn!("cannot renew this node's certificate: {error}"),
-        }
-    }
 }

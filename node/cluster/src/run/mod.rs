@@ -3,12 +3,14 @@
 //!
 //! ```text
 //!  settings ─▶ start: data directory, identity, log, Raft ─▶ Node ─▶ stop: transfer leadership, then shut down
-//!                                                          ├─ maintenance  membership, peer addresses, certificate
+//!                                                          ├─ maintenance  membership and peer addresses
+//!                                                          ├─ credentials  the node's certificate and keys
 //!                                                          └─ events       state changes, for the rest of the program
 //! ```
 //!
 //! The *global* group is the Raft group of all nodes. A node may also take part in regional groups.
 
+mod credentials;
 mod discovery;
 mod expiry;
 mod fail_open;
@@ -23,6 +25,7 @@ mod probation;
 mod progress;
 mod recovery;
 mod refusals;
+mod rotation;
 mod settings;
 mod start;
 mod tasks;
@@ -47,6 +50,7 @@ pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHa
 pub use self::probation::Probation;
 pub(crate) use self::progress::Reference;
 pub use self::refusals::Refusing;
+pub use self::rotation::{Rotated, RotationError, RotationOrder};
 pub use self::settings::{ClusterListener, MissingAdvertiseAddress, Settings};
 pub use self::start::StartError;
 pub use self::wallets::Wallets;
@@ -61,6 +65,8 @@ use crate::gossip::Gossip;
 use crate::gossip::view::ServingState;
 use crate::identity::NodeName;
 use crate::identity::node_identity::NodeIdentity;
+use crate::identity::secret::Purpose;
+use crate::keyring::Keyring;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
@@ -78,6 +84,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A running node.
 pub struct Node {
     identity: Arc<Mutex<NodeIdentity>>,
+    keyring: Keyring,
     pub(crate) claim: Claim,
     member: Member,
     /// Sends queries to other nodes, and serves theirs.
@@ -112,8 +119,17 @@ impl Node {
         let listener = listener.map_err(|error| StartError::Failed(error.to_string()))?;
         let started = start::start(&mut settings, listener).await?;
         let gossip = Arc::new(start_gossip(&settings, &started)?);
-        let Started { identity, member, keys, global, peer_query, fail_open, group_handlers, server } =
-            started;
+        let Started {
+            identity,
+            keyring,
+            member,
+            keys,
+            global,
+            peer_query,
+            fail_open,
+            group_handlers,
+            server,
+        } = started;
         let Consensus { peers, forward, replica, .. } = &global;
 
         let claim = Claim::new(
@@ -137,6 +153,7 @@ impl Node {
         let foreign_calls = server.foreign_calls();
         let node = Self {
             identity,
+            keyring,
             claim,
             member,
             peer_query,
@@ -194,12 +211,24 @@ impl Node {
         lock(&self.identity)
     }
 
-    /// Returns the cluster's secret key for object IDs. Clients get these IDs for objects that a provider stores, such
-    /// as files and batches.
+    /// Returns the cluster secret.
+    pub const fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// Returns the cluster's secret key for object IDs, masks and pseudonyms. No rotation changes it, because clients
+    /// and stored records have the values that it has produced.
     pub fn object_key(&self) -> [u8; 32] {
-        let identity = self.identity();
-        self.replica()
-            .with_state(|state| crate::backup::object_key(state, identity.name().cluster, identity.secret()))
+        let secret = self.keyring.secret();
+        self.replica().with_state(|state| crate::backup::object_key(state, self.keyring.cluster(), &secret))
+    }
+
+    /// Returns the secret for stored prompts and responses in a version of the cluster key, if there is that version.
+    pub fn content_key(&self, version: u32) -> Option<[u8; 32]> {
+        if version == 0 {
+            return Some(self.object_key());
+        }
+        self.keyring.secret().key(version, self.keyring.cluster(), Purpose::Content)
     }
 
     /// Returns the connections to other nodes.
@@ -268,6 +297,11 @@ impl Node {
         Some(format!(
             "the Raft log has lost its last {missing} entries; if no other node has them, see `tollgate node recover`"
         ))
+    }
+
+    /// Whether this node is known to have been removed for good.
+    pub fn is_forgotten(&self) -> bool {
+        self.claim.is_forgotten()
     }
 
     /// Returns the round-trip time to the farthest voter.

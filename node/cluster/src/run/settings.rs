@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::identity::token::JoinToken;
+use crate::identity::wrapping::Wrapping;
 use crate::state::cluster::FORMAT;
 
 /// Maximum number of retries to find a port that is free for both TCP and UDP.
@@ -16,6 +17,8 @@ const MAX_BIND_RETRIES: usize = 32;
 pub struct Settings {
     /// The directory for the node's durable data.
     pub data: PathBuf,
+    /// The keys that protect the secrets in that directory.
+    pub wrapping: Wrapping,
     /// The listener for connections from other nodes.
     pub listener: ClusterListener,
     /// Nodes of the cluster to join, as `host:port`. If empty, the node bootstraps a new cluster. An existing member

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
+use super::credentials;
 use super::fail_open::FailOpen;
 use super::join_hooks::join_hooks;
 use super::peer_query::PeerQuery;
@@ -17,6 +18,7 @@ use crate::consensus::{Consensus, ConsensusError};
 use crate::identity::directory::{Directory, DirectoryError};
 use crate::identity::node_identity::{NodeIdentity, OpenedDirectory};
 use crate::identity::{Admitted, JoiningNode};
+use crate::keyring::Keyring;
 use crate::planted;
 use crate::raft::types::Member;
 use crate::state::cluster::{Bootstrap, FORMAT};
@@ -35,6 +37,7 @@ const JOIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// A node whose Raft instance and server are running.
 pub(super) struct Started {
     pub(super) identity: Arc<Mutex<NodeIdentity>>,
+    pub(super) keyring: Keyring,
     pub(super) member: Member,
     /// The node's TLS configurations.
     pub(super) keys: Keys,
@@ -62,7 +65,8 @@ pub enum StartError {
     /// `--join` was given without a join token.
     #[error(
         "--join needs the cluster's join token: set TOLLGATE_JOIN_TOKEN or pass --join-token-file (the \
-        cluster's first node wrote it to join-token in its data folder)"
+        cluster's first node wrote it to join-token in its data folder, and `tollgate rotate join-token` prints \
+        a new one)"
     )]
     NoToken,
     /// The listen address cannot be advertised to peers.
@@ -87,6 +91,7 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
         zone: settings.zone.clone(),
     };
     let directory = Directory::open(&settings.data).map_err(StartError::Directory)?;
+    let directory = directory.with_wrapping(settings.wrapping.clone());
     // This does nothing unless the directory was just restored from a backup.
     prepare_first_start(&directory, &member).map_err(StartError::Failed)?;
     match NodeIdentity::open(directory).map_err(StartError::Directory)? {
@@ -159,6 +164,8 @@ async fn start_services(
         .await
         .map_err(StartError::Consensus)?;
     let Consensus { peers, replica, forward, .. } = &global;
+    let keyring = Keyring::new(&identity, replica.clone());
+    keys.replace(&credentials::for_tls(&identity, replica)).map_err(|error| failed(&error))?;
     let identity = Arc::new(Mutex::new(identity));
     let group_handlers = handlers.groups().clone();
     let peer_query = PeerQuery::new(peers.clone(), replica.clone());
@@ -168,11 +175,11 @@ async fn start_services(
     let known = replica.clone();
     // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
     let is_member = Arc::new(move |node| known.with_state(|state| !state.nodes().is_forgotten(node)));
-    let hooks = Some(join_hooks(replica.clone(), forward.clone(), Arc::clone(&identity)));
+    let hooks = Some(join_hooks(replica.clone(), forward.clone(), keyring.clone()));
     let server =
         Server::start(listener, Setup { keys: keys.clone(), handlers, is_member, join_hooks: hooks })
             .map_err(|error| failed(&error))?;
-    Ok(Started { identity, member, keys, global, peer_query, fail_open, group_handlers, server })
+    Ok(Started { identity, keyring, member, keys, global, peer_query, fail_open, group_handlers, server })
 }
 
 /// Bootstraps a cluster with this node as its only member.

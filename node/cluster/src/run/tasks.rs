@@ -6,6 +6,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use super::credentials::CredentialKeeper;
 use super::expiry::Expiry;
 use super::format_upgrade::FormatUpgrade;
 use super::gossip_setup::track_key_rotation;
@@ -26,7 +27,7 @@ pub(super) fn spawn(
     keys: Keys,
     foreign_calls: watch::Receiver<Option<ForeignCall>>,
 ) -> Vec<JoinHandle<()>> {
-    let Node { identity, gossip, groups, .. } = node;
+    let Node { identity, keyring, gossip, groups, .. } = node;
     let Consensus { peers, raft, forward, replica, events, .. } = &node.global;
     // The controller maintains the Raft membership.
     let controller = Controller { raft: raft.clone(), replica: replica.clone(), view: gossip.peers() };
@@ -44,6 +45,15 @@ pub(super) fn spawn(
         replica: replica.clone(),
         forward: forward.clone(),
         peer_query: node.peer_query.clone(),
+    };
+    let credentials = CredentialKeeper {
+        identity: Arc::clone(identity),
+        keyring: keyring.clone(),
+        tls: keys,
+        replica: replica.clone(),
+        forward: forward.clone(),
+        log: node.global.log.clone(),
+        claim: node.claim.clone(),
     };
 
     let mut tasks = vec![
@@ -74,17 +84,19 @@ pub(super) fn spawn(
             "peer addresses",
             maintenance::track_addresses(gossip.peers(), (replica.clone(), events.changes()), peers.clone()),
         ),
-        critical::spawn(
-            "certificate renewal",
-            maintenance::renew_certificate(Arc::clone(identity), replica.clone(), keys),
-        ),
+        critical::spawn("certificate renewal", credentials.run(events.changes())),
         critical::spawn(
             "progress",
             progress::track(raft.clone(), Arc::clone(gossip), Arc::clone(&node.progress)),
         ),
         critical::spawn(
             "key rotation",
-            track_key_rotation(replica.clone(), Arc::clone(identity), events.clone(), Arc::clone(gossip)),
+            track_key_rotation(
+                replica.clone(),
+                (Arc::clone(identity), keyring.clone()),
+                events.clone(),
+                Arc::clone(gossip),
+            ),
         ),
     ];
     if let Some(voters) = settings.voters {

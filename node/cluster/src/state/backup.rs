@@ -4,13 +4,15 @@ use super::ciphertext::Ciphertext;
 use super::cluster::Secrets;
 use super::file_versions::FileVersions;
 use super::history::AuditEntry;
+use super::keys::Keys;
 use super::nodes::{FIRST_NODE, Member, Nodes, Registration};
 use super::resources::ResourceKey;
 use super::{Refused, State};
 
 impl State {
-    /// Removes the CA, the gossip keys and the join token's hash, which a new cluster must not share with this one.
+    /// Removes the CA, all keys and the join token's hash, which a new cluster must not share with this one.
     pub(crate) fn remove_credentials(&mut self) {
+        self.keys = Keys::default();
         if let Some(cluster) = &mut self.cluster {
             cluster.secrets = Secrets::default();
         }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  Proposal ─▶ State::apply ─▶ cluster     ID, data format and credentials
+//!                         ├──▶ keys        versions of the cluster key, and the nodes' public keys
 //!                         ├──▶ nodes       registered nodes
 //!                         ├──▶ quota       budgets and spending (tollgate-ratelimit's `QuotaState`)
 //!                         ├──▶ history     segments, audit log, warnings
@@ -23,6 +24,7 @@ pub mod cluster;
 pub mod erasures;
 pub mod file_versions;
 pub mod history;
+pub mod keys;
 pub mod nodes;
 pub mod presence;
 mod proposal;
@@ -44,6 +46,7 @@ use tollgate_ratelimit::{Command, QuotaState};
 use self::cluster::{Bootstrap, Cluster};
 use self::file_versions::FileVersions;
 use self::history::History;
+use self::keys::{KeyChange, Keys, NewAuthority, Rotation};
 use self::nodes::{NodeRemoval, Nodes, Registration};
 use self::resources::{Capacity, Resources};
 use self::revisions::{RecordedEdit, Revisions};
@@ -55,6 +58,7 @@ pub use self::refused::Refused;
 #[derive(Clone)]
 pub struct State {
     cluster: Option<Cluster>,
+    keys: Keys,
     nodes: Nodes,
     quota: QuotaState,
     resources: Resources,
@@ -105,6 +109,7 @@ impl State {
     pub fn new(seed: u64) -> Self {
         Self {
             cluster: None,
+            keys: Keys::default(),
             nodes: Nodes::default(),
             quota: QuotaState::new(seed),
             resources: Resources::default(),
@@ -142,6 +147,7 @@ impl State {
                 return Ok(Effect { applied: Applied::Quota(outcomes), notifications, changed: None });
             }
             Proposal::Forget(removal) => return self.forget(*removal),
+            Proposal::Keys(change) => return self.change_keys(index, change),
             Proposal::Bootstrap(bootstrap) => (self.bootstrap(index, bootstrap)?, Part::Cluster),
             Proposal::Change(change) => {
                 let cluster = self.cluster.as_mut().ok_or(Refused::NotBootstrapped)?;
@@ -337,6 +343,50 @@ impl State {
         let notifications = quota::forget(&mut self.quota, removal.node, removal.at);
         self.configure_quota_state();
         Ok(Effect { applied, notifications, changed: Some(Part::Nodes) })
+    }
+
+    fn change_keys(&mut self, index: u64, change: &KeyChange) -> Result<Effect, Refused> {
+        if !self.has_format(keys::SINCE_FORMAT) {
+            return Err(Refused::invalid("format", "a data format with versions of keys", "an older one"));
+        }
+        match change {
+            KeyChange::Report { node, holder } => {
+                self.keys.report(*node, *holder, &self.nodes)?;
+                Ok(Effect::new(Applied::Nothing, Some(Part::Nodes)))
+            }
+            KeyChange::Rotate { rotation, authority } => self.rotate(index, rotation, authority.as_ref()),
+        }
+    }
+
+    /// Adds a version of the cluster key. The expired nodes are removed for good: their disks may be anywhere, so they
+    /// must not return and get a later version.
+    fn rotate(
+        &mut self,
+        index: u64,
+        rotation: &Rotation,
+        authority: Option<&NewAuthority>,
+    ) -> Result<Effect, Refused> {
+        if self.keys.latest() == Some(rotation) {
+            return Ok(Effect::new(Applied::Nothing, None));
+        }
+        self.keys.check(rotation, &self.nodes)?;
+        if let Some(authority) = authority {
+            let cluster = self.cluster.as_mut().ok_or(Refused::NotBootstrapped)?;
+            self.keys.replace_authority(index, cluster, rotation, authority)?;
+        }
+        self.keys.latest = Some(rotation.clone());
+
+        let mut effect = Effect::new(Applied::Nothing, Some(Part::Cluster));
+        let expired: Vec<u64> = self.nodes.expired.keys().copied().collect();
+        for node in expired {
+            effect.notifications.extend(self.forget(NodeRemoval { node, at: rotation.at })?.notifications);
+        }
+        Ok(effect)
+    }
+
+    /// The versions of the cluster key, and the nodes that hold them.
+    pub const fn keys(&self) -> &Keys {
+        &self.keys
     }
 
     /// The cluster settings, or `None` before bootstrap.

@@ -11,6 +11,7 @@ use tollgate_ratelimit::time::Timestamp;
 use super::cluster::{Bootstrap, Change};
 use super::file_versions::FilesLoaded;
 use super::history::{AuditEntry, Record};
+use super::keys::KeyChange;
 use super::nodes::{NodeRemoval, NodeStart, Registration};
 use super::presence::PresenceChange;
 use super::refused::Refused;
@@ -49,6 +50,8 @@ pub enum Proposal {
     RecordedEdit(Box<RecordedEdit>),
     /// Records which configuration files a node has. Since format 9.
     FilesLoaded(FilesLoaded),
+    /// Records a node's keys, or rotates the cluster's. Since format 9.
+    Keys(Box<KeyChange>),
 }
 
 impl fmt::Display for Proposal {
@@ -63,6 +66,7 @@ impl fmt::Display for Proposal {
             }
             Self::Forget(removal) => write!(f, "removal of node {}", removal.node),
             Self::Presence(_) => f.write_str("a change to the presence of nodes"),
+            Self::Keys(_) => f.write_str("a change to the cluster's keys"),
             Self::Record(_) => f.write_str("a history record"),
             Self::Edit(edits) | Self::AuditedEdit(edits, _) => write!(f, "{} resource edits", edits.len()),
             Self::RecordedEdit(edit) => write!(f, "{} resource edits", edit.edits.len()),
@@ -74,7 +78,7 @@ impl fmt::Display for Proposal {
 /// The outcome of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Applied {
-    /// There is no result: the entry was internal to Raft, a history record, or about a node's presence or files.
+    /// There is no result: the entry was internal to Raft, a history record, or about presence, files or keys.
     Nothing,
     /// One outcome per command.
     Quota(Vec<Outcome>),

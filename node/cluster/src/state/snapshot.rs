@@ -15,6 +15,7 @@ use tollgate_ratelimit::wire::snapshot::{Chunk, Reader, SnapshotError, SnapshotE
 
 use super::cluster::{self, Cluster, FORMAT};
 use super::file_versions::FileVersions;
+use super::keys::Holder;
 use super::nodes::{Forgotten, Node};
 use super::presence::Presence;
 use super::resources::{Resource, ResourceKey};
@@ -34,6 +35,10 @@ const EXPIRED: u8 = 151;
 const PRESENCE: u8 = 152;
 /// Since data format 9, and omitted if it is empty. The revisions have the sections 153 and 154.
 const FILE_VERSIONS: u8 = 155;
+/// Since data format 9. Each is omitted if it is empty.
+const KEY_HOLDERS: u8 = 160;
+const KEY_ROTATION: u8 = 161;
+const CA_LINEAGE: u8 = 162;
 
 /// The first section, so that a newer format is detected before the rest is parsed.
 #[derive(Serialize, Deserialize)]
@@ -87,7 +92,8 @@ impl RestoreError {
 impl State {
     /// Writes the whole state. `position` is the caller's encoding of the log position.
     pub fn write<W: Write>(&self, position: Vec<u8>, output: W) -> Result<W, SnapshotError> {
-        let Self { cluster, nodes, quota, resources, revisions, file_versions, history, object_key } = self;
+        let Self { cluster, keys, nodes, quota, resources, revisions, file_versions, history, object_key } =
+            self;
         let mut out = Writer::begin(self.cluster_id(), output)?;
         let format = cluster.as_ref().map_or(FORMAT, |cluster| cluster.format);
         out.item(METADATA, &Metadata { format, position })?;
@@ -105,6 +111,13 @@ impl State {
         revisions.write(&mut out)?;
         if *file_versions != FileVersions::default() {
             out.item(FILE_VERSIONS, file_versions)?;
+        }
+        keys.holders.iter().try_for_each(|holder| out.item(KEY_HOLDERS, &holder))?;
+        if let Some(rotation) = &keys.latest {
+            out.item(KEY_ROTATION, rotation)?;
+        }
+        if let Some(lineage) = &keys.lineage {
+            out.item(CA_LINEAGE, lineage)?;
         }
         history.write(&mut out)?;
         if let Some(key) = object_key {
@@ -154,6 +167,9 @@ impl State {
             REVISION => self.resources.revision = chunk.items::<u64>()?.pop().unwrap_or_default(),
             revisions::HEADERS | revisions::CHANGES => self.revisions.restore_chunk(chunk)?,
             FILE_VERSIONS => self.file_versions = chunk.items()?.pop().unwrap_or_default(),
+            KEY_HOLDERS => self.keys.holders.extend(chunk.items::<(u64, Holder)>()?),
+            KEY_ROTATION => self.keys.latest = chunk.items()?.pop(),
+            CA_LINEAGE => self.keys.lineage = chunk.items()?.pop(),
             OBJECT_KEY => self.object_key = chunk.items()?.pop(),
             _ => self.history.restore_chunk(chunk)?,
         }

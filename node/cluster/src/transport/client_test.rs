@@ -7,11 +7,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::super::Refusal;
 use super::super::handlers::{Caller, Handlers, Messages};
 use super::super::monitor::PING_TIMEOUT;
 use super::super::testing::{Cluster, LogRecorder, serve, target};
 use super::super::tls::Credentials;
+use super::super::{KnownKeys, Refusal};
 use super::*;
 use crate::identity::{ClusterId, Leaf, NodeName};
 
@@ -148,7 +148,7 @@ async fn forged_certificate_is_rejected() {
     for (issued, expected_log) in leaves {
         let name = NodeName { node: 2, cluster: ours.id };
         let authority = ours.authority.certificate().clone();
-        let keys = Keys::new(&Credentials { name, issued, authority }).unwrap();
+        let keys = Keys::new(&Credentials { name, issued, authority, known: KnownKeys::default() }).unwrap();
         let refused = hello(&Peers::new(keys), &target(1, server.address())).await.unwrap_err();
         assert!(!matches!(refused, CallError::Refused(_)), "the TLS handshake succeeded: {refused}");
         until(|| logged.text().contains(expected_log)).await;
@@ -167,7 +167,9 @@ async fn shared_root_does_not_admit_another_cluster() {
     // Node 2 of the other cluster knows our name and trusts our authority.
     let name = NodeName { node: 2, cluster: ours.id };
     let authority = ours.authority.certificate().clone();
-    let keys = Keys::new(&Credentials { name, issued: theirs.leaf(2), authority }).unwrap();
+    let keys =
+        Keys::new(&Credentials { name, issued: theirs.leaf(2), authority, known: KnownKeys::default() })
+            .unwrap();
     let refused = hello(&Peers::new(keys), &target(1, server.address())).await;
     assert!(refused.is_err(), "it was let in");
     until(|| logged.text().contains(&format!("node 2 of another cluster, {}", theirs.id))).await;

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt as _;
 use futures_util::future::{Either as Winner, select};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -22,6 +23,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 use tonic::codegen::{Service, http::Uri};
 
+use super::interruptible::{DISTRUSTED, Interruptible};
 use super::lane::Lane;
 use super::monitor::Monitored;
 use super::peer_relay::PeerRelays;
@@ -98,7 +100,7 @@ pub(super) struct DialError {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Monitored<TlsStream<PeerStream>>>;
+    type Response = TokioIo<Interruptible<Monitored<TlsStream<PeerStream>>>>;
     type Error = DialError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, DialError>> + Send>>;
 
@@ -116,12 +118,17 @@ impl Service<Uri> for Connector {
                 let (name, _config) = connector.tls_params();
                 return Err(unreachable(&name, &connector.address, &error));
             }
+            let tls = connector.keys.current();
             let connected = connector.connect_node().await;
             if connected.is_ok() {
                 *attempts() = Attempts::default();
             }
             connector.log_change(connected.as_ref().err());
-            connected.map(|stream| TokioIo::new(Monitored::client(stream, connector.progress.clone())))
+            let stream = connected?;
+            let (_socket, session) = stream.get_ref();
+            let distrusted = connector.keys.distrusted(session.peer_certificates().unwrap_or_default(), &tls);
+            let stream = Monitored::client(stream, connector.progress.clone());
+            Ok(TokioIo::new(Interruptible::new(stream, distrusted.map(|()| DISTRUSTED))))
         })
     }
 }

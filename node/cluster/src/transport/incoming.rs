@@ -17,6 +17,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
+use super::interruptible::{DISTRUSTED, Interruptible};
 use super::monitor::Monitored;
 use super::progress::Progress;
 use super::tls::{JOIN_ALPN, Keys};
@@ -33,11 +34,10 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An established connection.
 pub(super) struct Connection {
-    /// The TLS stream, in a wrapper that records its progress and fails when the peer goes silent.
-    stream: Monitored<TlsStream<TcpStream>>,
+    /// The TLS stream. It records its progress, and fails when the peer goes silent, when the server stops, or when the
+    /// peer is no longer trusted.
+    stream: Interruptible<Monitored<TlsStream<TcpStream>>>,
     peer: PeerInfo,
-    /// Completes when the server stops, which aborts the connection.
-    stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -171,10 +171,17 @@ impl ConnectionAcceptor {
         let (_socket, session) = stream.get_ref();
         let certificate = session.peer_certificates().and_then(|chain| chain.first());
         let name = certificate.map(NodeName::from_certificate).transpose().map_err(io::Error::other)?;
-        let stopped = Box::pin(wait_for_stop(self.stop.clone()));
+        let distrusted = self.keys.distrusted(session.peer_certificates().unwrap_or_default(), &tls);
+        let stopped = wait_for_stop(self.stop.clone());
+        let interruption = async move {
+            tokio::select! {
+                () = stopped => "the server is stopping",
+                () = distrusted => DISTRUSTED,
+            }
+        };
         let peer = PeerInfo { address, name, progress: Progress::default() };
-        let stream = Monitored::server(stream, peer.progress.clone());
-        let connection = Connection { stream, peer, stopped, _permit: permit };
+        let stream = Interruptible::new(Monitored::server(stream, peer.progress.clone()), interruption);
+        let connection = Connection { stream, peer, _permit: permit };
         queue.send(connection).await.map_err(|_| io::Error::other("the server is stopping"))
     }
 }
@@ -193,11 +200,6 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // The server always has a read pending on a connection, so checking for shutdown here is enough.
-        if self.stopped.as_mut().poll(cx).is_ready() {
-            let error = io::Error::new(io::ErrorKind::ConnectionAborted, "the server is stopping");
-            return Poll::Ready(Err(error));
-        }
         Pin::new(&mut self.stream).poll_read(cx, into)
     }
 }

@@ -29,8 +29,8 @@ use tonic::{Request, Status};
 use super::call::CallError;
 use super::codec::RawCodec;
 use super::connect::{DialError, DialErrorKind, connect};
-use super::envelope::{pack, unpack};
-use super::join_service::JoinRequest;
+use super::envelope::pack;
+use super::join_service::{JoinRequest, unpack_grant};
 use super::method::JOIN_PATH;
 use super::refusal::Refusal;
 use super::tls::{JOIN_ALPN, provider};
@@ -153,7 +153,7 @@ async fn attempt_join(
     let response =
         grpc.unary(Request::new(pack(message)), PathAndQuery::from_static(JOIN_PATH), RawCodec).await;
     let response = response.map_err(|status| CallError::from_status(&status))?.into_inner();
-    Ok(unpack(&response).map_err(CallError::broken)?)
+    Ok(unpack_grant(&response).map_err(CallError::broken)?)
 }
 
 /// A connector that returns an established connection once, and fails on a reconnect.

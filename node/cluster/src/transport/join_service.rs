@@ -29,7 +29,7 @@ use super::tls::Keys;
 use crate::clock;
 use crate::identity::JoinGrant;
 use crate::identity::authority::Authority;
-use crate::identity::secret::ClusterSecret;
+use crate::identity::secret::{ClusterSecret, Key};
 use crate::identity::token::{JoinSecret, TokenHash};
 use crate::state::nodes::Member;
 
@@ -41,7 +41,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct JoinHooks {
     /// Returns the current join credentials. Fails until this node has caught up with the cluster.
     pub credentials: Arc<dyn Fn() -> Result<JoinCredentials, Refusal> + Send + Sync>,
-    /// Assigns a node id through a proposal to the leader. A repeated request gets the same id.
+    /// Assigns a node id through a proposal to the leader. A repeated request gets the same id. Afterwards,
+    /// `credentials` must be at least as new as the registration.
     pub register: Arc<dyn Fn(Applicant) -> HandlerFuture<u64> + Send + Sync>,
 }
 
@@ -72,6 +73,35 @@ pub(super) struct JoinRequest {
     pub(super) request: [u8; 16],
     pub(super) public_key: Vec<u8>,
     pub(super) member: Member,
+}
+
+/// The response of the join RPC. If the cluster secret has later versions, they follow in the same message. Until then,
+/// earlier releases can read it.
+#[derive(Serialize, Deserialize)]
+struct JoinResponse {
+    node: u64,
+    certificate: Vec<u8>,
+    authority: Vec<u8>,
+    first_version: Key,
+}
+
+fn pack_grant(JoinGrant { node, certificate, authority, secret }: JoinGrant) -> Bytes {
+    let response = JoinResponse { node, certificate, authority, first_version: secret.first() };
+    if secret.later().is_empty() { pack(&response) } else { pack(&(response, secret.later())) }
+}
+
+pub(super) fn unpack_grant(message: &[u8]) -> Result<JoinGrant, Refusal> {
+    let (response, later): (JoinResponse, Vec<Key>) = match unpack(message) {
+        Ok(response) => (response, Vec::new()),
+        Err(_has_more) => unpack(message)?,
+    };
+    let JoinResponse { node, certificate, authority, first_version } = response;
+    Ok(JoinGrant {
+        node,
+        certificate,
+        authority,
+        secret: ClusterSecret::from_versions(first_version, &later),
+    })
 }
 
 /// The gRPC service for joining nodes.
@@ -120,7 +150,7 @@ impl UnaryService<Bytes> for JoinService {
                 Ok(admission) => tracing::info!(address, "admitted node {} to the cluster", admission.node),
                 Err(refusal) => tracing::warn!(address, "refused a join request: {refusal}"),
             }
-            admitted.map(|admission| Response::new(pack(&admission))).map_err(|refusal| refusal.status())
+            admitted.map(|admission| Response::new(pack_grant(admission))).map_err(|refusal| refusal.status())
         })
     }
 }
@@ -130,9 +160,18 @@ impl JoinService {
         let JoinRequest { join_secret, request, public_key, member } = unpack(message)?;
         let cluster = self.keys.current().name.cluster;
         let hooks = self.hooks.as_ref().ok_or_else(|| Refusal::failed("this node does not accept joins"))?;
-        let JoinCredentials { token, authority, secret } = (hooks.credentials)()?;
-        token.verify(&join_secret, cluster, clock::system_time()).map_err(Refusal::TokenRejected)?;
+        let authorize = || {
+            let credentials = (hooks.credentials)()?;
+            credentials
+                .token
+                .verify(&join_secret, cluster, clock::system_time())
+                .map_err(Refusal::TokenRejected)?;
+            Ok::<_, Refusal>(credentials)
+        };
+        authorize()?;
         let node = (hooks.register)(Applicant { request, member }).await?;
+        // A rotation before the registration had no envelope for the node, and may have replaced the token.
+        let JoinCredentials { authority, secret, .. } = authorize()?;
         let certificate =
             authority.issue(node, &public_key, clock::system_time()).map_err(Refusal::malformed)?.to_vec();
         Ok(JoinGrant { node, certificate, authority: authority.certificate().to_vec(), secret })

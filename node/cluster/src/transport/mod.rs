@@ -27,6 +27,7 @@ pub(crate) mod envelope;
 mod frames;
 pub mod handlers;
 mod incoming;
+mod interruptible;
 pub mod join;
 mod join_service;
 mod lane;
@@ -41,6 +42,8 @@ mod server;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tls;
+#[cfg(test)]
+mod trust_test;
 mod verify;
 pub mod wallet;
 
@@ -54,3 +57,4 @@ pub use self::method::Method;
 pub use self::refusal::Refusal;
 pub use self::server::{Server, Setup};
 pub use self::tls::{Credentials, Keys};
+pub use self::verify::KnownKeys;

@@ -15,7 +15,7 @@ use tracing::field::{Field, Visit};
 use tracing::span;
 use tracing::{Event, Metadata, Subscriber};
 
-use super::{Credentials, Handlers, JoinHooks, Keys, Lane, Peers, Server, Setup, Target};
+use super::{Credentials, Handlers, JoinHooks, Keys, KnownKeys, Lane, Peers, Server, Setup, Target};
 use crate::identity::authority::Authority;
 use crate::identity::{ClusterId, Leaf, NodeName};
 
@@ -43,6 +43,7 @@ impl Cluster {
             name: NodeName { node, cluster: self.id },
             issued: self.leaf(node),
             authority: self.authority.certificate().clone(),
+            known: KnownKeys::default(),
         }
     }
 

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::sync::watch;
-use tollgate_runtime::certificates::Verifier;
+use tollgate_runtime::certificates::{PeerChain, TrustClient as _, Verifier};
 
-use super::verify::{PeerClientVerifier, PeerServerVerifier};
+use super::verify::{KnownKeys, PeerClientVerifier, PeerServerVerifier};
 use crate::identity::node_identity::NodeIdentity;
 use crate::identity::{Leaf, NodeName};
 
@@ -25,14 +25,16 @@ pub(crate) const PEER_ALPN: &[u8] = b"tollgate/1";
 pub(crate) const JOIN_ALPN: &[u8] = b"tollgate-join/1";
 
 /// A node's certificate and the CA that it trusts.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Credentials {
     /// The node id and cluster id.
     pub name: NodeName,
-    /// The certificate issued by the cluster, followed by the CA certificate.
+    /// The certificate issued by the cluster, followed by the CA certificate and its links.
     pub issued: Leaf,
     /// The cluster's CA certificate.
     pub authority: CertificateDer<'static>,
+    /// The nodes that need no certificate from that CA.
+    pub known: KnownKeys,
 }
 
 /// The current TLS configurations. Clones share them.
@@ -47,12 +49,20 @@ pub(crate) struct Tls {
     /// The server configuration for joining nodes, which have no certificate.
     pub(crate) joiners: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
+    authority: CertificateDer<'static>,
+    /// Checks the peers of open connections again. A node has one certificate for both ends of a connection.
+    trust: PeerClientVerifier,
 }
 
 impl Credentials {
     /// Returns the credentials stored in the node's data directory.
     pub fn from_identity(identity: &NodeIdentity) -> Self {
-        Self { name: identity.name(), issued: identity.leaf(), authority: identity.authority() }
+        Self {
+            name: identity.name(),
+            issued: identity.leaf(),
+            authority: identity.authority(),
+            known: KnownKeys::default(),
+        }
     }
 }
 
@@ -62,7 +72,7 @@ impl Keys {
         Ok(Self(Arc::new(watch::Sender::new(Arc::new(Tls::build(credentials)?)))))
     }
 
-    /// Replaces the credentials for new connections. Open connections are not affected.
+    /// Replaces the credentials for new connections. Open connections end only if a new CA makes their peer unknown.
     pub fn replace(&self, credentials: &Credentials) -> Result<(), UnusableKeys> {
         self.0.send_replace(Arc::new(Tls::build(credentials)?));
         Ok(())
@@ -71,11 +81,36 @@ impl Keys {
     pub(crate) fn current(&self) -> Arc<Tls> {
         Arc::clone(&self.0.borrow())
     }
+
+    /// Completes once the CA is another than in `accepted_by`, and no longer vouches for the peer with this chain.
+    pub(super) fn distrusted(
+        &self,
+        chain: &[CertificateDer<'static>],
+        accepted_by: &Tls,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let chain = chain.to_vec();
+        let mut authority = accepted_by.authority.clone();
+        let mut changes = self.0.subscribe();
+        async move {
+            loop {
+                let current =
+                    changes.wait_for(|tls| tls.authority != authority).await.map(|tls| Arc::clone(&tls));
+                // A joining node has no certificate.
+                let (Ok(tls), [leaf, intermediates @ ..]) = (current, &chain[..]) else {
+                    return std::future::pending().await;
+                };
+                if tls.trust.verify_client(PeerChain { leaf, intermediates, now: UnixTime::now() }).is_err() {
+                    return;
+                }
+                authority = tls.authority.clone();
+            }
+        }
+    }
 }
 
 impl Tls {
     fn build(credentials: &Credentials) -> Result<Self, UnusableKeys> {
-        let Credentials { name, issued, authority } = credentials;
+        let Credentials { name, issued, authority, known } = credentials;
         let mut roots = RootCertStore::empty();
         roots
             .add(authority.clone())
@@ -84,12 +119,15 @@ impl Tls {
         let chain = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
             .build()
             .map_err(|error| UnusableKeys(error.to_string()))?;
-        let verifier = Verifier::new(PeerClientVerifier { cluster: name.cluster, chain }, provider());
+        let trust = PeerClientVerifier { cluster: name.cluster, known: known.clone(), chain };
+        let verifier = Verifier::new(trust.clone(), provider());
         Ok(Self {
             name: *name,
             peers: Arc::new(server_config(issued, verifier, PEER_ALPN)?),
             joiners: Arc::new(server_config(issued, WebPkiClientVerifier::no_client_auth(), JOIN_ALPN)?),
-            client: Arc::new(client_config(*name, issued, roots)?),
+            client: Arc::new(client_config(credentials, roots)?),
+            authority: authority.clone(),
+            trust,
         })
     }
 }
@@ -112,15 +150,13 @@ fn server_config(
     Ok(config)
 }
 
-fn client_config(
-    name: NodeName,
-    leaf: &Leaf,
-    roots: Arc<RootCertStore>,
-) -> Result<ClientConfig, UnusableKeys> {
+fn client_config(credentials: &Credentials, roots: Arc<RootCertStore>) -> Result<ClientConfig, UnusableKeys> {
+    let Credentials { name, issued: leaf, known, .. } = credentials;
     let chain = WebPkiServerVerifier::builder_with_provider(roots, provider())
         .build()
         .map_err(|error| UnusableKeys(error.to_string()))?;
-    let verifier = Verifier::new(PeerServerVerifier { cluster: name.cluster, chain }, provider());
+    let verifier =
+        Verifier::new(PeerServerVerifier { cluster: name.cluster, known: known.clone(), chain }, provider());
     let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")

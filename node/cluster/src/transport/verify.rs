@@ -1,6 +1,7 @@
 //! Certificate verification between nodes. webpki validates the chain. This module also checks the cluster id and adds
 //! the peer's claimed identity to errors, so that a wrong address is easy to diagnose.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -17,10 +18,18 @@ use tollgate_runtime::certificates::{PeerChain, TrustClient, TrustServer};
 use crate::identity::token::Fingerprint;
 use crate::identity::{ClusterId, NodeName};
 
+/// The SHA-256 of the public key of each node that is accepted whoever has signed its certificate.
+///
+/// After a rotation of the CA, the old CA proves nothing, but a node that was down has no other certificate. The TLS
+/// handshake proves that it has the key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KnownKeys(pub Arc<BTreeMap<u64, [u8; 32]>>);
+
 /// Server side: accepts only nodes of this cluster.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct PeerClientVerifier {
     pub(super) cluster: ClusterId,
+    pub(super) known: KnownKeys,
     /// webpki's verifier of the certificate chain.
     pub(super) chain: Arc<dyn ClientCertVerifier>,
 }
@@ -29,6 +38,7 @@ pub(super) struct PeerClientVerifier {
 #[derive(Debug)]
 pub(super) struct PeerServerVerifier {
     pub(super) cluster: ClusterId,
+    pub(super) known: KnownKeys,
     pub(super) chain: Arc<WebPkiServerVerifier>,
 }
 
@@ -40,12 +50,25 @@ pub(super) struct JoinTokenVerifier {
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
+impl KnownKeys {
+    /// The node of `cluster` that the certificate names, if the certificate has that node's key.
+    fn identify(&self, certificate: &CertificateDer<'_>, cluster: ClusterId) -> Option<NodeName> {
+        let name = NodeName::from_certificate(certificate).ok()?;
+        let known = Fingerprint(*self.0.get(&name.node)?);
+        let key = ParsedCertificate::try_from(certificate).ok()?.subject_public_key_info();
+        (name.cluster == cluster && Fingerprint::of(&key) == known).then_some(name)
+    }
+}
+
 impl TrustClient for PeerClientVerifier {
     fn authorities(&self) -> &[DistinguishedName] {
         self.chain.root_hint_subjects()
     }
 
     fn verify_client(&self, presented: PeerChain<'_>) -> Result<(), Error> {
+        if self.known.identify(presented.leaf, self.cluster).is_some() {
+            return Ok(());
+        }
         self.chain
             .verify_client_cert(presented.leaf, presented.intermediates, presented.now)
             .map_err(|error| with_peer_name(&error, presented.leaf, self.cluster))?;
@@ -61,6 +84,9 @@ impl TrustServer for PeerServerVerifier {
         ocsp: &[u8],
     ) -> Result<(), Error> {
         let PeerChain { leaf, intermediates, now } = presented;
+        if self.known.identify(leaf, self.cluster).is_some_and(|name| name.server_name() == *called) {
+            return Ok(());
+        }
         let verified = self.chain.verify_server_cert(leaf, intermediates, called, ocsp, now);
         verified.map(|_| ()).map_err(|error| with_peer_name(&error, leaf, self.cluster))
     }
@@ -78,8 +104,10 @@ impl TrustServer for JoinTokenVerifier {
         // identifies it.
         let authority = intermediates.iter().find(|presented| Fingerprint::of(presented) == self.fingerprint);
         let Some(authority) = authority else {
-            let error = Error::InvalidCertificate(CertificateError::UnknownIssuer);
-            return Err(with_peer_name(&error, leaf, self.cluster));
+            let cause =
+                Some("it has another CA than the join token; `tollgate rotate ca` replaces both".to_owned());
+            let claimed = NodeName::from_certificate(leaf);
+            return Err(certificate_error(UnexpectedPeer { cluster: self.cluster, claimed, cause }));
         };
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone())?;
@@ -106,8 +134,8 @@ pub(super) fn describe_handshake_error(error: &io::Error) -> String {
 }
 
 /// The most likely cause of a TLS alert from the peer.
-pub(super) const ALERT_HINT: &str =
-    "the peer rejected this node's certificate; it may belong to another cluster";
+pub(super) const ALERT_HINT: &str = "the peer rejected this node's certificate; it may belong to another cluster, \
+    or this node was removed and has to join again";
 
 /// Checks that the certificate names `cluster`. Call this only after the chain has been verified.
 fn check_cluster(certificate: &CertificateDer<'_>, cluster: ClusterId) -> Result<(), Error> {
@@ -120,7 +148,12 @@ fn check_cluster(certificate: &CertificateDer<'_>, cluster: ClusterId) -> Result
 
 fn with_peer_name(error: &Error, certificate: &CertificateDer<'_>, cluster: ClusterId) -> Error {
     let claimed = NodeName::from_certificate(certificate);
-    certificate_error(UnexpectedPeer { cluster, claimed, cause: Some(error.to_string()) })
+    let mut cause = error.to_string();
+    let is_own_cluster = claimed.as_ref().is_ok_and(|name| name.cluster == cluster);
+    if is_own_cluster && *error == Error::InvalidCertificate(CertificateError::UnknownIssuer) {
+        cause += ". If this node has missed many rotations of the CA, it has to join again, with an empty data folder";
+    }
+    certificate_error(UnexpectedPeer { cluster, claimed, cause: Some(cause) })
 }
 
 fn certificate_error(peer: UnexpectedPeer) -> Error {

@@ -45,6 +45,7 @@ impl Member {
         let token: Option<JoinToken> = seed.map(|seed| seed.identity().token().unwrap().unwrap());
         let settings = Settings {
             data: directory.path().to_owned(),
+            wrapping: tollgate_cluster::identity::wrapping::Wrapping::default(),
             listener: ClusterListener::bind("127.0.0.1:0".parse().unwrap(), None).unwrap(),
             join: seed.iter().map(|node| node.member().address.clone()).collect(),
             token,

@@ -83,10 +83,7 @@ pub struct StoreView {
 
 impl Store {
     pub fn new(member: Arc<Member>, defaults: ResourceMap, settings: CompileSettings) -> Self {
-        let codec = {
-            let identity = member.node.identity();
-            EntryCodec { secret: identity.secret().clone(), cluster: identity.name().cluster }
-        };
+        let codec = EntryCodec { keyring: member.node.keyring().clone() };
         let cache = Mutex::new(Arc::new(StoreView { settings: settings.clone(), ..StoreView::default() }));
         Self {
             member,
@@ -114,7 +111,7 @@ impl Store {
     }
 
     pub(crate) fn cluster_id(&self) -> [u8; 16] {
-        self.codec.cluster.bytes()
+        self.codec.keyring.cluster().bytes()
     }
 
     /// The key for digests of resources, which is the same on all nodes.

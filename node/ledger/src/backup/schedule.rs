@@ -165,8 +165,7 @@ impl Scheduler {
         // A leader without a quorum may have an outdated state, which must not replace a newer backup.
         cluster.catch_up()?;
         let state = |key: &BackupKey| {
-            let secret = cluster.node().identity().secret().clone();
-            encrypt(cluster.node().replica(), &secret, key).map(Bytes::from)
+            encrypt(cluster.node().replica(), cluster.node().keyring(), key).map(Bytes::from)
         };
         let part = |digest: Digest, index: usize| Ok::<_, String>(self.archiver.read_part(digest, index));
         let source = BackupSource { state: &state, part: &part };

@@ -62,16 +62,24 @@ pub struct Header {
     pub endpoint: String,
 }
 
-/// Encrypts and decrypts entries.
-pub struct Cipher(LessSafeKey);
+/// Encrypts entries with the newest key, and decrypts those of any key.
+#[derive(Clone, Default)]
+pub struct Cipher {
+    /// One key for each version of the cluster key, oldest first.
+    keys: Vec<LessSafeKey>,
+}
 
 impl Cipher {
-    /// Derives the key from `secret`, which is the same on all nodes.
-    #[expect(clippy::missing_panics_doc, reason = "a digest has the length of a key")]
-    pub fn new(secret: &[u8]) -> Self {
+    /// Adds the key that is derived from `secret`, which is the same on all nodes.
+    pub(super) fn add(&mut self, secret: &[u8]) {
         let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"tollgate content v1");
         let key = UnboundKey::new(&CHACHA20_POLY1305, derived.as_ref()).expect("a digest has 32 bytes");
-        Self(LessSafeKey::new(key))
+        self.keys.push(LessSafeKey::new(key));
+    }
+
+    /// The version whose key is added next.
+    pub(super) fn next_version(&self) -> u32 {
+        u32::try_from(self.keys.len()).unwrap_or(u32::MAX)
     }
 
     /// Builds an encrypted entry.
@@ -105,7 +113,8 @@ impl Cipher {
     /// Returns a random nonce, followed by the ciphertext. `bound_to` is authenticated, but not included.
     fn encrypt(&self, mut plain: Vec<u8>, bound_to: &[u8]) -> Vec<u8> {
         let nonce: [u8; NONCE_LEN] = rand::random();
-        let sealed = self.0.seal_in_place_append_tag(
+        let newest = self.keys.last().expect("a cluster key has at least one version");
+        let sealed = newest.seal_in_place_append_tag(
             Nonce::assume_unique_for_key(nonce),
             Aad::from(bound_to),
             &mut plain,
@@ -116,14 +125,14 @@ impl Cipher {
 
     fn decrypt(&self, encrypted: &[u8], bound_to: &[u8]) -> Option<Vec<u8>> {
         let (nonce, rest) = encrypted.split_first_chunk()?;
-        let mut plain = rest.to_vec();
-        let length = self
-            .0
-            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(bound_to), &mut plain)
-            .ok()?
-            .len();
-        plain.truncate(length);
-        Some(plain)
+        // An entry does not name its key. Entries expire, so the newest keys are the likeliest.
+        self.keys.iter().rev().find_map(|key| {
+            let mut plain = rest.to_vec();
+            let nonce = Nonce::assume_unique_for_key(*nonce);
+            let length = key.open_in_place(nonce, Aad::from(bound_to), &mut plain).ok()?.len();
+            plain.truncate(length);
+            Some(plain)
+        })
     }
 }
 

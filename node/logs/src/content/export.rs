@@ -57,7 +57,7 @@ impl ContentExport {
             if content.is_export_stopped.load(Ordering::SeqCst) {
                 break;
             }
-            let Batch { gzipped, entry_count } = read_batch(log_file, first, content.cipher())?;
+            let Batch { gzipped, entry_count } = read_batch(log_file, first, &content.cipher())?;
             let name = self.file_name(log_file, first);
             // The store asks for the file part by part, by index.
             self.store.write(&name, gzipped.len() as u64, |index| Ok(part_of(&gzipped, index)))?;

@@ -24,7 +24,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,8 +53,9 @@ pub struct Setup {
     pub directory: PathBuf,
     /// The size limit for all entries together.
     pub max_bytes: u64,
-    /// Returns the secret that the encryption key is derived from. It is called once, when the key is first needed.
-    pub secret: Box<dyn Fn() -> [u8; 32] + Send + Sync>,
+    /// Returns the secret for a version of the cluster key, or `None` if that version does not exist yet. Version 0
+    /// always does.
+    pub secret: Box<dyn Fn(u32) -> Option<[u8; 32]> + Send + Sync>,
     /// The current ContentLogs.
     pub policies: Box<dyn Fn() -> Arc<[Arc<ContentLog>]> + Send + Sync>,
     /// Where exported content goes.
@@ -68,7 +69,7 @@ pub struct ContentStore {
     /// The memory limit that the queue shares with the responses that are still being collected.
     pub memory: Allowance,
     setup: Setup,
-    cipher: OnceLock<Cipher>,
+    cipher: Mutex<Arc<Cipher>>,
     queue: Mutex<VecDeque<Queued>>,
     writer: Mutex<Writer>,
     /// Whether an entry that must not be lost exceeds the limit, or waits for a working disk.
@@ -117,7 +118,7 @@ impl ContentStore {
         Self {
             memory: Allowance::new(QUEUE_BYTES),
             setup,
-            cipher: OnceLock::new(),
+            cipher: Mutex::default(),
             queue: Mutex::default(),
             writer: Mutex::default(),
             is_stalled: AtomicBool::new(false),
@@ -172,9 +173,13 @@ impl ContentStore {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// The cipher for entries. All nodes use the same key.
-    pub fn cipher(&self) -> &Cipher {
-        self.cipher.get_or_init(|| Cipher::new(&(self.setup.secret)()))
+    /// The cipher for entries, with all versions of the cluster key so far. All nodes use the same keys.
+    pub fn cipher(&self) -> Arc<Cipher> {
+        let mut cipher = self.cipher.lock().unwrap_or_else(PoisonError::into_inner);
+        while let Some(secret) = (self.setup.secret)(cipher.next_version()) {
+            Arc::make_mut(&mut cipher).add(&secret);
+        }
+        Arc::clone(&cipher)
     }
 
     /// Encrypts and writes the queued entries, applies the retention and size limits, and updates `is_stalled`.

@@ -309,7 +309,7 @@ impl LogSetup {
         let content = ContentStore::new(content::Setup {
             directory: data.join("content"),
             max_bytes: self.content_bytes,
-            secret: Box::new(move || member.node.object_key()),
+            secret: Box::new(move |version| member.node.content_key(version)),
             policies: Box::new(move || Arc::clone(&config.latest().snapshot.content_logs)),
             export: export.map_err(|error| HistoryError::Logs(format!("--content-export: {error}")))?,
             clock: clock.clone(),

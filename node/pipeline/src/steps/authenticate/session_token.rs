@@ -11,6 +11,7 @@ use tollgate_cluster::identity::ClusterId;
 use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
 use tollgate_cluster::member::Member;
 use tollgate_crds::SignIn;
+use tollgate_ratelimit::time::Timestamp;
 use tollgate_runtime::clock;
 
 /// What a token is for.
@@ -31,6 +32,7 @@ pub enum TokenKind {
 pub enum InvalidToken {
     /// It was modified, or is from another cluster or provider.
     Unknown,
+    /// Its time has passed, or the cluster key was rotated since it was issued.
     Expired,
 }
 
@@ -38,6 +40,8 @@ pub enum InvalidToken {
 pub struct TokenCipher<'a> {
     secret: ClusterSecret,
     cluster: ClusterId,
+    /// The oldest version of the secret whose tokens are valid.
+    oldest_version: u32,
     issuer: &'a str,
 }
 
@@ -55,8 +59,9 @@ impl TokenKind {
 
 impl<'a> TokenCipher<'a> {
     pub fn new(member: &Member, sign_in: &'a SignIn) -> Self {
-        let identity = member.node.identity();
-        Self { secret: identity.secret().clone(), cluster: identity.name().cluster, issuer: &sign_in.issuer }
+        let keyring = member.node.keyring();
+        let oldest_version = keyring.oldest_sign_in_version(Timestamp(clock::unix_ms()));
+        Self { secret: keyring.secret(), cluster: keyring.cluster(), oldest_version, issuer: &sign_in.issuer }
     }
 
     pub fn encrypt(&self, kind: TokenKind, content: &impl Serialize, expires_ms: u64) -> String {
@@ -72,14 +77,21 @@ impl<'a> TokenCipher<'a> {
         kind: TokenKind,
         token: &str,
     ) -> Result<(u64, T), InvalidToken> {
-        let decrypt = || {
-            let encrypted = BASE64.decode(token.strip_prefix(kind.prefix())?).ok()?;
-            let plain =
-                self.secret.decrypt_named(self.cluster, Purpose::Sessions, (&encrypted, &self.name(kind)));
-            serde_json::from_slice::<(u64, T)>(&plain.ok()?).ok()
-        };
-        let (expires_ms, content) = decrypt().ok_or(InvalidToken::Unknown)?;
-        if expires_ms <= clock::unix_ms() { Err(InvalidToken::Expired) } else { Ok((expires_ms, content)) }
+        let encoded = token.strip_prefix(kind.prefix()).ok_or(InvalidToken::Unknown)?;
+        let encrypted = BASE64.decode(encoded).map_err(|_| InvalidToken::Unknown)?;
+        let plain =
+            self.secret.decrypt_named(self.cluster, Purpose::Sessions, (&encrypted, &self.name(kind)));
+        let plain = plain.map_err(|_| InvalidToken::Unknown)?;
+        let (expires_ms, content): (u64, T) =
+            serde_json::from_slice(&plain).map_err(|_| InvalidToken::Unknown)?;
+
+        let has_valid_key =
+            ClusterSecret::version_of(&encrypted).is_ok_and(|version| version >= self.oldest_version);
+        if has_valid_key && clock::unix_ms() < expires_ms {
+            Ok((expires_ms, content))
+        } else {
+            Err(InvalidToken::Expired)
+        }
     }
 
     /// The associated data of a token, which binds it to its kind and issuer.
@@ -99,7 +111,7 @@ mod tests {
     fn a_token_is_valid_only_unchanged_and_for_its_kind_and_issuer() {
         let secret = ClusterSecret::random();
         let cluster = ClusterId::random();
-        let cipher = TokenCipher { secret: secret.clone(), cluster, issuer: "a" };
+        let cipher = TokenCipher { secret: secret.clone(), cluster, oldest_version: 0, issuer: "a" };
         let read = |cipher: &TokenCipher<'_>, kind, token: &str| {
             cipher.decrypt::<u8>(kind, token).map(|(_, content)| content)
         };
@@ -108,7 +120,11 @@ mod tests {
 
         let relabelled = token.replace(TokenKind::Model.prefix(), TokenKind::Session.prefix());
         assert_eq!(read(&cipher, TokenKind::Session, &relabelled), Err(InvalidToken::Unknown));
-        let other = TokenCipher { secret, cluster, issuer: "b" };
+        let overlapping = TokenCipher { secret: secret.rotated(), ..cipher };
+        assert_eq!(read(&overlapping, TokenKind::Model, &token), Ok(7));
+        let rotated = TokenCipher { oldest_version: 1, ..overlapping };
+        assert_eq!(read(&rotated, TokenKind::Model, &token), Err(InvalidToken::Expired));
+        let other = TokenCipher { secret, issuer: "b", ..cipher };
         assert_eq!(read(&other, TokenKind::Model, &token), Err(InvalidToken::Unknown));
         let expired = cipher.encrypt(TokenKind::Model, &7, 1);
         assert_eq!(read(&cipher, TokenKind::Model, &expired), Err(InvalidToken::Expired));
