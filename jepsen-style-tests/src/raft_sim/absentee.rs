@@ -15,25 +15,39 @@ use tollgate_cluster::state::file_versions::{Digest, FilesLoaded, Standing};
 use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::nodes::{NodeStart, Registration};
 use tollgate_cluster::state::presence::{PresenceChange, Run};
-use tollgate_cluster::state::{Applied, Proposal, State};
+use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_ratelimit::quota_state::command::{Command, NodeId};
 
 use super::client::propose;
 use super::world::{World, sleep};
 use crate::properties::Violation;
 
-/// Identifies the node's registration. No other client uses this value.
-const REGISTRATION: [u8; 16] = [0xAB; 16];
+/// Identifies the node's first registration. No other client uses this value or those that follow it.
+const REGISTRATION: u128 = u128::from_be_bytes([0xAB; 16]);
 const PROPERTY: &str = "a node that has returned stays a member";
+
+/// The outcome of announcing a run.
+enum Start {
+    Recorded,
+    /// The cluster key was rotated while the node was expired.
+    MustJoinAgain,
+}
 
 /// Goes away and comes back until the run ends. The node is running at the end.
 pub(super) async fn run(world: World) {
-    let Some(node) = register(&world).await else { return };
+    let mut registration = REGISTRATION;
+    let Some(mut node) = register(&world, registration).await else { return };
     for incarnation in 1.. {
-        let run = Run { node, incarnation };
-        if start(&world, run).await.is_none() {
-            return;
-        }
+        let run = loop {
+            let run = Run { node, incarnation };
+            match start(&world, run).await {
+                Some(Start::Recorded) => break run,
+                Some(Start::MustJoinAgain) => registration += 1,
+                None => return,
+            }
+            let Some(new_node) = register(&world, registration).await else { return };
+            node = new_node;
+        };
         sleep(world.with_rng(|rng| rng.delay_ms(1_000))).await;
         if !world.is_open() || go_away(&world, run).await.is_none() {
             return;
@@ -42,8 +56,8 @@ pub(super) async fn run(world: World) {
 }
 
 /// Returns the node's ID.
-async fn register(world: &World) -> Option<u64> {
-    let registration = Registration { request: REGISTRATION, member: member() };
+async fn register(world: &World, request: u128) -> Option<u64> {
+    let registration = Registration { request: request.to_be_bytes(), member: member() };
     let (_, applied) = propose(world, |_| Proposal::Register(Box::new(registration.clone()))).await?;
     let Applied::Registered { node } = applied else {
         world.fail(Violation::new(PROPERTY, format!("the registration got {applied:?}")));
@@ -53,9 +67,14 @@ async fn register(world: &World) -> Option<u64> {
 }
 
 /// Announces a run, which readmits the node if it has expired.
-async fn start(world: &World, run: Run) -> Option<()> {
+async fn start(world: &World, run: Run) -> Option<Start> {
     let start = NodeStart { node: run.node, incarnation: run.incarnation, member: member() };
     let (_, applied) = propose(world, |_| Proposal::RecordStart(Box::new(start.clone()))).await?;
+    // Only a node that has run, and then expired, can have been left out of a rotation.
+    let has_run = world.with(|world| world.truth.absentee).is_some_and(|earlier| earlier.node == run.node);
+    if has_run && matches!(applied, Applied::Refused(Refused::ForgottenNode { .. })) {
+        return Some(Start::MustJoinAgain);
+    }
     if applied != Applied::StartRecorded {
         world.fail(Violation::new(PROPERTY, format!("the start of {run:?} got {applied:?}")));
         return None;
@@ -64,7 +83,7 @@ async fn start(world: &World, run: Run) -> Option<()> {
     let loaded = FilesLoaded { node: run.node, digest: Some(files_of(run)), is_applied: true };
     propose(world, |_| Proposal::FilesLoaded(loaded)).await?;
     world.with(|world| world.truth.absentee = Some(run));
-    Some(())
+    Some(Start::Recorded)
 }
 
 /// Lets the node expire. In half of the cases, the leader then readmits it before it starts again.

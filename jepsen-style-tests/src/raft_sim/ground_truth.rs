@@ -34,6 +34,8 @@ pub(super) struct GroundTruth {
     archived: Rows,
     /// The latest run of the node that keeps going away.
     pub(super) absentee: Option<Run>,
+    /// For each acknowledged version of the cluster key, the operator who made it.
+    pub(super) rotations: BTreeMap<u32, u8>,
 }
 
 impl GroundTruth {

@@ -6,7 +6,7 @@ use tollgate_cluster::state::{Proposal, State};
 use super::client::propose;
 use super::machine::start;
 use super::world::{Machine, World, sleep};
-use super::{absentee, archiver, editor};
+use super::{absentee, archiver, editor, rotator};
 use crate::properties::Violation;
 
 const POLL_INTERVAL_MS: u64 = 50;
@@ -92,6 +92,7 @@ fn compare(world: &World) -> Result<(), Violation> {
         editor::compare(world, state)?;
         archiver::compare(world, state)?;
         absentee::compare(world, state)?;
+        rotator::compare(world, state)?;
         world.with(|world| world.truth.compare(state.quota()))
     })
 }

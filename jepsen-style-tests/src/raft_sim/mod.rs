@@ -1,8 +1,8 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
 //! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
 //! partitioned. Spenders spend from budgets, editors edit resources, an archiver closes and expires ledger segments,
-//! and an absentee expires and returns. The *nemesis* injects the faults, and the *observer* checks every entry that a
-//! node applies.
+//! rotators replace the cluster's keys, and an absentee expires and returns. The *nemesis* injects the faults, and the
+//! *observer* checks every entry that a node applies.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
@@ -30,6 +30,7 @@ mod nemesis;
 mod network;
 mod observer;
 mod operator;
+mod rotator;
 mod runtime;
 mod spender;
 pub mod types;
@@ -139,7 +140,8 @@ async fn drive(world: &World) {
     let editors = ["one", "one", "two"].map(|name| SimRuntime::spawn(editor::run(world.clone(), name)));
     let archiver = SimRuntime::spawn(archiver::run(world.clone()));
     let absentee = SimRuntime::spawn(absentee::run(world.clone()));
-    let clients: Vec<_> = spenders.chain(editors).chain([archiver, absentee]).collect();
+    let rotators = [1, 2].map(|operator| SimRuntime::spawn(rotator::run(world.clone(), operator)));
+    let clients: Vec<_> = spenders.chain(editors).chain(rotators).chain([archiver, absentee]).collect();
 
     // If the nemesis destroys a disk, it returns the task in which the operator replaces that node.
     let replacement = nemesis::run(world, LENGTH_MS).await;
