@@ -56,9 +56,18 @@ admin:
   # An existing Secret in the release namespace. Its key `token` holds the token for the admin API and metrics.
   # If empty, the chart creates the Secret and the first node generates the token.
   existingSecret: ""
+  # Whether the nodes follow changes to `existingSecret` without a restart. They always do with the Secret of a new
+  # release. The pods then have no variable TOLLGATE_ADMIN_TOKEN.
+  watchSecret: false
   # A Secret of type kubernetes.io/tls that turns on TLS for the admin port. It must also have the key `ca.crt`, and its
   # certificate must include the name `localhost`, which the CLI in a pod and the ServiceMonitor use.
   tlsSecret: ""
+
+# Encrypts the keys on the volumes, so that a copy of a volume gives no provider key.
+wrappingKey:
+  # An existing Secret in the release namespace. Its key `key` holds at least 32 random characters. While you replace
+  # them, its key `previous-key` holds the old ones. Without this Secret, the nodes cannot start.
+  existingSecret: ""
 
 # The Secret for the cluster's join token. The first pod of a new cluster writes the token. While the Secret holds a token, no pod
 # creates a new cluster. Uninstalling keeps the Secret and the volumes: delete both or neither.

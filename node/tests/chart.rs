@@ -112,6 +112,22 @@ fn it_has_no_fields_that_kubernetes_does_not_know() {
 }
 
 #[test]
+fn with_a_wrapping_key_the_admin_token_stays_off_the_volume() {
+    for (values, is_wrapped) in [("default", false), ("full", true)] {
+        let all = match rendered(values) {
+            Ok(all) => all,
+            Err(reason) => return skip(&reason, PYTHON),
+        };
+        let pod =
+            all.iter().find(|one| one["kind"] == "StatefulSet").unwrap()["spec"]["template"].to_string();
+        for part in ["TOLLGATE_WRAPPING_KEY", "--admin-token-file=/run/tollgate/", r#""medium":"Memory""#] {
+            assert_eq!(pod.contains(part), is_wrapped, "{values}: {part}");
+        }
+        assert_eq!(pod.contains("/data/admin-token"), !is_wrapped, "{values}");
+    }
+}
+
+#[test]
 fn rendering_twice_gives_the_same_objects_in_the_release_namespace() {
     let (first, second) = match (rendered("full"), rendered("full")) {
         (Ok(first), Ok(second)) => (first, second),

@@ -7,6 +7,10 @@ The pod template of both StatefulSets. Arguments: root (the chart context), comp
 {{- /* With `--reuse-values`, values that an older chart lacked are missing. */ -}}
 {{- $join := $values.join -}}
 {{- $suffix := ternary (printf ".%s" $values.clusterName) "" (not (empty $values.clusterName)) -}}
+{{- $wrappingSecret := dig "existingSecret" "" ($values.wrappingKey | default dict) -}}
+{{- $hasTokenVariable := and (not $values.admin.watchSecret) (or $values.admin.existingSecret (include "tollgate.keepsTokenVariable" $root)) -}}
+{{- /* With a wrapping key, the copy of the admin token is kept off the volume. */ -}}
+{{- $keepsTokenInMemory := and $wrappingSecret (not $hasTokenVariable) -}}
 {{- $any := ternary "[::]" "0.0.0.0" $values.ipv6 -}}
 metadata:
   labels:
@@ -65,8 +69,11 @@ spec:
     {{- if dig "bootstrap" true $join }}
     - --founder={{ include "tollgate.fullname" $root }}-0{{ $suffix }}
     {{- end }}
-    {{- if not $values.admin.existingSecret }}
+    {{- if or (not $values.admin.existingSecret) $values.admin.watchSecret }}
     - --admin-token-secret={{ include "tollgate.adminSecret" $root }}
+    {{- end }}
+    {{- if $keepsTokenInMemory }}
+    - --admin-token-file=/run/tollgate/admin-token
     {{- end }}
     {{- if $values.admin.tlsSecret }}
     - --admin-tls-cert=/admin-tls/tls.crt
@@ -112,7 +119,7 @@ spec:
       valueFrom:
         fieldRef:
           fieldPath: status.podIP
-    {{- if or $values.admin.existingSecret (include "tollgate.keepsTokenVariable" $root) }}
+    {{- if $hasTokenVariable }}
     - name: TOLLGATE_ADMIN_TOKEN
       valueFrom:
         secretKeyRef:
@@ -120,7 +127,20 @@ spec:
           key: token
     {{- else }}
     - name: TOLLGATE_ADMIN_TOKEN_FILE
-      value: /data/admin-token
+      value: {{ if $keepsTokenInMemory }}/run/tollgate{{ else }}/data{{ end }}/admin-token
+    {{- end }}
+    {{- with $wrappingSecret }}
+    - name: TOLLGATE_WRAPPING_KEY
+      valueFrom:
+        secretKeyRef:
+          name: {{ . }}
+          key: key
+    - name: TOLLGATE_PREVIOUS_WRAPPING_KEY
+      valueFrom:
+        secretKeyRef:
+          name: {{ . }}
+          key: previous-key
+          optional: true
     {{- end }}
     {{- if $values.admin.tlsSecret }}
     - name: TOLLGATE_ADMIN
@@ -176,14 +196,28 @@ spec:
     volumeMounts:
     - name: data
       mountPath: /data
-  {{- with $values.admin.tlsSecret }}
+    {{- if $values.admin.tlsSecret }}
     - name: admin-tls
       mountPath: /admin-tls
       readOnly: true
+    {{- end }}
+    {{- if $keepsTokenInMemory }}
+    - name: admin-token
+      mountPath: /run/tollgate
+    {{- end }}
+  {{- if or $values.admin.tlsSecret $keepsTokenInMemory }}
   volumes:
+  {{- with $values.admin.tlsSecret }}
   - name: admin-tls
     secret:
       secretName: {{ . }}
+  {{- end }}
+  {{- if $keepsTokenInMemory }}
+  - name: admin-token
+    emptyDir:
+      medium: Memory
+      sizeLimit: 1Mi
+  {{- end }}
   {{- end }}
   {{- with $values.topologySpread }}
   topologySpreadConstraints:

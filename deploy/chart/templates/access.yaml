@@ -25,7 +25,7 @@ rules:
   resources: [secrets]
   resourceNames:
   - {{ include "tollgate.joinSecret" . | quote }}
-  {{- if not .Values.admin.existingSecret }}
+  {{- if or (not .Values.admin.existingSecret) .Values.admin.watchSecret }}
   - {{ include "tollgate.adminSecret" . | quote }}
   {{- end }}
   verbs: [get, patch]
