@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::started;
+use crate::security::admin_token::accepted;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::{Gateway, Process, ports, until};
@@ -95,4 +96,33 @@ async fn scaling_and_a_lost_volume_need_no_operator() {
     let third = set.start(2).await;
     until("the new node to vote", async || (set.wait_for_voters(&third, 3).await != before).then_some(()))
         .await;
+}
+
+#[tokio::test]
+async fn the_admin_token_follows_its_secret_and_stays_off_a_wrapped_volume() {
+    let Some(kubernetes) = started().await else { return };
+    let set_tokens = |token: &str, previous: &str| {
+        let tokens = json!({"token": token, "previous-token": previous});
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "admin"}, "stringData": tokens});
+        kubernetes.apply(&secret.to_string());
+    };
+    set_tokens("old", "");
+    let volume = tempfile::tempdir().unwrap();
+    let memory = tempfile::tempdir().unwrap();
+    std::fs::write(volume.path().join("admin-token"), "old").unwrap();
+    let copy = memory.path().join("admin-token");
+    let mut arguments = vec!["--admin-token-secret", "admin", "--admin-token-file", copy.to_str().unwrap()];
+    arguments.extend(["--data", volume.path().to_str().unwrap()]);
+    let kubeconfig = kubernetes.kubeconfig();
+    let variables =
+        [("KUBECONFIG", &*kubeconfig), ("TOLLGATE_WRAPPING_KEY", "Yk3mQ0v8Zr5tW2xN7bLcJ4hF9sD1gA6e")];
+    let node = Gateway::with(Settings { manifest: "", arguments: &arguments, variables: &variables }).await;
+    assert_eq!(accepted(&node).await, ["old"]);
+
+    for (previous, expected) in [("old", &["old", "new"][..]), ("", &["new"])] {
+        set_tokens("new", previous);
+        until("the change", async || (accepted(&node).await == expected).then_some(())).await;
+    }
+    assert_eq!(std::fs::read_to_string(copy).unwrap(), "new");
+    assert!(!volume.path().join("admin-token").exists());
 }

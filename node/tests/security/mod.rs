@@ -1,12 +1,16 @@
 //! What a company's security review asks for: network controls, data residency, and secrets that stay secret.
 
 mod addresses;
+pub(crate) mod admin_token;
 mod billing;
 mod certificates;
+mod cloud_identity;
 mod doctor;
 mod identity;
 mod residency;
+mod rotation;
 mod secrets;
+mod wrapping;
 
 use serde_json::json;
 use tollgate_harness::TestRequest;
