@@ -194,7 +194,8 @@ async fn a_backup_from_after_a_rotation_restores() {
 #[tokio::test]
 async fn a_node_that_leaves_erases_its_keys_unless_it_is_the_last() {
     let mut cluster = Cluster::with_voters(2, 1, "").await;
-    succeeds(node(&cluster, 0), "node leave").await;
+    // The only voter can leave once gossip shows a node that can take its vote.
+    until("gossip", async || (run(node(&cluster, 0), "node leave", "").await.0 == 0).then_some(())).await;
     cluster.nodes[0].take().unwrap().process.exited().await;
     assert!(!cluster.data(0).join("join-token").exists());
     let arguments = [&LOOPBACK[..], &["--data", cluster.data(0).to_str().unwrap()]].concat();
