@@ -158,6 +158,7 @@ fn a_tenant_cannot_use_the_cloud_identity_of_the_nodes() {
     let target = "targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: b}]";
     let all = [
         "AWSCredentials, awsCredentials: {region: a}",
+        "AzureCredentials, azureCredentials: {clientID: a, tenantID: a}",
         "GCPCredentials, gcpCredentials: {projectName: a, region: a}",
     ];
     for (credentials, platform) in all.iter().flat_map(|one| [(one, "default"), (one, "apps")]) {
