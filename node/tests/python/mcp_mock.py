@@ -150,6 +150,7 @@ def handle(session, message, send, headers):
     elif message["method"] == "notifications/cancelled":
         session.cancellations.get(message["params"]["requestId"], threading.Event()).set()
     elif message["method"] == "notifications/roots/list_changed":
+        time.sleep(float(os.environ.get("ROOTS_DELAY", "0")))
         session.roots = Call(session, {"id": None, "params": {}}, session.send, {}).request("roots/list", {})
     elif "id" in message:
         session.streams[message["id"]] = send

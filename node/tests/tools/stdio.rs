@@ -129,13 +129,17 @@ async fn each_clients_roots_apply_within_the_directories_in_the_arguments() {
     }
     let allowed = tempfile::tempdir().unwrap();
     let directory = allowed.path().to_str().unwrap();
-    let servers = json!({"confined": program(&[directory], json!({})), "open": program(&[directory], json!({"anyRoots": true}))});
+    let servers = json!({
+        "confined": program(&[directory], json!({})),
+        "open": program(&[directory], json!({"anyRoots": true})),
+        "slow": program(&[directory], json!({"env": {"ROOTS_DELAY": "0.6"}})),
+    });
     let (gateway, _directory) = start(&servers, "").await;
     for (project, version) in [("a", SESSIONS), ("b", SESSIONS), ("c", STATELESS), ("d", STATELESS)] {
         std::fs::create_dir(allowed.path().join(project)).unwrap();
         let mut ann = User::new(&gateway, "ann", version).await;
         ann.roots = json!([{"uri": "file:///"}, {"uri": format!("file://{directory}/{project}")}]);
-        for (server, count) in [("confined", 1), ("open", 2)] {
+        for (server, count) in [("confined", 1), ("open", 2), ("slow", 1)] {
             let response: Value = ann.call(&format!("{server}__roots"), json!({})).await.parse().unwrap();
             let expected = &ann.roots.as_array().unwrap()[2 - count..];
             assert_eq!(response["result"]["roots"], json!(expected), "{project} at {server}");

@@ -164,6 +164,7 @@ impl Connection {
             if let Err(failure) = within(SHORT_TIMEOUT, connection.write(&message, None)).await {
                 tracing::debug!(?failure, "cannot send a message to an MCP server");
             }
+            roots::note_sent(&connection, &message);
         });
         tokio::spawn(write);
     }

@@ -131,15 +131,6 @@ pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
 /// Sends the response of `recipient` to the server.
 pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response: CheckedMessage) {
     lock(&connection.mux).end_question(response.id_or_null(), recipient);
-    let id = response.id_or_null().get();
-    // If this answers `roots/list`, wake the call that waits for the server to have the roots.
-    connection.roots.send_if_modified(|state| {
-        let is_answered = state.pending.as_deref() == Some(id);
-        if is_answered {
-            state.pending = None;
-        }
-        is_answered
-    });
     // Remove the roots that a stdio server must not open.
     response.edit_result(|result| roots::restrict(connection, result));
     connection.write_later(response);

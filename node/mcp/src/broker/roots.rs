@@ -18,9 +18,9 @@ use tollgate_pipeline::CheckedMessage;
 use super::{Client, Connection};
 use crate::transport::SHORT_TIMEOUT;
 
-/// How long a server has to ask for the roots after it is told that they have changed.
-const REQUEST_WAIT: Duration = Duration::from_millis(500);
-/// How long a server gets to apply the roots. It does not confirm that.
+/// How long a server has to ask for the roots after the first change. Some servers never do, and cost one call this time.
+const FIRST_REQUEST_WAIT: Duration = Duration::from_secs(2);
+/// How long a server gets to apply the roots once it has read them. It does not confirm that.
 const APPLY_WAIT: Duration = Duration::from_millis(50);
 
 /// Whose roots the server has.
@@ -28,10 +28,18 @@ const APPLY_WAIT: Duration = Duration::from_millis(50);
 pub(super) struct RootsState {
     /// The client that was asked last.
     pub(super) client: Option<String>,
-    /// The server's ID of that request, until it is answered.
+    /// The server's ID of that request, until the response has been sent.
     pub(super) pending: Option<String>,
-    /// The server has not reacted to a change, so it is not awaited again.
-    ignores_changes: bool,
+    reaction: Reaction,
+}
+
+/// What a server does when it is told that the roots have changed.
+#[derive(Clone, Copy, Default)]
+enum Reaction {
+    #[default]
+    Unknown,
+    Asks,
+    Ignores,
 }
 
 /// Makes a server that keeps another client's roots ask for those of `client`, whose call is about to start.
@@ -42,15 +50,43 @@ pub(super) async fn refresh(connection: &Arc<Connection>, client: &Client) {
         return;
     }
     let changed = CheckedMessage::notification("notifications/roots/list_changed", &json!({}));
-    if connection.write(&changed, None).await.is_err() || state.borrow().ignores_changes {
+    if connection.write(&changed, None).await.is_err() {
         return;
-    } else if timeout(REQUEST_WAIT, state.changed()).await.is_err() {
-        return connection.roots.send_modify(|state| state.ignores_changes = true);
     }
-    // The server has asked for the roots. Wait until the client has answered.
+
+    let reaction = state.borrow().reaction;
+    let wait = match reaction {
+        Reaction::Ignores => return,
+        Reaction::Unknown => FIRST_REQUEST_WAIT,
+        Reaction::Asks => SHORT_TIMEOUT,
+    };
+    let has_asked = timeout(wait, state.changed()).await.is_ok();
+    // Other calls wait for a change of `client` or `pending`, so this one does not wake them.
+    connection.roots.send_if_modified(|state| {
+        state.reaction = if has_asked { Reaction::Asks } else { Reaction::Ignores };
+        false
+    });
+    if !has_asked {
+        return;
+    }
+
     let _answered_or_slow =
         timeout(SHORT_TIMEOUT, state.wait_for(|state| state.pending.is_none())).await.is_ok();
+    // A server reads its messages in order, so it has the roots when it answers a later ping.
+    let ping = CheckedMessage::request(&0, "ping", &json!({}));
+    let _read_or_slow = connection.request(ping, FIRST_REQUEST_WAIT).await;
     sleep(APPLY_WAIT).await;
+}
+
+/// Wakes the call that waits for the server to have the roots, if `message` was the response with them.
+pub(super) fn note_sent(connection: &Connection, message: &CheckedMessage) {
+    connection.roots.send_if_modified(|state| {
+        let is_answer = state.pending.as_deref() == Some(message.id_or_null().get());
+        if is_answer {
+            state.pending = None;
+        }
+        is_answer
+    });
 }
 
 /// Removes the forbidden roots from a client's result. Nothing is removed if the server allows any roots, or if its
