@@ -35,21 +35,21 @@ pub use load::{
 pub use problem::{Problem, Severity, SourceLocation, without_consequences};
 pub use resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
-    BackendTlsPolicySpec, BackendTrafficPolicySpec, BillingAccountSpec, BudgetSpec, CapacitySpec,
-    ClientTrafficPolicySpec, ConfigMapContent, ConsumerSpec, ContentLogSpec, EndpointSliceContent,
-    EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec, GatewaySpec, GuardrailAction,
-    GuardrailSpec, HttpRouteSpec, InferenceObjectiveSpec, InferencePoolSpec, Kind, McpRouteSpec,
-    NamespaceContent, OnFull, PodContent, PriceListSpec, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy,
-    ReportProvider, Resource, SecretContent, SecurityPolicySpec, ServiceSpec, SignInSpec, SpanConvention,
-    Unreadable, crd_yaml, kinds,
+    BackendTlsPolicySpec, BackendTrafficPolicySpec, BillMappingSpec, BilledTokenType, BillingAccountSpec,
+    BudgetSpec, CapacitySpec, ChargeKind, ClientTrafficPolicySpec, ConfigMapContent, ConsumerSpec,
+    ContentLogSpec, EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec,
+    GatewayConfigSpec, GatewaySpec, GuardrailAction, GuardrailSpec, HttpRouteSpec, InferenceObjectiveSpec,
+    InferencePoolSpec, Kind, McpRouteSpec, NamespaceContent, OnFull, PodContent, PriceListSpec,
+    QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, ReportProvider, Resource, SecretContent,
+    SecurityPolicySpec, ServiceSpec, SignInSpec, SpanConvention, Unreadable, crd_yaml, kinds,
 };
 pub use schema::{Audience, REDACTED, may_be_key, redact_url, yaml_of};
 pub use snapshot::{
     Access, AccessRequest, AccessRules, ActiveCheck, Actor, AddressDetection, AdminToken, AdminTokenTable,
     Algorithm, Allowlist, ApiKey, ApiKeyAccess, Authorization, Aws, AwsCaller, AwsFederation, AwsKeys,
     AwsRole, AwsSource, AzureApp, AzureAppCredential, BackOff, Backend, BackendScope, Balancing, BetaFilter,
-    BillingAccount, BudgetRequest, BudgetTable, CLIENT_IDENTITY, CacheMarkers, Candidate, Capacity, Claim,
-    ClaimHeader, ClientValidation, CompiledBudget, Consumer, ConsumerTable, ContentLog, Cors, Cost,
+    BillRule, BillingAccount, BudgetRequest, BudgetTable, CLIENT_IDENTITY, CacheMarkers, Candidate, Capacity,
+    Claim, ClaimHeader, ClientValidation, CompiledBudget, Consumer, ConsumerTable, ContentLog, Cors, Cost,
     CostInputs, Coverage, Credential, CredentialKind, CredentialOverride, Csrf, Distance, EarlyHeaders,
     Egress, Endpoint, EvalError, ExtAuth, ExtAuthProtocol, Forbidden, FoundPrice, Google, GoogleAccount,
     GoogleFederation, Grant, Guardrail, GuardrailRule, GuardrailService, HashKey, HeaderChanges, HeaderEdits,

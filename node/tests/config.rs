@@ -137,6 +137,7 @@ async fn crds_are_printed() {
         "ContentLog",
         "PriceList",
         "BillingAccount",
+        "BillMapping",
         "SignIn",
         "AdminToken",
     ];

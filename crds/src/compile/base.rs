@@ -22,8 +22,8 @@ use super::quota::Reach;
 use super::served_names::KnownNames;
 use super::traffic_policies::TrafficPolicies;
 use super::{
-    attach, backends, billing_accounts, client_traffic, egress, gateways, http_routes, mcp_routes, quota,
-    roles, rules, security, tenants,
+    attach, backends, bill_mappings, billing_accounts, client_traffic, egress, gateways, http_routes,
+    mcp_routes, quota, roles, rules, security, tenants,
 };
 use crate::load::Loaded;
 use crate::problem::Problem;
@@ -75,6 +75,7 @@ impl Base {
             guardrails,
             content_logs,
             billing_accounts: billing_accounts::compile(&index, &routing.backends, &mut problems),
+            bill_rules: bill_mappings::compile(&index, &mut problems),
             sign_in: roles::sign_in(&index, &mut problems).map(Arc::new),
             sign_in_issuers: roles::sign_in_issuers(&index),
             admin_tokens: roles::admin_tokens(&index, &mut problems).into(),

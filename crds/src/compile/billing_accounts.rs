@@ -65,7 +65,8 @@ fn account(
     Entry { loaded, spec }: Entry<'_, BillingAccountSpec>,
     problems: &mut Vec<Problem>,
 ) -> Option<BillingAccount> {
-    let BillingAccountSpec { provider, admin_key_ref, backends, url, daily } = spec;
+    let BillingAccountSpec { provider, admin_key_ref, backends, url, daily, exclude_usage_without_key } =
+        spec;
     let (vendor, own_url) = match provider {
         ReportProvider::OpenAi => ("openai", "https://api.openai.com"),
         ReportProvider::Anthropic => ("anthropic", "https://api.anthropic.com"),
@@ -105,6 +106,7 @@ fn account(
         admin_key: key_values::local_secret(index, loaded, "spec.adminKeyRef", admin_key_ref, problems)?,
         scope,
         daily,
+        excludes_usage_without_key: exclude_usage_without_key.unwrap_or(false),
     })
 }
 

@@ -14,7 +14,7 @@ use crate::load::Loaded;
 use crate::problem::{NOT_FOUND, Problem, SEE_OTHER_PROBLEMS};
 use crate::resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
-    BackendTlsPolicySpec, BackendTrafficPolicySpec, BillingAccountSpec, CapacitySpec,
+    BackendTlsPolicySpec, BackendTrafficPolicySpec, BillMappingSpec, BillingAccountSpec, CapacitySpec,
     ClientTrafficPolicySpec, ConfigMapContent, ContentLogSpec, EndpointSliceContent, EnvoyProxySpec,
     ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec, GatewaySpec, GuardrailSpec, HttpRouteSpec,
     InferenceObjectiveSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec,
@@ -91,6 +91,7 @@ pub(super) struct Index<'a> {
     pub(super) objectives: Entries<'a, InferenceObjectiveSpec>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
     pub(super) billing_accounts: Entries<'a, BillingAccountSpec>,
+    pub(super) bill_mappings: Entries<'a, BillMappingSpec>,
     pub(super) sign_ins: Entries<'a, SignInSpec>,
     pub(super) admin_tokens: Entries<'a, AdminTokenSpec>,
     pub(super) grants: Entries<'a, ReferenceGrantSpec>,
@@ -152,6 +153,7 @@ impl<'a> Index<'a> {
                 Resource::Guardrail(spec) => index.guardrails.add(loaded, spec),
                 Resource::InferenceObjective(spec) => index.objectives.add(loaded, spec),
                 Resource::PriceList(spec) => index.price_lists.add(loaded, spec),
+                Resource::BillMapping(spec) => index.bill_mappings.add(loaded, spec),
                 Resource::BillingAccount(spec) => index.billing_accounts.add(loaded, spec),
                 Resource::SignIn(spec) => index.sign_ins.add(loaded, spec),
                 Resource::AdminToken(spec) => index.admin_tokens.add(loaded, spec),

@@ -17,6 +17,7 @@ mod azure;
 mod backends;
 mod balancing;
 mod base;
+mod bill_mappings;
 mod billing_accounts;
 mod certificates;
 mod changes;

@@ -25,6 +25,8 @@ pub struct BillingAccountSpec {
     pub(crate) url: Option<String>,
     /// Makes the leader compare the last seven closed days once a day.
     pub(crate) daily: Option<DailyCheck>,
+    /// Leaves usage without an API key, such as that of claude.ai, out of comparisons and statements.
+    pub(crate) exclude_usage_without_key: Option<bool>,
 }
 
 /// The providers whose reports Tollgate reads.

@@ -13,6 +13,7 @@ mod backend;
 mod backend_security_policy;
 mod backend_tls_policy;
 mod backend_traffic_policy;
+mod bill_mapping;
 mod billing_account;
 mod budget;
 mod capacity;
@@ -64,6 +65,7 @@ pub use backend::BackendSpec;
 pub use backend_security_policy::BackendSecurityPolicySpec;
 pub use backend_tls_policy::BackendTlsPolicySpec;
 pub use backend_traffic_policy::BackendTrafficPolicySpec;
+pub use bill_mapping::{BillMappingSpec, BilledTokenType, ChargeKind};
 pub use billing_account::{BillingAccountSpec, ReportProvider};
 pub use budget::BudgetSpec;
 pub use capacity::{CapacitySpec, OnFull};
@@ -115,6 +117,7 @@ pub(crate) use backend_traffic_policy::{
     RateLimitRule, RateLimitType, RateLimitUnit, RateLimitValue, Retry, RetryOn,
     SUPPORTED_FIELDS as TRAFFIC_FIELDS,
 };
+pub(crate) use bill_mapping::BillRuleSpec;
 pub(crate) use billing_account::DailyCheck;
 pub(crate) use budget::{
     BudgetMatch, BudgetOverride, BudgetWindow, DimensionSpec, HeaderPattern, OnExhaustedSpec, PeriodSpec,
@@ -261,6 +264,8 @@ pub enum Resource {
     InferenceObjective(Box<InferenceObjectiveSpec>),
     /// Tollgate: a provider's reports of usage and cost.
     BillingAccount(Box<BillingAccountSpec>),
+    /// Tollgate: what the names on a bill mean.
+    BillMapping(Box<BillMappingSpec>),
     /// Tollgate: model prices.
     PriceList(Box<PriceListSpec>),
     /// Tollgate: the OpenID Connect provider and the roles of people.
@@ -274,7 +279,7 @@ pub enum Resource {
 }
 
 /// Returns the definitions of all supported kinds.
-pub(crate) fn definitions() -> [Definition; 34] {
+pub(crate) fn definitions() -> [Definition; 35] {
     [
         gateway_class::definition(),
         gateway::definition(),
@@ -308,6 +313,7 @@ pub(crate) fn definitions() -> [Definition; 34] {
         content_log::definition(),
         price_list::definition(),
         billing_account::definition(),
+        bill_mapping::definition(),
         sign_in::definition(),
         admin_token::definition(),
     ]

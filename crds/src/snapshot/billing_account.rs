@@ -1,10 +1,10 @@
-//! A provider's reports of usage and cost, and the backends that they cover.
+//! A provider's reports of usage and cost, the backends that they cover, and the meaning of the names on a bill.
 
 use tollgate_ratelimit::selector::matches;
 use tollgate_ratelimit::unit::Amount;
 
 use super::{Backend, ResourceName, Sensitive};
-use crate::resources::ReportProvider;
+use crate::resources::{BilledTokenType, ChargeKind, ReportProvider};
 
 /// A valid BillingAccount.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,21 @@ pub struct BillingAccount {
     pub scope: BackendScope,
     /// The threshold of the leader's daily check. If `None`, the account is not checked daily.
     pub daily: Option<Threshold>,
+    /// Whether usage without an API key is excluded from comparisons and statements.
+    pub excludes_usage_without_key: bool,
+}
+
+/// What the charges with some text in their name are for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BillRule {
+    /// The text, in lower case.
+    pub contains: String,
+    /// The model, or a pattern for the models that share the charge.
+    pub model: Option<String>,
+    /// The type of the tokens that the charge counts.
+    pub token_type: Option<BilledTokenType>,
+    /// How the charge is counted. If `None`, that does not change.
+    pub treat_as: Option<ChargeKind>,
 }
 
 /// A set of backends.

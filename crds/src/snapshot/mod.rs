@@ -50,7 +50,7 @@ pub use backend::{
     LoadBalancing, Picker, PickerFailureMode, Roots, Sensitive, UpstreamTls,
 };
 pub use balancing::{ActiveCheck, Algorithm, Balancing, HashKey, HealthCheck, HttpCheck};
-pub use billing_account::{BackendScope, BillingAccount, Threshold};
+pub use billing_account::{BackendScope, BillRule, BillingAccount, Threshold};
 pub use client_validation::{ClientValidation, certificate_names};
 pub use clouds::{
     Aws, AwsCaller, AwsFederation, AwsKeys, AwsRole, AwsSource, AzureApp, AzureAppCredential, Google,
@@ -134,6 +134,8 @@ pub struct Snapshot {
     pub tenants: Arc<TenantTable>,
     /// The provider accounts whose usage reports can be compared with the ledger.
     pub billing_accounts: Arc<[BillingAccount]>,
+    /// The rules of all BillMappings, in the order in which they are tried.
+    pub bill_rules: Arc<[BillRule]>,
     /// The OpenID Connect settings with which people sign in. `None` if there is no valid SignIn.
     pub sign_in: Option<Arc<SignIn>>,
     /// The issuers of all SignIns, valid or not. `None` stands for an issuer that cannot be read.

@@ -2585,6 +2585,9 @@ spec:
                     pattern: "^[0-9]+(\\.[0-9]+)?$"
                     type: string
                 type: object
+              excludeUsageWithoutKey:
+                description: "Leaves usage without an API key, such as that of claude.ai, out of comparisons and statements."
+                type: boolean
               provider:
                 description: Whose report API it has.
                 enum:
@@ -2599,6 +2602,135 @@ spec:
             required:
             - provider
             - adminKeyRef
+            type: object
+          status:
+            description: "The status of the resource, set by the gateway."
+            properties:
+              conditions:
+                description: "The conditions of the resource, with the latest one last."
+                items:
+                  description: "One aspect of the resource's current state."
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: A human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: The generation that the condition is based on.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: A machine-readable reason.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: "Type of the condition: Accepted or NotAccepted."
+                      maxLength: 316
+                      pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: billmappings.tollgate.dev
+spec:
+  group: tollgate.dev
+  names:
+    kind: BillMapping
+    listKind: BillMappingList
+    plural: billmappings
+    singular: billmapping
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Type of the latest condition.
+      jsonPath: ".status.conditions[-1:].type"
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "Tells `tollgate reconcile` and `tollgate statement` what some charges are for. It applies to all bills."
+        properties:
+          apiVersion:
+            description: API group and version of this object.
+            type: string
+          kind:
+            description: Kind of this object.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: "Tells `tollgate reconcile` and `tollgate statement` what some charges are for. It applies to all bills."
+            properties:
+              rules:
+                description: "The rules, from 1 to 256. Of all BillMappings' rules that fit a charge, the one with the longest text applies."
+                items:
+                  description: "The meaning of the charges that have some text in their name. It needs `model`, `tokenType` or `treatAs`."
+                  properties:
+                    contains:
+                      description: "Text in the name of a charge, as `tollgate reconcile` prints it. Case is ignored."
+                      maxLength: 512
+                      minLength: 1
+                      type: string
+                    model:
+                      description: "The model, as the ledger names it. With `*`, the matching models share the charge by their usage."
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    tokenType:
+                      description: The type of the tokens that the charge counts. Defaults to what its name says.
+                      enum:
+                      - Input
+                      - CachedInput
+                      - CacheWrite
+                      - Output
+                      type: string
+                    treatAs:
+                      description: "What kind of charge it is. Without this field, a fee stays a fee, and an excluded charge stays excluded."
+                      enum:
+                      - Usage
+                      - Fee
+                      - Excluded
+                      type: string
+                  required:
+                  - contains
+                  type: object
+                maxItems: 256
+                minItems: 1
+                type: array
+            required:
+            - rules
             type: object
           status:
             description: "The status of the resource, set by the gateway."

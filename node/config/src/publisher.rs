@@ -28,7 +28,8 @@ use super::{ActiveConfig, Config, environment, read_files, revoked_keys};
 use crate::revocation::Revocation;
 
 /// Kinds that do not define model routing, and so do not replace the routes generated from the environment.
-const NON_ROUTING_KINDS: [&str; 14] = [
+const NON_ROUTING_KINDS: [&str; 15] = [
+    "BillMapping",
     "BillingAccount",
     "Consumer",
     "Budget",

@@ -20,6 +20,7 @@ pub(crate) fn all() -> Vec<(&'static str, &'static str, Vec<Value>)> {
     all.push(("guardrails", "v1alpha1", guardrails()));
     all.push(("contentlogs", "v1alpha1", content_logs()));
     all.push(("billingaccounts", "v1alpha1", billing_accounts()));
+    all.push(("billmappings", "v1alpha1", bill_mappings()));
     all.push(("pricelists", "v1alpha1", prices()));
     all
 }
@@ -270,8 +271,12 @@ fn content_logs() -> Vec<Value> {
 fn billing_accounts() -> Vec<Value> {
     vec![json!({
         "provider": "OpenAI", "adminKeyRef": {"name": "s", "key": "k"}, "backends": ["b"], "url": "https://a.example",
-        "daily": {"thresholdPercent": "2", "thresholdUSD": "5"},
+        "daily": {"thresholdPercent": "2", "thresholdUSD": "5"}, "excludeUsageWithoutKey": true,
     })]
+}
+
+fn bill_mappings() -> Vec<Value> {
+    vec![json!({"rules": [{"contains": "a", "model": "m", "tokenType": "Input", "treatAs": "Usage"}]})]
 }
 
 fn budgets() -> Vec<Value> {

@@ -5,6 +5,7 @@
 //! | Consumer | valid only on its own routes and on listeners that accept the tenant | [`TenantTable`] |
 //! | Budget | covers only the tenant's Consumers and routes | `quota::budgets` |
 //! | BillingAccount | is refused | `billing_accounts` |
+//! | BillMapping | is refused | `bill_mappings` |
 //! | Capacity | covers only the tenant's backends | `quota::capacities` |
 //! | ContentLog | is rejected | `content::content_logs` |
 //! | Guardrail | covers only the tenant's Consumers and routes | `content::guardrails` |

@@ -125,9 +125,24 @@ impl PriceTable {
         own: OwnPrices,
         day: u32,
     ) -> Option<FoundPrice<'m>> {
-        let in_catalog =
-            if vendors::is_more_exact(backend, model, served) { [model, served] } else { [served, model] };
-        self.find_any(backend, &[model, served], &in_catalog, own, Some(day))
+        self.find_any(backend, &[model, served], &catalog_order(backend, model, served), own, Some(day))
+    }
+
+    /// Like `find_for_response`, but returns the catalog's price without the operator's discounts and own prices.
+    pub fn find_list_price(
+        &self,
+        backend: &Backend,
+        (model, served): (&str, &str),
+        day: u32,
+    ) -> Option<Arc<Price>> {
+        let query = Query::new(backend, "", Some(day));
+        let (price, _) = self.list_price(query, &catalog_order(backend, model, served))?;
+        Some(with_azure_surcharge(price, query))
+    }
+
+    /// The models in the built-in catalog of the vendors whose prices apply to `backend`.
+    pub fn catalog_models(&self, backend: &Backend) -> Vec<&str> {
+        self.models(backend, vendors::of(backend), |_| false)
     }
 
     /// Whether the model has a price at `backend` on any day.
@@ -317,6 +332,11 @@ impl PriceTable {
     pub(crate) fn rows(&self) -> impl Iterator<Item = &PriceRow> {
         [&self.overrides, &self.imported, &self.fallback].into_iter().flat_map(|rows| &rows.rows)
     }
+}
+
+/// The names of a request and its response, in the order in which the catalog is searched for them.
+fn catalog_order<'m>(backend: &Backend, model: &'m str, served: &'m str) -> [&'m str; 2] {
+    if vendors::is_more_exact(backend, model, served) { [model, served] } else { [served, model] }
 }
 
 /// A catalog price with Azure's usual surcharge for the backend's region, unless the model has one of its own.

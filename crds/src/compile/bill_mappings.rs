@@ -1,0 +1,54 @@
+//! Compiles BillMappings into one list of rules. An invalid BillMapping is left out.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use super::index::{Entry, Index};
+use crate::problem::{FieldError, Problem, excerpt};
+use crate::resources::{BillRuleSpec, ChargeKind};
+use crate::snapshot::BillRule;
+
+/// Returns the rules in the order in which they are tried: the longest text first, and then the oldest.
+pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> Arc<[BillRule]> {
+    let mut all = Vec::new();
+    for Entry { loaded, spec } in index.bill_mappings.oldest_first() {
+        if index.is_tenant(loaded) {
+            let expected = "a namespace that is listed in platformNamespaces";
+            problems.push(loaded.problem("metadata.namespace", excerpt(&loaded.name.namespace), expected));
+            continue;
+        }
+        let rules = spec.rules.iter().enumerate().map(|(position, spec)| rule(position, spec));
+        match rules.collect::<Result<Vec<_>, _>>() {
+            Ok(rules) => all.extend(rules),
+            Err(FieldError { field, value, expected }) => {
+                problems.push(loaded.problem(&field, value, expected));
+            }
+        }
+    }
+    all.sort_by_key(|rule| Reverse(rule.contains.len()));
+    all.into()
+}
+
+fn rule(position: usize, spec: &BillRuleSpec) -> Result<BillRule, FieldError> {
+    let BillRuleSpec { contains, model, token_type, treat_as } = spec;
+    let invalid = |expected| FieldError::new(format!("spec.rules[{position}]"), excerpt(contains), expected);
+    if contains.trim().is_empty() {
+        return Err(invalid("`contains` with other characters than spaces"));
+    }
+    match treat_as {
+        None if model.is_none() && token_type.is_none() => {
+            return Err(invalid("`model`, `tokenType` or `treatAs`"));
+        }
+        Some(ChargeKind::Excluded) if model.is_some() || token_type.is_some() => {
+            return Err(invalid("no `model` or `tokenType` for an excluded charge"));
+        }
+        Some(ChargeKind::Fee) if token_type.is_some() => return Err(invalid("no `tokenType` for a fee")),
+        None | Some(ChargeKind::Usage | ChargeKind::Fee | ChargeKind::Excluded) => {}
+    }
+    Ok(BillRule {
+        contains: contains.trim().to_lowercase(),
+        model: model.as_ref().map(|model| model.trim().to_owned()),
+        token_type: *token_type,
+        treat_as: *treat_as,
+    })
+}
