@@ -2,6 +2,7 @@
 
 mod backend;
 mod backup;
+mod bills;
 mod budget;
 mod components;
 mod guardrail;
@@ -35,14 +36,14 @@ use tollgate_runtime::clock;
 
 pub(crate) use backend::BackendCommand;
 pub(crate) use backup::{BackupArgs, RestoreArgs};
+pub(crate) use bills::{InvoiceArgs, ReconcileArgs, StatementArgs, parse_month};
 pub(crate) use budget::{AdjustmentArgs, BudgetCommand};
 pub(crate) use guardrail::{GuardrailCommand, GuardrailTestArgs};
 pub(crate) use import::{ImportCommand, LitellmArgs};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
 pub(crate) use ledger::{
-    AuditArgs, Explain, HistoryArgs, InvoiceArgs, LedgerArgs, PseudonymizeArgs, ReconcileArgs,
-    SegmentCommand, StatementArgs, TimeRange,
+    AuditArgs, Explain, HistoryArgs, LedgerArgs, PseudonymizeArgs, SegmentCommand, TimeRange,
 };
 pub(crate) use login::{CreateTokenArgs, LoginArgs, OffboardArgs, TokenArgs, TokenCommand};
 pub(crate) use nodes::{NodeCommand, RegionCommand};

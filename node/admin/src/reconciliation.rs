@@ -7,7 +7,8 @@ use futures_util::future::join_all;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::reconciliation::{DailyCheck, DailyChecks, Exports, Reconciliation};
 use tollgate_admin_types::regions::MissingRegion;
-use tollgate_crds::{BackendScope, Severity};
+use tollgate_crds::{BackendScope, BillRule, Problem, Severity};
+use tollgate_finance::focus::Export;
 use tollgate_finance::reconcile::invoice::{Day, date_of, day_of, start_of, today};
 use tollgate_finance::reconcile::report::AccountReport;
 use tollgate_finance::reconcile::{MAX_DAYS, Reconciler};
@@ -84,6 +85,7 @@ pub(super) async fn with_reports(
     let mut accounts =
         join_all(accounts.into_iter().map(|account| reconciler.check_account(account, days.clone()))).await;
     accounts.extend(invalid.into_iter().map(|(name, error)| AccountReport::new(&name, &days, Err(error))));
+    note_invalid_mappings(&mut accounts, &config.problems);
     Ok(Json(Reconciliation { accounts, missing_regions }))
 }
 
@@ -94,8 +96,11 @@ pub(super) async fn with_exports(
     let Selection { since, until, names } =
         Selection::parse(uri.query(), "backend").map_err(ApiError::bad_request)?;
     let bytes = body.bytes(MAX_BODY_BYTES).await.map_err(ApiError::bad_request)?;
-    let Exports { exports } = serde_json::from_slice(&bytes)
+    let Exports { mut exports } = serde_json::from_slice(&bytes)
         .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))?;
+    let missing_regions = refresh(&admin).await?;
+    let config = admin.gateway.config.latest();
+    let left_out = keep_model_providers(&mut exports, &config.snapshot.bill_rules)?;
     // A list of backends describes one provider's export, so it cannot apply to several.
     let max_exports = if names.is_some() { 1 } else { MAX_EXPORTS };
     if exports.len() > max_exports {
@@ -106,8 +111,6 @@ pub(super) async fn with_exports(
         return Err(ApiError::bad_request(message));
     }
 
-    let missing_regions = refresh(&admin).await?;
-    let config = admin.gateway.config.latest();
     let reconciler = Reconciler { archiver: &admin.gateway.history.archiver, snapshot: &config.snapshot };
     // A backend's name without a namespace matches in every namespace.
     let qualified =
@@ -130,10 +133,44 @@ pub(super) async fn with_exports(
             export.invoice.notes.push(covered);
         }
 
+        export.invoice.notes.extend(left_out.clone());
+
         let name = format!("{} {}", export.provider, export.accounts.join(", "));
         Ok(reconciler.check(name.trim(), &scope, &checked(days)?, Ok(export.invoice)))
     });
-    Ok(Json(Reconciliation { accounts: accounts.collect::<Result<_, _>>()?, missing_regions }))
+    let mut accounts = accounts.collect::<Result<Vec<_>, _>>()?;
+    note_invalid_mappings(&mut accounts, &config.problems);
+    Ok(Json(Reconciliation { accounts, missing_regions }))
+}
+
+/// Drops the exports whose charges are all excluded, even with the operator's rules. Returns a note that names them.
+fn keep_model_providers(exports: &mut Vec<Export>, rules: &[BillRule]) -> Result<Option<String>, ApiError> {
+    let has_charges = !exports.is_empty();
+    let lacks_models = |export: &mut Export| {
+        export.invoice.lines.iter_mut().all(|line| {
+            line.apply_first(rules);
+            line.is_excluded
+        }) && !export.invoice.lines.is_empty()
+    };
+    let dropped: Vec<String> = exports.extract_if(.., lacks_models).map(|export| export.provider).collect();
+    let names = dropped[..dropped.len().min(MAX_EXPORTS)].join(", ");
+    if has_charges && exports.is_empty() {
+        return Err(ApiError::bad_request(format!(
+            "none of the rows of {names} is a charge for an AI service"
+        )));
+    }
+    Ok((!dropped.is_empty())
+        .then(|| format!("all rows of {names} are excluded, because none is for a model")))
+}
+
+/// Says in each comparison which BillMappings are rejected, because their charges would otherwise only seem unknown.
+fn note_invalid_mappings(accounts: &mut [AccountReport], problems: &[Problem]) {
+    let is_invalid = |problem: &&Problem| {
+        problem.severity == Severity::Rejected && problem.resource.starts_with("BillMapping ")
+    };
+    for comparison in accounts.iter_mut().filter_map(|account| account.comparison.as_mut()) {
+        comparison.notes.extend(problems.iter().filter(is_invalid).map(Problem::to_string));
+    }
 }
 
 /// Says which days an export covers.

@@ -11,6 +11,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::ledger::{Freshness, LedgerReport};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
+use tollgate_finance::list_cost::ListCosts;
 use tollgate_ledger::query::{Filter, LedgerQueryError, Query, QueryResult, time};
 use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 
@@ -88,7 +89,10 @@ pub(super) async fn ledger(
     let rows = found.lines.iter().map(|line| lines::row(query, line));
     // FOCUS is the FinOps Foundation's CSV format for cost data.
     if request.format == Format::Focus {
-        let text = join_rows(focus::header(), found.lines.iter().map(focus::row), "")?;
+        let config = admin.gateway.config.latest();
+        let list_costs = ListCosts::new(&config.snapshot);
+        let text =
+            join_rows(focus::header(), found.lines.iter().map(|line| focus::row(line, &list_costs)), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
     } else if request.format == Format::Csv {
         let columns = lines::csv_columns(query);

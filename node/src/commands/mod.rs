@@ -4,6 +4,7 @@ mod admin_client;
 pub(crate) mod audit;
 pub(crate) mod backend;
 pub(crate) mod backup;
+mod bills;
 pub(crate) mod budget;
 mod changes;
 pub(crate) mod crds;

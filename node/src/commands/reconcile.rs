@@ -1,28 +1,33 @@
 //! `tollgate reconcile`: compares the ledger with what providers have billed.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
-use http::Method;
-use serde_json::Value;
-use tollgate_admin_types::reconciliation::{Exports, Reconciliation};
-use tollgate_finance::focus;
-use tollgate_finance::focus::Export;
-use tollgate_finance::reconcile::invoice::{Item, format_dollars};
-use tollgate_finance::reconcile::report::{AccountReport, Amounts, Comparison, ReportLine};
+use serde_json::{Value, json};
+use tollgate_finance::reconcile::invoice::format_dollars;
+use tollgate_finance::reconcile::report::{AccountReport, Amounts, Comparison, ReportLine, Rows};
 
-use super::admin_client::{call_admin, post_json};
-use super::output::{align, sanitize, warn_of_missing_regions};
-use super::{fail, print, report};
-use crate::settings::{AdminArgs, InvoiceArgs, ReconcileArgs, TimeRange};
+use super::bills::{self, Period, check_compared, print_notes};
+use super::output::{align, sanitize};
+use super::{fail, print};
+use crate::settings::{ReconcileArgs, TimeRange, parse_month};
 
+/// The table names this many excluded charges, the largest first.
+const MAX_EXCLUDED: usize = 10;
 /// The table rounds to a millionth of a dollar.
 const SHOWN_NANO_USD: i64 = 1_000;
 
 pub(crate) fn run(args: &ReconcileArgs) -> ExitCode {
-    let times = TimeRange { since: args.since.clone(), until: args.until.clone(), time_zone: None };
-    let (text, result) = match request(&args.query_args.target, &args.invoice, &times) {
+    let period = match args.month.as_deref().map(parse_month) {
+        Some(Ok(first)) => Period::Month(first),
+        Some(Err(message)) => return fail(&message),
+        None => {
+            Period::Days(TimeRange { since: args.since.clone(), until: args.until.clone(), time_zone: None })
+        }
+    };
+    let (text, result) = match bills::compare(&args.query_args.target, &args.invoice, &period) {
         Ok(response) => response,
         Err(message) => return fail(&message),
     };
@@ -48,67 +53,6 @@ pub(crate) fn run(args: &ReconcileArgs) -> ExitCode {
     }
 }
 
-/// Asks the node for the comparison. Returns the response's text and its parsed form.
-pub(super) fn request(
-    target: &AdminArgs,
-    invoice: &InvoiceArgs,
-    times: &TimeRange,
-) -> Result<(String, Reconciliation), String> {
-    let InvoiceArgs { files, account, backend, model: aliases } = invoice;
-    let path =
-        format!("/v1/ledger/reconciliation?{}", times.query(&[("account", account), ("backend", backend)]));
-
-    let text = if files.is_empty() {
-        if backend.is_some() {
-            return Err(
-                "--backend needs a billing export; a BillingAccount names its backends itself".to_owned()
-            );
-        }
-        call_admin(target, Method::GET, &path)?
-    } else {
-        let mut exports = focus::read(files)?;
-        rename_models(&mut exports, aliases);
-        post_json(target, &path, &Exports { exports })?
-    };
-    let parsed =
-        serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
-    Ok((text, parsed))
-}
-
-/// Applies `--model`. Each alias is a text in the description of a charge, and the model that it stands for.
-fn rename_models(exports: &mut [Export], aliases: &[(String, String)]) {
-    let lines = exports.iter_mut().flat_map(|export| &mut export.invoice.lines);
-    for line in lines.filter(|line| line.item != Item::Fee) {
-        let description = line.model.to_lowercase();
-        if let Some((_, model)) = aliases.iter().find(|(text, _)| description.contains(text)) {
-            line.model.clone_from(model);
-            // `model` is now a name, and no longer a description in which the name has to be found.
-            line.is_description = false;
-        }
-    }
-}
-
-/// Prints the notes of each comparison, and warns about missing regions.
-pub(super) fn print_notes(result: &Reconciliation) {
-    for AccountReport { account, comparison, .. } in &result.accounts {
-        for note in comparison.iter().flat_map(|comparison| &comparison.notes) {
-            report(&format!("tollgate: note: {account}: {note}"));
-        }
-    }
-    warn_of_missing_regions(&result.missing_regions);
-}
-
-/// Fails if any account was not compared.
-pub(super) fn check_compared(result: &Reconciliation) -> Result<(), String> {
-    let mut errors = Vec::new();
-    for AccountReport { account, error, .. } in &result.accounts {
-        if let Some(error) = error {
-            errors.push(format!("{account} was not compared: {error}"));
-        }
-    }
-    if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
-}
-
 fn describe(AccountReport { account, since, until, .. }: &AccountReport, comparison: &Comparison) -> String {
     let Comparison { open_from, lines, price_list, .. } = comparison;
     let table = format_table(comparison);
@@ -116,6 +60,8 @@ fn describe(AccountReport { account, since, until, .. }: &AccountReport, compari
     if open_from < until {
         let _ = writeln!(text, "\nThe provider may still add usage to the days from {open_from}.");
     }
+
+    text.push_str(&describe_rows(comparison));
 
     // A bypass is usage that the provider has billed, but that did not go through the gateway.
     let mut by_key = BTreeMap::<&str, i64>::new();
@@ -132,6 +78,41 @@ fn describe(AccountReport { account, since, until, .. }: &AccountReport, compari
     if let Some(yaml) = price_list {
         text.push_str("\nThis PriceList gives the provider's prices:\n");
         text.extend(yaml.lines().map(|line| sanitize(line) + "\n"));
+    }
+    text
+}
+
+/// Says what became of the bill's rows, and names those that were not matched.
+fn describe_rows(Comparison { rows, currencies, .. }: &Comparison) -> String {
+    let Rows { unrecognized, excluded, .. } = rows;
+    let [bill, matched, unknown, left_out] =
+        [rows.bill_nano_usd, rows.matched_nano_usd, rows.unrecognized_nano_usd, rows.excluded_nano_usd]
+            .map(dollars);
+    let mut text = format!(
+        "\nThe bill is {bill} USD: {matched} matched, {unknown} unrecognized and {left_out} excluded.\n"
+    );
+    for total in currencies {
+        let currency = &total.currency;
+        let amount = currency.format(currency.to_cents(total.micros.saturating_add(total.excluded_micros)));
+        let _ = writeln!(text, "It includes {amount} {}.", sanitize(&currency.to_string()));
+    }
+
+    if !unrecognized.is_empty() {
+        let rows = unrecognized.iter().map(|(name, amount)| json!([name, dollars(*amount)]));
+        text.extend(["\n", &align(&["UNRECOGNIZED", "USD"], rows)]);
+        text.push_str(
+            "To name the model of a charge, pass --model 'TEXT=MODEL' --save, or apply a BillMapping.\n",
+        );
+    }
+    if !excluded.is_empty() {
+        let mut largest: Vec<_> = excluded.iter().collect();
+        largest.sort_by_key(|(_, amount)| Reverse(amount.unsigned_abs()));
+        let rest = largest.split_off(largest.len().min(MAX_EXCLUDED));
+        let rest_amount = rest.iter().map(|(_, amount)| **amount).fold(0, i64::saturating_add);
+        let rest_row =
+            (!rest.is_empty()).then(|| json!([format!("{} more", rest.len()), dollars(rest_amount)]));
+        let rows = largest.into_iter().map(|(name, amount)| json!([name, dollars(*amount)]));
+        text.extend(["\n", &align(&["EXCLUDED", "USD"], rows.chain(rest_row))]);
     }
     text
 }

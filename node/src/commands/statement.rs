@@ -7,175 +7,154 @@ use jiff::ToSpan as _;
 use jiff::civil::Date;
 use serde_json::{Value, json};
 use tollgate_admin_types::Extensible;
-use tollgate_admin_types::ledger::LedgerReport;
+use tollgate_admin_types::ledger::{LedgerReport, LedgerRow};
 use tollgate_admin_types::tokens::Me;
 use tollgate_crds::{CLIENT_IDENTITY, Role};
+use tollgate_finance::currency::{Currency, Money};
 use tollgate_finance::reconcile::invoice::{date_of, format_dollars, today};
-use tollgate_finance::reconcile::report::TeamUsage;
+use tollgate_finance::reconcile::report::{ShareKind, TeamUsage};
+use tollgate_finance::statement::{Bill, Line, Part, Settings, Statement};
 use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::selector::matches_name;
 
-use super::output::{align, fetch, warn_of_missing_regions};
-use super::{fail, print, reconcile, report};
-use crate::settings::{AdminArgs, StatementArgs, TimeRange};
-
-/// One cent in nano-USD.
-const CENT: i64 = 10_000_000;
-const NO_TEAM: &str = "(no team)";
-/// The name in place of a team for the total of an account that no team has used.
-const UNALLOCATED: &str = "(unallocated)";
-
-/// An amount, and the usage to divide it by.
-struct Bill {
-    account: String,
-    nano_usd: i64,
-    teams: BTreeMap<String, TeamUsage>,
-}
-
-/// One team's part of one bill.
-struct Part {
-    team: String,
-    account: String,
-    usage: TeamUsage,
-    cents: i64,
-}
+use super::bills::{self, Period, days_of_month};
+use super::output::{align, fetch, print_result, print_warning, warn_of_missing_regions};
+use super::report;
+use crate::settings::{AdminArgs, StatementArgs, parse_month};
 
 pub(crate) fn run(args: &StatementArgs) -> ExitCode {
-    statement(args).map_or_else(|message| fail(&message), |text| print(&text))
+    print_result(statement(args))
 }
 
 fn statement(args: &StatementArgs) -> Result<String, String> {
     let first = match &args.month {
-        Some(text) => format!("{}-01", text.trim())
-            .parse::<Date>()
-            .map_err(|_| format!("--month: expected a month such as 2026-11, got `{text}`"))?,
-        // The default is the previous month.
+        Some(text) => parse_month(text)?,
         None => date_of(today()).first_of_month().saturating_sub(1.month()),
     };
-    let end = first.saturating_add(1.month());
-    let times = TimeRange { since: Some(first.to_string()), until: Some(end.to_string()), time_zone: None };
-
     let has_invoice = args.invoice.account.is_some() || !args.invoice.files.is_empty();
-    let bills = if has_invoice { invoiced(args, &times)? } else { vec![recorded(args, &times)?] };
-    let mut parts: Vec<Part> = bills.into_iter().flat_map(Bill::divide).collect();
-    parts.sort_by(|one, other| one.team.cmp(&other.team));
+    let bills = if has_invoice { invoiced(args, first)? } else { vec![recorded(args, first)?] };
+    let settings = Settings {
+        currency: args.currency.clone(),
+        rates: args.invoice.rate.iter().cloned().collect(),
+        unallocated: args.unallocated.clone(),
+    };
+    let mut statement = Statement::new(bills, &settings)?;
+    if args.combine {
+        statement.combine_accounts();
+    }
+    let unpriced: u64 = statement.parts.iter().map(|part| part.usage().unpriced_requests).sum();
+    if unpriced > 0 {
+        print_warning(&format!("{unpriced} requests have no price in the ledger"));
+    }
 
     let month = first.strftime("%Y-%m").to_string();
-    let total = usd(parts.iter().map(|part| part.cents).sum());
     Ok(if args.query_args.json {
-        format_json(&month, &total, &parts)
+        format_json(&month, &statement)
     } else if args.csv {
-        format_csv(&month, &parts)
+        format_csv(&month, &statement)
     } else {
-        format_table(&month, &total, &parts)
+        format_table(&month, &statement)
     })
 }
 
-fn format_json(month: &str, total: &str, parts: &[Part]) -> String {
-    let to_json = |part: &Part| {
-        json!({
-            "team": part.team,
-            "account": part.account,
-            "tokens": part.usage.tokens,
-            "ledger_usd": part.ledger_usd(),
-            "charge_usd": usd(part.cents),
-            "charge_cents": part.cents,
-        })
-    };
-    let parts: Vec<Value> = parts.iter().map(to_json).collect();
-    format!("{:#}\n", json!({"month": month, "total_usd": total, "parts": parts}))
-}
-
-fn format_csv(month: &str, parts: &[Part]) -> String {
-    let mut lines = vec!["month,team,account,tokens,ledger_usd,charge_usd".to_owned()];
-    for part in parts {
-        let team = quoted(&part.team);
-        let account = quoted(&part.account);
-        lines.push(format!(
-            "{month},{team},{account},{},{},{}",
-            part.usage.tokens,
-            part.ledger_usd(),
-            usd(part.cents)
-        ));
-    }
-    lines.join("\n") + "\n"
-}
-
-fn format_table(month: &str, total: &str, parts: &[Part]) -> String {
-    let rows = parts
-        .iter()
-        .map(|part| json!([part.team, part.account, part.usage.tokens, part.ledger_usd(), usd(part.cents)]));
-    let total_row = json!([format!("total for {month}"), "", "", "", total]);
-    align(&["TEAM", "ACCOUNT", "TOKENS", "LEDGER USD", "CHARGE USD"], rows.chain([total_row]))
-}
-
 /// Returns one bill for each provider account, with the amount that the provider has billed.
-fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String> {
-    // The first value is the response's unparsed text.
-    let (_, result) = reconcile::request(&args.query_args.target, &args.invoice, times)?;
-    reconcile::check_compared(&result)?;
-    reconcile::print_notes(&result);
-    let bills = result.accounts.into_iter().filter_map(|one| {
-        let comparison = one.comparison?;
+fn invoiced(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
+    let target = &args.query_args.target;
+    let (_, result) = bills::compare(target, &args.invoice, &Period::Month(first))?;
+    bills::check_compared(&result)?;
+    bills::print_notes(&result);
+
+    let end = first.saturating_add(1.month()).to_string();
+    let mut accounts_by_backend = BTreeMap::<String, Vec<String>>::new();
+    let mut all = Vec::new();
+    for one in result.accounts {
+        let Some(comparison) = one.comparison else { continue };
+        let account = one.account;
         // `open_from` is the first day to which the provider may still add usage. ISO dates compare as strings.
-        if times.until.as_ref().is_some_and(|until| comparison.open_from < *until) {
-            report(&format!(
-                "tollgate: warning: {}: the provider has not closed the days from {}",
-                one.account, comparison.open_from
+        if comparison.open_from < end {
+            print_warning(&format!(
+                "{account}: the provider has not closed the days from {}",
+                comparison.open_from
             ));
         }
-        Some(Bill {
-            account: one.account,
-            nano_usd: comparison.amounts.provider_nano_usd,
-            teams: comparison.teams,
-        })
-    });
-    Ok(bills.collect())
+        if !comparison.rows.unrecognized.is_empty() {
+            let amount = format_dollars(comparison.rows.unrecognized_nano_usd);
+            print_warning(&format!(
+                "{account}: {amount} USD are unrecognized; `tollgate reconcile` names these charges"
+            ));
+        }
+        for backend in &comparison.backends {
+            accounts_by_backend.entry(backend.clone()).or_default().push(account.clone());
+        }
+        all.push(Bill::of_account(account, comparison));
+    }
+
+    for (backend, accounts) in accounts_by_backend.iter().filter(|(_, accounts)| accounts.len() > 1) {
+        print_warning(&format!(
+            "the usage of {backend} is compared with several bills: {}",
+            accounts.join(", ")
+        ));
+    }
+    // The statement does not depend on this check, so it may fail.
+    if let Ok(ledger) = read_ledger(target, first) {
+        let paid = ledger.rows.iter().filter(|row| row.cost_nano_usd > 0);
+        let mut without_bill: Vec<&str> = paid.map(|row| column(row, "backend")).collect();
+        without_bill.retain(|backend| !accounts_by_backend.contains_key(*backend));
+        without_bill.sort_unstable();
+        without_bill.dedup();
+        if !without_bill.is_empty() {
+            report(&format!("tollgate: note: no bill covers the usage of {}", without_bill.join(", ")));
+        }
+    }
+    Ok(all)
 }
 
 /// Returns one bill whose amount is `--total`, or else the cost in the ledger.
-fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
+fn recorded(args: &StatementArgs, first: Date) -> Result<Bill, String> {
     let target = &args.query_args.target;
     if args.total.is_some() && !sees_all_usage(target)? {
         return Err("--total needs the role admin or read-only, because others see only a part of the usage"
             .to_owned());
     }
-
-    let path = format!("/v1/ledger?{}&group_by=team,backend,account", times.query(&[]));
-    let response: LedgerReport = fetch(target, &path)?;
-    for note in &response.notes {
+    let ledger = read_ledger(target, first)?;
+    for note in &ledger.notes {
         report(&format!("tollgate: note: {note}"));
     }
-    warn_of_missing_regions(&response.missing_regions);
+    warn_of_missing_regions(&ledger.missing_regions);
 
     let backends = args.invoice.backend.as_deref().unwrap_or("*");
     let mut teams = BTreeMap::<_, TeamUsage>::new();
-    let mut unpriced = 0;
-    for row in &response.rows {
-        let text = |field: &str| row.group.get(field).and_then(Value::as_str).unwrap_or_default();
-        // Usage with a client's own provider credential is not on the operator's bill.
-        if backends.split(',').any(|pattern| matches_name(pattern.trim(), text("backend")))
-            && !text("account").ends_with(CLIENT_IDENTITY)
-        {
-            let usage = teams.entry(text("team").to_owned()).or_default();
-            usage.nano_usd = usage.nano_usd.saturating_add(row.cost_nano_usd);
-            usage.tokens = usage.tokens.saturating_add(row.usage.total);
-            unpriced += row.unpriced_requests;
+    for row in &ledger.rows {
+        if backends.split(',').any(|pattern| matches_name(pattern.trim(), column(row, "backend"))) {
+            teams.entry(column(row, "team").to_owned()).or_default().add(TeamUsage {
+                nano_usd: row.cost_nano_usd,
+                tokens: row.usage.total,
+                unpriced_requests: row.unpriced_requests,
+            });
         }
     }
-
     if teams.is_empty() && args.invoice.backend.is_some() {
         return Err(format!("no backend that matches `{backends}` was used in this month"));
-    } else if unpriced > 0 {
-        report(&format!("tollgate: warning: {unpriced} requests have no price in the ledger"));
     }
-    let total =
-        args.total.unwrap_or_else(|| teams.values().map(|usage| usage.nano_usd).fold(0, u64::saturating_add));
-    Ok(Bill {
-        account: args.invoice.backend.as_deref().unwrap_or("all").to_owned(),
-        nano_usd: total.try_into().unwrap_or(i64::MAX),
-        teams,
-    })
+
+    let nano_usd = teams.values().map(|usage| usage.nano_usd).fold(0, u64::saturating_add);
+    let in_ledger =
+        Money { currency: Currency::usd(), micros: (nano_usd / 1_000).try_into().unwrap_or(i64::MAX) };
+    let account = args.invoice.backend.as_deref().unwrap_or("all").to_owned();
+    Ok(Bill::of_usage(account, &teams, args.total.clone().unwrap_or(in_ledger)))
+}
+
+/// The month's usage by team and backend.
+fn read_ledger(target: &AdminArgs, first: Date) -> Result<LedgerReport, String> {
+    let path = format!("/v1/ledger?{}&group_by=team,backend,account", days_of_month(first).query(&[]));
+    let mut ledger: LedgerReport = fetch(target, &path)?;
+    // Usage with a client's own provider credential is not on the operator's bill.
+    ledger.rows.retain(|row| !column(row, "account").ends_with(CLIENT_IDENTITY));
+    Ok(ledger)
+}
+
+fn column<'r>(row: &'r LedgerRow, name: &str) -> &'r str {
+    row.group.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn sees_all_usage(target: &AdminArgs) -> Result<bool, String> {
@@ -183,94 +162,105 @@ fn sees_all_usage(target: &AdminArgs) -> Result<bool, String> {
     Ok(matches!(me.grant.role, Extensible::Known(Role::Admin | Role::ReadOnly)))
 }
 
-impl Part {
-    /// The cost that the ledger has recorded, in dollars.
-    fn ledger_usd(&self) -> String {
-        format_dollars(self.usage.nano_usd.try_into().unwrap_or(i64::MAX))
-    }
+fn format_json(month: &str, statement: &Statement) -> String {
+    let currency = &statement.currency;
+    let line = |line: &Line| json!({"kind": line.kind, "model": line.model, "tokens": line.usage.tokens, "charge": currency.format(line.cents)});
+    let part = |part: &Part| {
+        let usage = part.usage();
+        let mut object = json!({
+            "team": part.team,
+            "account": part.account,
+            "tokens": usage.tokens,
+            "ledger_usd": ledger_usd(usage),
+            "charge_usd": usd(part.usd_cents),
+            "charge_cents": part.cents(),
+            "charge": currency.format(part.cents()),
+            "unpriced_requests": usage.unpriced_requests,
+        });
+        for kind in ShareKind::ALL {
+            object[kind.name()] = json!(currency.format(part.cents_of(kind)));
+        }
+        object["lines"] = part.lines.iter().map(line).collect();
+        object
+    };
+    let document = json!({
+        "month": month,
+        "total_usd": usd(statement.usd_cents()),
+        "currency": currency,
+        "total": currency.format(statement.cents()),
+        "parts": statement.parts.iter().map(part).collect::<Value>(),
+    });
+    format!("{document:#}\n")
 }
 
-impl Bill {
-    /// Divides the bill among the teams by their cost in the ledger, or by their tokens if all usage was free.
-    fn divide(self) -> Vec<Part> {
-        // Rounded to the nearest cent.
-        let cents = self.nano_usd.saturating_add(CENT / 2).div_euclid(CENT);
-        let has_cost = self.teams.values().any(|usage| usage.nano_usd > 0);
-        let weights: Vec<u64> =
-            self.teams.values().map(|usage| if has_cost { usage.nano_usd } else { usage.tokens }).collect();
-        let part = |team: &str, usage, cents| Part {
-            team: team.to_owned(),
-            account: self.account.clone(),
-            usage,
-            cents,
-        };
-        let Some(shares) = apportion(cents, &weights) else {
-            if cents == 0 {
-                return Vec::new();
-            }
-            return vec![part(UNALLOCATED, TeamUsage::default(), cents)];
-        };
-        self.teams
-            .iter()
-            .zip(shares)
-            .map(|((team, usage), cents)| part(if team.is_empty() { NO_TEAM } else { team }, *usage, cents))
-            .collect()
+fn format_csv(month: &str, Statement { currency, parts }: &Statement) -> String {
+    let kinds = ShareKind::ALL.map(ShareKind::name).join(",");
+    let mut rows = vec![format!(
+        "month,team,account,tokens,ledger_usd,charge_usd,currency,charge,{kinds},unpriced_requests"
+    )];
+    for part in parts {
+        let usage = part.usage();
+        let cells = [
+            month.to_owned(),
+            quoted(&part.team),
+            quoted(&part.account),
+            usage.tokens.to_string(),
+            ledger_usd(usage),
+            usd(part.usd_cents).unwrap_or_default(),
+            quoted(&currency.to_string()),
+            currency.format(part.cents()),
+            ShareKind::ALL.map(|kind| currency.format(part.cents_of(kind))).join(","),
+            usage.unpriced_requests.to_string(),
+        ];
+        rows.push(cells.join(","));
     }
+    rows.join("\n") + "\n"
 }
 
-/// Divides `total` in proportion to `weights`, by the largest remainder method. Returns `None` if all weights are 0.
-fn apportion(total: i64, weights: &[u64]) -> Option<Vec<i64>> {
-    let sum: i128 = weights.iter().map(|weight| i128::from(*weight)).sum();
-    if sum == 0 {
-        return None;
-    }
-
-    // `exact` divided by `sum` is a weight's exact part. Each part is rounded down, and the units that are left over go
-    // to the largest remainders.
-    let exact = |index: usize| i128::from(total) * i128::from(weights[index]);
-    let mut shares: Vec<i64> = (0..weights.len())
-        .map(|index| exact(index).div_euclid(sum).try_into().ok())
-        .collect::<Option<_>>()?;
-
-    let mut order: Vec<usize> = (0..weights.len()).collect();
-    order.sort_by_key(|index| std::cmp::Reverse(exact(*index).rem_euclid(sum)));
-    let left = usize::try_from(total - shares.iter().sum::<i64>()).ok()?;
-    for index in order.into_iter().take(left) {
-        shares[index] += 1;
-    }
-    Some(shares)
-}
-
-fn usd(cents: i64) -> String {
-    format_dollars(cents.saturating_mul(CENT))
-}
-
-#[cfg(test)]
-mod tests {
-    use rand::rngs::StdRng;
-    use rand::{RngExt as _, SeedableRng as _};
-
-    use super::*;
-
-    #[test]
-    fn the_parts_add_up_and_are_each_within_a_cent() {
-        assert_eq!(apportion(100, &[1, 1, 1, 0]), Some(vec![34, 33, 33, 0]));
-        assert_eq!(apportion(100, &[0, 0]), None);
-        for seed in 0..500 {
-            let mut rng = StdRng::seed_from_u64(seed);
-            let total = rng.random_range(-1_000..100_000_000_000);
-            let weights: Vec<u64> = (0..rng.random_range(1..50))
-                .map(|_| 1 + (rng.random::<u64>() >> rng.random_range(1..64)))
-                .collect();
-            let shares = apportion(total, &weights).unwrap();
-            let sum = weights.iter().map(|one| i128::from(*one)).sum::<i128>();
-            assert_eq!(shares.iter().sum::<i64>(), total, "seed {seed}");
-            for (share, weight) in shares.into_iter().zip(weights) {
-                assert!(
-                    (i128::from(share) * sum - i128::from(total) * i128::from(weight)).abs() < sum,
-                    "seed {seed}"
-                );
-            }
+/// Formats each line of each team, and the totals.
+fn format_table(month: &str, statement: &Statement) -> String {
+    let currency = &statement.currency;
+    let mut rows = Vec::new();
+    for parts in statement.parts.chunk_by(|one, other| one.team == other.team) {
+        let lines: Vec<_> =
+            parts.iter().flat_map(|part| part.lines.iter().map(move |line| (part, line))).collect();
+        for (Part { team, account, .. }, Line { kind, model, usage, cents }) in &lines {
+            let name = if model.is_empty() { kind.name() } else { model };
+            let has_usage = usage.tokens > 0 || usage.nano_usd > 0;
+            let [tokens, ledger] =
+                if has_usage { [usage.tokens.to_string(), ledger_usd(*usage)] } else { Default::default() };
+            rows.push(json!([team, account, name, tokens, ledger, currency.format(*cents)]));
+        }
+        if lines.len() > 1 {
+            rows.push(json!([
+                parts[0].team,
+                "",
+                "total",
+                "",
+                "",
+                currency.format(parts.iter().map(Part::cents).sum())
+            ]));
         }
     }
+
+    let kinds = ShareKind::ALL.map(|kind| (kind.name(), statement.cents_of(kind)));
+    let mut totals: Vec<_> = kinds.into_iter().filter(|(_, cents)| *cents != 0).collect();
+    if totals.len() == 1 {
+        totals.clear();
+    }
+    for (name, cents) in totals.into_iter().chain([("total", statement.cents())]) {
+        rows.push(json!([format!("all in {month}"), "", name, "", "", currency.format(cents)]));
+    }
+    align(
+        &["TEAM", "ACCOUNT", "LINE", "TOKENS", "LEDGER USD", &format!("CHARGE {currency}")],
+        rows.into_iter(),
+    )
+}
+
+fn ledger_usd(usage: TeamUsage) -> String {
+    format_dollars(usage.nano_usd.try_into().unwrap_or(i64::MAX))
+}
+
+fn usd(cents: Option<i64>) -> Option<String> {
+    cents.map(|cents| Currency::usd().format(cents))
 }

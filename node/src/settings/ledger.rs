@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use tollgate_ratelimit::money::{ParseMoneyError, parse_usd};
+use tollgate_ratelimit::money::parse_usd;
 
 use super::QueryArgs;
 
@@ -131,59 +131,6 @@ pub(crate) struct LedgerArgs {
     pub(crate) partial: bool,
 }
 
-/// What the ledger is compared with.
-#[derive(Debug, Args)]
-pub(crate) struct InvoiceArgs {
-    /// Billing exports in the FOCUS format: CSV, gzipped CSV or Parquet files, or directories of them.
-    #[arg(value_name = "FILE")]
-    pub(crate) files: Vec<PathBuf>,
-    /// The BillingAccounts whose reports to fetch. `*` is a wildcard.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["files", "backend"])]
-    pub(crate) account: Option<String>,
-    /// Comma-separated backends that the invoice covers [default: those of the export's provider].
-    #[arg(long, value_name = "NAMES")]
-    pub(crate) backend: Option<String>,
-    /// Take the export's charges whose description contains TEXT as those of MODEL. Can be repeated.
-    #[arg(long, value_name = "TEXT=MODEL", value_parser = parse_alias, requires = "files")]
-    pub(crate) model: Vec<(String, String)>,
-}
-
-/// Arguments of `tollgate reconcile`.
-#[derive(Debug, Args)]
-pub(crate) struct ReconcileArgs {
-    #[command(flatten)]
-    pub(crate) invoice: InvoiceArgs,
-    /// The first day in UTC: 2026-11, 2026-11-23, yesterday, or an age such as 7d [default: the export's, or the last 30 days].
-    #[arg(long, value_name = "DAY")]
-    pub(crate) since: Option<String>,
-    /// The day after the last one, in the same formats as --since.
-    #[arg(long, value_name = "DAY")]
-    pub(crate) until: Option<String>,
-    /// Print only the PriceLists that give the provider's prices, for `tollgate apply -f -`.
-    #[arg(long, conflicts_with = "json")]
-    pub(crate) price_list: bool,
-    #[command(flatten)]
-    pub(crate) query_args: QueryArgs,
-}
-
-/// Arguments of `tollgate statement`.
-#[derive(Debug, Args)]
-pub(crate) struct StatementArgs {
-    /// The month in UTC, such as 2026-11 [default: the last full month].
-    #[arg(long, value_name = "MONTH")]
-    pub(crate) month: Option<String>,
-    /// The invoice's total, such as "1234.56 USD". Without it, an export or --account, the total is the ledger's.
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_total, conflicts_with_all = ["files", "account"])]
-    pub(crate) total: Option<u64>,
-    #[command(flatten)]
-    pub(crate) invoice: InvoiceArgs,
-    /// Print CSV.
-    #[arg(long, conflicts_with = "json")]
-    pub(crate) csv: bool,
-    #[command(flatten)]
-    pub(crate) query_args: QueryArgs,
-}
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum SegmentCommand {
     /// List all segments and whether the node has a copy.
@@ -270,19 +217,6 @@ pub(crate) struct AuditArgs {
     /// Maximum number of entries to show, counted from the newest [default: 100].
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<String>,
-}
-
-/// The currency may be left out.
-fn parse_total(text: &str) -> Result<u64, ParseMoneyError> {
-    parse_usd(text).or_else(|error| parse_usd(&format!("{text} USD")).map_err(|_| error))
-}
-
-fn parse_alias(text: &str) -> Result<(String, String), &'static str> {
-    let (text, model) = text
-        .rsplit_once('=')
-        .filter(|(text, model)| !text.is_empty() && !model.is_empty())
-        .ok_or("expected TEXT=MODEL")?;
-    Ok((text.trim().to_lowercase(), model.trim().to_owned()))
 }
 
 fn parse_pair(text: &str) -> Result<(String, String), &'static str> {

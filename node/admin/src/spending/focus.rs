@@ -3,6 +3,7 @@
 
 use jiff::tz::TimeZone;
 use serde_json::{Map, Value, json};
+use tollgate_finance::list_cost::{ListCosts, Priced};
 use tollgate_finance::reconcile::invoice::format_dollars;
 use tollgate_ledger::counters::Counters;
 use tollgate_ledger::query::{Field, Line, Period, Query, time};
@@ -39,21 +40,31 @@ pub(super) fn prepare(query: &mut Query) {
 /// The line with the names of the columns.
 pub(super) fn header() -> String {
     // The names do not depend on the values, so an empty row supplies them.
-    cells(Default::default(), (0, 0), &Counters::default())
+    cells(Default::default(), (0, 0), &Counters::default(), None)
         .into_iter()
         .map(|(name, _)| name)
         .collect::<Vec<_>>()
         .join(",")
 }
 
-pub(super) fn row(line: &Line) -> String {
+pub(super) fn row(line: &Line, list_costs: &ListCosts<'_>) -> String {
     let mut values = line.values();
-    let cells = cells(GROUPS.map(|_| values.next().unwrap_or_default()), line.hours, &line.counters);
+    let cells = cells(
+        GROUPS.map(|_| values.next().unwrap_or_default()),
+        line.hours,
+        &line.counters,
+        Some(list_costs),
+    );
     cells.into_iter().map(|(_, value)| quoted(&value)).collect::<Vec<_>>().join(",")
 }
 
 /// Builds one row from the values of `GROUPS`, the row's first hour and the hour after its last, and its totals.
-fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Counters) -> Cells {
+fn cells(
+    values: [&str; GROUPS.len()],
+    (first, end): (u32, u32),
+    counters: &Counters,
+    list_costs: Option<&ListCosts<'_>>,
+) -> Cells {
     let [organization, team, user, consumer, tags, backend, account, requested, sent, billed, source] =
         values;
     // Prefer the model that the provider billed, then the one sent to it, then the one that the client requested.
@@ -66,6 +77,10 @@ fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Coun
     let instant = |hour| time::local(hour, &TimeZone::UTC).timestamp().to_string();
     let (month_start, month_end) = Period::Month.bounds(first, &TimeZone::UTC);
     let cost = format_dollars(row.cost_nano_usd.try_into().unwrap_or(i64::MAX));
+    let sent_model = if sent.is_empty() { requested } else { sent };
+    let priced = Priced { backend, sent_model, billed_model: billed, source, day: first / 24 };
+    let list_cost = list_costs.map_or(0, |list_costs| list_costs.of(priced, &row));
+    let list_cost = format_dollars(list_cost.try_into().unwrap_or(i64::MAX));
     let (quantity, unit, what) = match row.usage.total {
         // These rows hold the fees for a provider's searches, and count as one unit.
         _ if model == SEARCH => (1, "Units", "fees"),
@@ -83,8 +98,10 @@ fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Coun
     );
 
     // Each value goes into all the columns that are listed with it.
-    let text: [(&[&'static str], &str); 23] = [
-        (&["BilledCost", "EffectiveCost", "ListCost", "ContractedCost"], &cost),
+    let text: [(&[&'static str], &str); 25] = [
+        (&["BilledCost", "EffectiveCost"], &cost),
+        (&["ListCost"], &list_cost),
+        (&["ContractedCost"], &cost),
         (&["BillingAccountId", "BillingAccountName"], account),
         (&["BillingCurrency"], "USD"),
         (&["BillingPeriodStart"], &instant(month_start)),

@@ -1,40 +1,30 @@
 //! Reads a CSV file in UTF-8 or UTF-16, whose fields are separated by commas, semicolons, tabs or bars.
 
-use std::borrow::Cow;
-use std::io::{BufRead as _, BufReader, Read};
+use std::io::{BufRead, BufReader, Read};
 
 use csv::{ByteRecord, ReaderBuilder};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
-use super::values::Decimals;
-use super::{Record, Sums};
+use super::columns::{self, Record};
+use super::numbers::Decimals;
+use super::sums::Sums;
+use super::total_rows::{RowKind, Totals};
 
 const SEPARATORS: [u8; 4] = *b"|\t;,";
 /// A longer row probably has a quote that is never closed.
 const MAX_ROW_BYTES: u64 = 1 << 20;
+/// The header may follow this many lines, such as a title.
+const MAX_TITLE_LINES: u64 = 50;
 
 /// Adds the rows of a file to `sums`.
-pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
+pub(super) fn read(input: impl Read, sums: &mut Sums<'_>) -> Result<(), String> {
     let decoded = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
     let mut input = BufReader::new(decoded).take(MAX_ROW_BYTES);
 
-    let mut header_line = Vec::new();
-    let mut skipped = 0;
-    // Excel reads, and some programs write, a first line such as `sep=;`.
-    while header_line.trim_ascii().is_empty() || header_line.starts_with(b"sep=") {
-        // Count the line that is being skipped. In the first round, none has been read yet.
-        skipped += u64::from(!header_line.is_empty());
-        header_line.clear();
-        if input.read_until(b'\n', &mut header_line).map_err(|error| error.to_string())? == 0 {
-            return Ok(()); // A part without rows.
-        }
-    }
-
-    // The separator is the one that occurs most often in the header.
-    let separator = SEPARATORS
-        .into_iter()
-        .max_by_key(|separator| header_line.split(|byte| byte == separator).count())
-        .unwrap_or(b',');
+    let Some(Header { line: header_line, skipped }) = find_header(&mut input)? else {
+        return Ok(()); // A part without rows.
+    };
+    let separator = separator_of(&header_line);
     // With another separator than the comma, the file may have decimal commas. That is learned from its numbers.
     let mut decimals = if separator == b',' { Decimals::POINT } else { Decimals::default() };
     let mut reader =
@@ -45,6 +35,7 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
     // For each column that is needed, its index in this file, or `None` if the file lacks it.
     let positions = sums.positions(&names.iter().map(|name| &**name).collect::<Vec<_>>())?;
 
+    let mut totals = Totals::default();
     let mut row = ByteRecord::new();
     // Rows are numbered as in a spreadsheet: from 1, including the skipped lines and the header.
     for number in skipped + 2.. {
@@ -69,15 +60,63 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
         if is_header || row.as_slice().trim_ascii().is_empty() {
             continue;
         }
-        if row.len() != header.len() {
-            let message = format!("expected {} fields, as in the header, got {}", header.len(), row.len());
-            return Err(at_row(message));
-        }
 
-        let text =
-            |bytes| std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed);
-        let values = positions.map(|position| position.map_or(Cow::Borrowed(""), |index| text(&row[index])));
-        sums.add(&Record(values.each_ref().map(|value| &**value)), &mut decimals).map_err(at_row)?;
+        let cell = |position: Option<usize>| position.and_then(|index| row.get(index)).unwrap_or_default();
+        let values = positions.map(|position| String::from_utf8_lossy(cell(position)));
+        let record = Record(values.each_ref().map(|value| &**value));
+        match totals.classify(&record, row.iter().map(String::from_utf8_lossy), decimals) {
+            RowKind::Charge if row.len() == header.len() => {
+                sums.add(&record, &mut decimals).map_err(at_row)?;
+            }
+            RowKind::Charge => {
+                return Err(at_row(format!(
+                    "expected {} fields, as in the header, got {}",
+                    header.len(),
+                    row.len()
+                )));
+            }
+            RowKind::Total => {}
+            RowKind::Other(remark) => sums.note(at_row(remark)),
+        }
     }
     Ok(())
+}
+
+struct Header {
+    line: Vec<u8>,
+    /// The number of lines before it.
+    skipped: u64,
+}
+
+/// Skips the lines before the header, such as a title or Excel's `sep=;`. If no line looks like the header, returns the
+/// first, so that the error can name the columns that it lacks. `None` if the file is empty.
+fn find_header(input: &mut impl BufRead) -> Result<Option<Header>, String> {
+    let mut first = None;
+    let mut titles = 0;
+    for skipped in 0.. {
+        let mut line = Vec::new();
+        if input.read_until(b'\n', &mut line).map_err(|error| error.to_string())? == 0
+            || titles > MAX_TITLE_LINES
+        {
+            break;
+        }
+        if line.trim_ascii().is_empty() || line.starts_with(b"sep=") {
+            continue;
+        }
+        let text = String::from_utf8_lossy(&line).replace('"', "");
+        let names: Vec<&str> = text.split([char::from(separator_of(&line)), '\r']).collect();
+        // A title may name one column by chance.
+        if columns::positions(&names).iter().flatten().count() > 1 {
+            return Ok(Some(Header { line, skipped }));
+        }
+        first.get_or_insert(Header { line, skipped });
+        titles += 1;
+    }
+    Ok(first)
+}
+
+/// The separator that occurs most often.
+fn separator_of(header: &[u8]) -> u8 {
+    let count = |separator: &u8| header.split(|byte| byte == separator).count();
+    SEPARATORS.into_iter().max_by_key(count).unwrap_or(b',')
 }

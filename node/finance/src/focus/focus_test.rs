@@ -1,5 +1,6 @@
 //! Reads the same export in the forms in which people save it.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use flate2::Compression;
@@ -7,8 +8,9 @@ use flate2::write::GzEncoder;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
+use super::numbers::Decimals;
 use super::*;
-use crate::reconcile::invoice::Item;
+use crate::reconcile::invoice::{InvoiceLine, Item};
 
 const HEADER: [&str; 9] = [
     "BillingPeriodStart",
@@ -25,36 +27,64 @@ const HEADER: [&str; 9] = [
 const FIRST_DAY: Day = 20_758;
 
 fn read_parts(parts: &[Vec<u8>]) -> Result<Vec<Export>, String> {
+    read_with(parts, |_| {})
+}
+
+fn read_with(parts: &[Vec<u8>], change: impl FnOnce(&mut Options)) -> Result<Vec<Export>, String> {
+    let mut options = Options { month: None, rates: Rates::new(), amortizes: true };
+    change(&mut options);
     let directory = tempfile::tempdir().unwrap();
     for (part, number) in parts.iter().zip(0..) {
         std::fs::write(directory.path().join(format!("part-{number}.csv")), part).unwrap();
     }
     std::fs::write(directory.path().join("manifest.json"), "{}").unwrap();
-    read(&[directory.path().to_owned(), directory.path().join("part-0.csv")])
+    read(&[directory.path().to_owned(), directory.path().join("part-0.csv")], &options)
+}
+
+/// The values of the columns in `HEADER` that a test does not set.
+const VALUES: [&str; 9] = [
+    "2026-11-01",
+    "2026-11-03",
+    "AWS",
+    "Amazon Bedrock",
+    "NovaPro-input-tokens",
+    "2",
+    "1K tokens",
+    "1.5",
+    "USD",
+];
+
+/// Reads a file with one row for each list of columns and values.
+pub(super) fn read_rows(
+    rows: &[&[(&str, &str)]],
+    change: impl FnOnce(&mut Options),
+) -> Result<Vec<Export>, String> {
+    let names: BTreeSet<&str> = rows.iter().copied().flatten().map(|(name, _)| *name).chain(HEADER).collect();
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    writer.write_record(&names).unwrap();
+    for row in rows {
+        let values: BTreeMap<_, _> = HEADER.into_iter().zip(VALUES).chain(row.iter().copied()).collect();
+        writer.write_record(names.iter().map(|name| values.get(name).copied().unwrap_or_default())).unwrap();
+    }
+    read_with(&[writer.into_inner().unwrap()], change)
+}
+
+pub(super) fn only_line(row: &[(&str, &str)]) -> InvoiceLine {
+    let [line] = read_rows(&[row], |_| {}).unwrap().remove(0).invoice.lines.try_into().unwrap();
+    line
 }
 
 fn one_row(changes: &[(&str, &str)]) -> Result<Vec<Export>, String> {
-    let values = [
-        "2026-11-01",
-        "2026-11-03",
-        "AWS",
-        "Amazon Bedrock",
-        "NovaPro-input-tokens",
-        "2",
-        "1K tokens",
-        "1.5",
-        "USD",
-    ];
     let value = |(name, value)| {
         changes.iter().find(|(changed, _)| *changed == name).map_or(value, |(_, value)| *value)
     };
-    let row: Vec<_> = HEADER.into_iter().zip(values).map(value).collect();
+    let row: Vec<_> = HEADER.into_iter().zip(VALUES).map(value).collect();
     read_parts(&[format!("{}\n{}\n", HEADER.join(","), row.join(",")).into_bytes()])
 }
 
 fn save(rng: &mut StdRng, rows: &[(Day, u32)]) -> Vec<u8> {
     let separator = [",", ";", "\t", "|"][rng.random_range(0..4)];
-    let spelling = rng.random_range(0..7);
+    let spelling = rng.random_range(0..10);
     let date = |day: Day| match spelling {
         0 => format!("2026-11-{day:02}T00:00:00.000Z"),
         1 => format!("2026-11-{day:02} 00:00:00 UTC"),
@@ -62,6 +92,9 @@ fn save(rng: &mut StdRng, rows: &[(Day, u32)]) -> Vec<u8> {
         3 => format!("11/{day}/2026 12:00:00 AM"),
         4 => format!("{day:02}/11/26"),
         5 => format!("{day:02}.11.2026 00:00"),
+        6 => format!("{day}-Nov-26"),
+        7 => format!("\"Nov {day}, 2026 3:00 PM\""),
+        8 => (46_326 + day).to_string(),
         _ => format!("2026/11/{day}"),
     };
     let point = if separator != "," && rng.random() { "," } else { "." };
@@ -77,7 +110,17 @@ fn save(rng: &mut StdRng, rows: &[(Day, u32)]) -> Vec<u8> {
             [&date(1), &date(*day), "Microsoft", "Storage", "Hot", "NULL", "GB", "9", "USD"].join(separator),
         );
     }
-    let start = if rng.random_ratio(1, 5) { format!("sep={separator}\n") } else { String::new() };
+    if rng.random() {
+        let cents: u32 = rows.iter().map(|(_, cents)| cents + 900).sum();
+        let label = ["Total", ""][rng.random_range(0..2)];
+        lines.push(
+            [label, "", "", "", "", "", "", &format!("{}{point}{:02}", cents / 100, cents % 100), ""]
+                .join(separator),
+        );
+    }
+    let starts =
+        [String::new(), format!("sep={separator}\n"), "BilledCost, November; all teams\n\n".to_owned()];
+    let start = starts[rng.random_range(0..3)].clone();
     let text = start
         + &lines.join(if rng.random() { "\r\n" } else { "\n" })
         + ["", "\n", "\r\n\r\n"][rng.random_range(0..3)];
@@ -110,7 +153,13 @@ fn every_way_of_saving_gives_the_same_charges() {
             expected,
             "seed {seed}"
         );
-        assert_eq!((exports[0].vendors(), exports[0].invoice.lines.len()), (vec!["azure"], expected.len()));
+        let Invoice { lines, notes, .. } = &exports[0].invoice;
+        assert_eq!(
+            (exports[0].vendors(), lines.len(), notes),
+            (vec!["azure"], 2 * expected.len(), &Vec::new())
+        );
+        let excluded: i64 = lines.iter().filter(|line| line.is_excluded).map(|line| line.nano_usd).sum();
+        assert_eq!(excluded, 12 * 9_000_000_000, "seed {seed}");
     }
 }
 
@@ -142,13 +191,13 @@ fn an_error_names_its_cause() {
     for (changes, expected) in [
         (
             &[("BillingCurrency", "EUR")][..],
-            "row 2: BillingCurrency: expected USD, the ledger's currency, got `EUR`",
+            "row 2: the cost is in EUR, and not also in USD; pass --rate EUR=RATE",
         ),
         (&[("BilledCost", "n/a")], "row 2: BilledCost: expected an amount, got `n/a`"),
         (&[("BilledCost", "1,5")], "row 2: expected 9 fields, as in the header, got 10"),
         (&[("ChargePeriodStart", "soon")], "ChargePeriodStart: expected a date"),
         (&[("ChargePeriodStart", "3/4/2026"), ("BillingPeriodStart", "")], "day and month can be told apart"),
-        (&[("ServiceName", "Amazon S3")], "none of the 1 rows"),
+        (&[("ChargePeriodStart", "")], "ChargePeriodStart: expected a date"),
         (&[("ChargeDescription", &format!("\"{}", "x".repeat(2 << 20)))], "is a quote not closed?"),
     ] {
         let error = one_row(changes).unwrap_err();
@@ -240,6 +289,7 @@ fn quantities_in_blocks_become_tokens() {
         ("Azure OpenAI,500000,Units,1,1,0",                "single tokens"),
         ("Azure OpenAI,500,Units,1000,1K,0.004",           "a discount changes no count"),
         ("Azure OpenAI,0.5,Units,1000,1K,0.0025",          "the quantity was divided twice"),
+        ("Azure OpenAI,0.5,1K Tokens,,,0.002",             "the same with the size in the unit"),
         ("Claude (Amazon Bedrock Edition),0.5,Units,,,",    "no token costs two dollars"),
         ("Claude (Amazon Bedrock Edition),500000,Units,,,", "the price is that of single tokens"),
     ];
@@ -248,4 +298,108 @@ fn quantities_in_blocks_become_tokens() {
         let exports = read_parts(&[text.into_bytes()]).unwrap();
         assert_eq!(exports[0].invoice.lines[0].tokens, 500_000, "{why}");
     }
+}
+
+#[test]
+fn a_count_that_contradicts_the_cost_is_dropped() {
+    let invoice = |price| read_rows(&[&[("ListUnitPrice", price)]], |_| {}).unwrap().remove(0).invoice;
+    assert_eq!(invoice("1.5").lines[0].tokens, 2_000, "half price is a discount");
+    let Invoice { lines, notes, .. } = invoice("750");
+    assert_eq!((lines[0].tokens, lines[0].nano_usd), (0, 1_500_000_000));
+    assert!(notes[0].contains("the quantity contradicts the cost"), "{notes:?}");
+}
+
+#[test]
+fn rows_belong_to_their_billing_period() {
+    for [start, end, last, corrected, next] in [
+        [
+            "2026-11-01T08:00:00Z",
+            "2026-12-01T08:00:00Z",
+            "2026-12-01T03:00:00Z",
+            "2026-10-05",
+            "2026-12-01T09:00:00Z",
+        ],
+        ["11/1/2026 8:00", "12/1/2026 8:00", "12/1/2026 3:00 AM", "10/5/2026", "12/1/2026 9:00"],
+    ] {
+        let row = |at, cost| {
+            [
+                ("BillingPeriodStart", start),
+                ("BillingPeriodEnd", end),
+                ("ChargePeriodStart", at),
+                ("BilledCost", cost),
+            ]
+        };
+        let december = [("BillingPeriodStart", end), ("ChargePeriodStart", next)];
+        let rows = [&row(last, "40")[..], &row(corrected, "-3"), &december];
+        let export = read_rows(&rows, |options| options.month = Some(FIRST_DAY)).unwrap().remove(0);
+        let lines: Vec<_> =
+            export.invoice.lines.iter().map(|line| (line.day, line.item, line.corrects)).collect();
+        assert_eq!(
+            lines,
+            [(FIRST_DAY, Item::Fee, Some(FIRST_DAY - 27)), (FIRST_DAY + 30, Item::Input, None)]
+        );
+        assert_eq!(export.days, [FIRST_DAY, FIRST_DAY + 31]);
+        assert_eq!(export.invoice.hours, Some([FIRST_DAY * 24 + 8, (FIRST_DAY + 30) * 24 + 8]));
+
+        let error = read_rows(&rows, |options| options.month = Some(FIRST_DAY - 31)).unwrap_err();
+        assert!(error.ends_with("only other billing periods: 2026-11, 2026-12"), "{error}");
+    }
+}
+
+#[test]
+fn another_currency_is_converted_by_the_export_or_by_a_stated_rate() {
+    #[rustfmt::skip]
+    let rows: [(&[_], _); 4] = [
+        (&[("x_BilledCostInUsd", "1.8")],                                  1_800),
+        (&[("x_BilledCostInUsd", "0"), ("x_BillingExchangeRate", "0.75")], 2_000),
+        (&[("x_BillingExchangeRate", "1"), ("PricingCurrency", "EUR")],    1_650),
+        (&[],                                                              1_650),
+    ];
+    for (columns, milli_usd) in rows {
+        let row = [columns, &[("BillingCurrency", "EUR")]].concat();
+        let with_rate = |options: &mut Options| options.rates = [("eur".parse().unwrap(), 1.1)].into();
+        let invoice = read_rows(&[&row], with_rate).unwrap().remove(0).invoice;
+        let InvoiceLine { nano_usd, billed, .. } = &invoice.lines[0];
+        assert_eq!(
+            (*nano_usd, billed.as_ref().unwrap().micros),
+            (milli_usd * 1_000_000, 1_500_000),
+            "{columns:?}"
+        );
+        assert_eq!(invoice.has_stated_rate, milli_usd == 1_650);
+    }
+}
+
+#[test]
+fn a_reservation_is_amortized_and_the_rows_still_add_up() {
+    let row = |category, billed, effective| {
+        [
+            ("ChargeDescription", "Provisioned"),
+            ("ChargeCategory", category),
+            ("BilledCost", billed),
+            ("EffectiveCost", effective),
+        ]
+    };
+    for (amortizes, expected) in [(true, [100, 1_100]), (false, [1_200, 0])] {
+        let rows = [&row("Purchase", "1200", "0")[..], &row("Usage", "0", "100")];
+        let lines =
+            read_rows(&rows, |options| options.amortizes = amortizes).unwrap().remove(0).invoice.lines;
+        let sum = |is_excluded| {
+            lines.iter().filter(|line| line.is_excluded == is_excluded).map(|line| line.nano_usd).sum::<i64>()
+        };
+        assert_eq!([sum(false), sum(true)], expected.map(|usd| usd * 1_000_000_000));
+    }
+}
+
+#[test]
+fn a_wrong_total_and_a_remark_are_noted() {
+    let text = format!("{}\n{}\nTotal,,,,,,,9.5\nExported by Ann\n", HEADER.join(","), VALUES.join(","));
+    let Invoice { lines, notes, .. } = read_parts(&[text.into_bytes()]).unwrap().remove(0).invoice;
+    assert_eq!(lines.len(), 1);
+    assert_eq!(
+        notes,
+        [
+            "row 3: it states a total of 9.5, but the rows before it add up to 1.50",
+            "row 4: it is not a charge, and was skipped"
+        ]
+    );
 }

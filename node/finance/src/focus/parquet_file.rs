@@ -10,8 +10,9 @@ use parquet::file::reader::{FileReader as _, SerializedFileReader};
 use parquet::record::Field;
 use parquet::schema::types::Type;
 
-use super::values::Decimals;
-use super::{Column, Record, Sums};
+use super::columns::{Column, Record};
+use super::numbers::Decimals;
+use super::sums::Sums;
 use crate::reconcile::invoice::DAY_S;
 
 const TIMES: [Column; 4] = [
@@ -22,7 +23,7 @@ const TIMES: [Column; 4] = [
 ];
 
 /// Adds the rows of a file to `sums`.
-pub(super) fn read(file: File, sums: &mut Sums) -> Result<(), String> {
+pub(super) fn read(file: File, sums: &mut Sums<'_>) -> Result<(), String> {
     let invalid = |error: ParquetError| error.to_string();
     let reader = SerializedFileReader::new(file).map_err(invalid)?;
     let schema = reader.metadata().file_metadata().schema();

@@ -12,19 +12,24 @@
 //! last characters of an API key, or a cloud's project, resource or account.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use tollgate_ratelimit::price::PerMillion;
 use tollgate_ratelimit::quota_state::rows::SEARCH;
 
-use super::invoice::{Day, Invoice, InvoiceLine, Item, PerType, date_of};
-use super::models::{Finder, family};
+use super::invoice::{Day, Invoice, InvoiceLine, PerType, date_of, scale};
+use super::recognize::Charges;
 use super::recorded::{Metered, Recorded};
-use super::report::{Amounts, Causes, ReportLine};
+use super::report::{Causes, ReportLine};
 
 /// How many days later than the ledger a provider may bill the same usage. For example, a batch is recorded when it
 /// starts, and billed when it runs.
 const MAX_DELAY_DAYS: Day = 2;
 const NO_KEY: &str = "(no key)";
+/// No model costs more than 1,000 USD per million tokens, or less than 0.0001. These are nano-dollars.
+const PLAUSIBLE_PRICES: RangeInclusive<u64> = 100_000..=1_000_000_000_000;
+/// No tier, modality or discount changes a price by this factor, but a misread unit does.
+const MAX_PRICE_FACTOR: u64 = 100;
 
 /// Both sides of one day and model.
 #[derive(Debug, Default)]
@@ -33,6 +38,10 @@ pub(super) struct Pair {
     pub(super) ours: Metered,
     /// What the provider has billed to keys that may be the gateway's.
     pub(super) theirs: Billed,
+    /// What the provider has billed to other keys.
+    pub(super) foreign_nano_usd: i64,
+    /// Whether the provider's token counts were set aside, because they give an implausible price.
+    pub(super) is_implausible: bool,
     /// The result of the comparison.
     pub(super) line: ReportLine,
 }
@@ -46,6 +55,8 @@ pub(super) struct Billed {
     other_nano_usd: i64,
     requests: u64,
     keys: BTreeSet<String>,
+    /// Whether the bill may have several prices for one token type, as it has with batches.
+    pub(super) may_mix_prices: bool,
 }
 
 /// All pairs, by model and day.
@@ -55,43 +66,31 @@ pub(super) type Pairs = BTreeMap<(String, Day), Pair>;
 pub(super) fn compare(
     recorded: &Recorded,
     invoice: &Invoice,
+    charges: &Charges,
     list_prices: impl Fn(&Metered) -> PerType<PerMillion>,
 ) -> Pairs {
     let pair = |ours: &Metered| Pair { ours: ours.clone(), ..Pair::default() };
     let mut pairs: Pairs =
         recorded.usage.iter().map(|((day, model), ours)| ((model.clone(), *day), pair(ours))).collect();
 
-    let families: BTreeSet<&str> =
-        recorded.usage.keys().map(|(_, model)| &**model).filter(|model| *model != SEARCH).collect();
-    let finder = Finder::new(families.into_iter());
     let is_foreign = foreign_keys(recorded, invoice);
-    // Caches the family for each model name or description on the invoice.
-    let mut names: BTreeMap<&str, String> = BTreeMap::new();
-
-    for line @ InvoiceLine { day, model, key, item, nano_usd, .. } in &invoice.lines {
-        let find = || {
-            if line.is_description { finder.find(model).unwrap_or(model).to_owned() } else { family(model) }
-        };
-        let model = match item {
-            Item::Fee => model.clone(),
-            Item::Search => SEARCH.to_owned(),
-            Item::Input | Item::CachedInput | Item::CacheWrite | Item::Output | Item::OtherUsage => {
-                names.entry(model).or_insert_with(find).clone()
-            }
-        };
-
-        let Pair { theirs, line: report, .. } = pairs.entry((model, *day)).or_default();
-        report.amounts.provider_nano_usd += nano_usd;
-        if *item == Item::Fee {
-            report.amounts.difference_nano_usd.fees += nano_usd;
-        } else if is_foreign(key) {
-            report.add_bypass(label(invoice, key), *nano_usd);
+    for line in &charges.usage {
+        let pair = pair_of(&mut pairs, line);
+        if is_foreign(&line.key) {
+            pair.foreign_nano_usd += line.nano_usd;
+            pair.line.add_bypass(label(invoice, &line.key), line.nano_usd);
         } else {
-            theirs.add(line);
-            if *nano_usd != 0 {
-                theirs.keys.insert(label(invoice, key));
+            pair.theirs.add(line);
+            if line.nano_usd != 0 {
+                pair.theirs.keys.insert(label(invoice, &line.key));
             }
         }
+    }
+    for line in &charges.fees {
+        pair_of(&mut pairs, line).line.amounts.difference_nano_usd.fees += line.nano_usd;
+    }
+    for line in &charges.unrecognized {
+        pair_of(&mut pairs, line).line.amounts.difference_nano_usd.unrecognized += line.nano_usd;
     }
 
     // Split each pair's difference. What was billed beyond the ledger is assigned afterwards, because that depends on
@@ -101,17 +100,47 @@ pub(super) fn compare(
         pair.line.day = date_of(*day).to_string();
         pair.line.model = model.clone();
         pair.line.amounts.ledger_nano_usd = pair.ours.nano_usd;
+        let list = list_prices(&pair.ours);
+        let is_open = *day >= invoice.open_from;
         // Costs and tokens from reports of different ages would give wrong prices, so only the costs are used.
-        if invoice.is_skewed && *day >= invoice.open_from {
+        if invoice.is_skewed && is_open {
             pair.theirs.tokens = [0; _];
             pair.theirs.requests = 0;
+        } else if pair.ours.tokens != [0; _] && !pair.theirs.has_plausible_prices(&list) {
+            pair.theirs.tokens = [0; _];
+            pair.is_implausible = true;
         }
-        let excess = pair.split(&list_prices(&pair.ours), *day >= invoice.open_from);
-        excesses.insert((model.clone(), *day), excess);
+        excesses.insert((model.clone(), *day), pair.split(&list, is_open));
     }
     explain_excesses(&mut pairs, excesses);
-    pairs.retain(|_, pair| pair.line.amounts != Amounts::default());
+    offset_unrecognized(&mut pairs, &charges.unrecognized);
     pairs
+}
+
+/// Adds a line's amount to the provider's side of its pair, and returns that pair.
+fn pair_of<'p>(pairs: &'p mut Pairs, line: &InvoiceLine) -> &'p mut Pair {
+    let pair = pairs.entry((line.model.clone(), line.day)).or_default();
+    pair.line.amounts.provider_nano_usd += line.nano_usd;
+    pair
+}
+
+/// Usage that seems to be missing from the bill may be in the unrecognized charges of its day. Up to their amount, it
+/// counts as unrecognized too.
+fn offset_unrecognized(pairs: &mut Pairs, unrecognized: &[InvoiceLine]) {
+    let mut by_day = BTreeMap::<Day, i64>::new();
+    for line in unrecognized {
+        *by_day.entry(line.day).or_default() += line.nano_usd;
+    }
+    for ((_, day), pair) in pairs {
+        let Some(left) = by_day.get_mut(day) else { continue };
+        let causes = &mut pair.line.amounts.difference_nano_usd;
+        for missing in [&mut causes.unexplained, &mut causes.open] {
+            let moved = (-*missing).min(*left).max(0);
+            *missing += moved;
+            causes.unrecognized -= moved;
+            *left -= moved;
+        }
+    }
 }
 
 /// Returns a test for *foreign* keys: the invoice's keys that the gateway has certainly not used. If the identities of
@@ -121,7 +150,7 @@ fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&st
     let billed: BTreeSet<_> = invoice
         .lines
         .iter()
-        .filter(|line| line.nano_usd != 0)
+        .filter(|line| line.nano_usd != 0 && !line.is_excluded)
         .filter_map(|line| identity(&line.key))
         .collect();
     let is_found = |own: &Option<String>| own.as_ref().is_some_and(|own| billed.contains(own));
@@ -133,6 +162,9 @@ fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&st
         |identity: &Option<String>| identity.as_ref().is_some_and(|identity| identity.starts_with("key-"));
     let are_all_keys = recorded.identities.iter().all(is_key);
     move |key| {
+        if invoice.keys.get(key).is_some_and(|key| key.is_opaque) {
+            return false;
+        }
         let identity = identity(key);
         // A key is foreign if it is none of the gateway's, and the identities are comparable: either the invoice has
         // all of the gateway's, or both sides identify API keys.
@@ -191,6 +223,11 @@ impl Billed {
         self.requests = self.requests.saturating_add(*requests);
         if item.is_tokens() {
             let index = *item as usize;
+            // A cost without a count may be a sum of several prices.
+            let expected = scale(self.nano_usd[index], *tokens, self.tokens[index]);
+            let is_other_price =
+                self.tokens[index] > 0 && expected.abs_diff(*nano_usd) > nano_usd.unsigned_abs() / 100;
+            self.may_mix_prices |= is_other_price || (*nano_usd != 0 && *tokens == 0);
             self.nano_usd[index] += nano_usd;
             self.tokens[index] = self.tokens[index].saturating_add(*tokens);
         } else {
@@ -204,9 +241,23 @@ impl Billed {
         is_counted && self.other_nano_usd == 0 && self.nano_usd != [0; _]
     }
 
+    /// Whether the costs and the counts give prices that a model can have. `list` has its known prices, or zeros.
+    fn has_plausible_prices(&self, list: &PerType<PerMillion>) -> bool {
+        let mut priced = (0..list.len()).filter(|index| self.nano_usd[*index] > 0 && self.tokens[*index] > 0);
+        priced.all(|index| {
+            let price = scale(self.nano_usd[index], 1_000_000, self.tokens[index]).unsigned_abs();
+            let known = list[index];
+            if known == 0 {
+                PLAUSIBLE_PRICES.contains(&price)
+            } else {
+                (known / MAX_PRICE_FACTOR..=known.saturating_mul(MAX_PRICE_FACTOR)).contains(&price)
+            }
+        })
+    }
+
     /// What these tokens cost at the provider's prices. A token type that it has not billed is valued at the `list`
     /// price.
-    fn value(&self, tokens: PerType<u64>, list: &PerType<PerMillion>) -> i64 {
+    pub(super) fn value(&self, tokens: PerType<u64>, list: &PerType<PerMillion>) -> i64 {
         let value = |index: usize| match self.tokens[index] {
             0 => scale(tokens[index].try_into().unwrap_or(i64::MAX), list[index], 1_000_000),
             billed => scale(self.nano_usd[index], tokens[index], billed),
@@ -218,18 +269,11 @@ impl Billed {
 /// An invoice's charges may add up to this, without their signs. Sums and differences then cannot overflow.
 pub(super) const MAX_NANO_USD: i64 = 1_000_000_000_000_000_000;
 
-/// Multiplies by a fraction, and rounds.
-pub(super) fn scale(amount: i64, numerator: u64, denominator: u64) -> i64 {
-    let product = i128::from(amount) * i128::from(numerator);
-    let denominator = i128::from(denominator.max(1));
-    i64::try_from((product + denominator / 2).div_euclid(denominator)).unwrap_or(i64::MAX)
-}
-
 impl Pair {
     /// Assigns the difference to its causes, except for the excess: what the provider has billed for usage that the
     /// ledger lacks. Returns that for `explain_excesses`.
     fn split(&mut self, list: &PerType<PerMillion>, is_open: bool) -> i64 {
-        let Self { ours, theirs, line } = self;
+        let Self { ours, theirs, line, .. } = self;
         let billed = theirs.nano_usd.iter().sum::<i64>() + theirs.other_nano_usd;
         let causes = &mut line.amounts.difference_nano_usd;
         let has_estimates = ours.estimated_tokens != [0; _];

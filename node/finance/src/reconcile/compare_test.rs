@@ -4,7 +4,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
-use crate::reconcile::invoice::ProviderKey;
+use crate::reconcile::invoice::{Item, ProviderKey};
+use crate::reconcile::recognize::recognize;
 
 const ITEMS: PerType<Item> = [Item::Input, Item::CachedInput, Item::CacheWrite, Item::Output];
 /// In nano-dollars per token.
@@ -26,7 +27,7 @@ fn cost(tokens: PerType<u64>, prices: PerType<i64>) -> i64 {
 impl Books {
     fn new(seed: u64) -> Self {
         let key = |id: &str| {
-            (id.to_owned(), ProviderKey { name: String::new(), identity: Some(format!("key-{id}")) })
+            (id.to_owned(), ProviderKey { identity: Some(format!("key-{id}")), ..ProviderKey::default() })
         };
         let invoice =
             Invoice { keys: ["ours", "else"].map(key).into(), open_from: OPEN_FROM, ..Invoice::default() };
@@ -61,7 +62,7 @@ impl Books {
             tokens: tokens[index],
             requests: u64::from(index == 0),
             nano_usd: i64::try_from(tokens[index]).unwrap() * prices[index],
-            is_description: false,
+            ..InvoiceLine::default()
         });
         self.invoice.lines.extend(lines);
         cost(tokens, prices)
@@ -114,7 +115,8 @@ impl Books {
     }
 
     fn compare(&self) -> Pairs {
-        compare(&self.recorded, &self.invoice, |_| [0; 4])
+        let charges = recognize(&self.invoice.lines, &self.recorded, &BTreeSet::new());
+        compare(&self.recorded, &self.invoice, &charges, |_| [0; 4])
     }
 }
 
@@ -190,4 +192,15 @@ fn tokens_without_their_cost_show_no_price() {
         let line = books.compare().into_values().next().unwrap().line;
         assert_eq!(line.amounts.difference_nano_usd, Causes { open, unexplained, ..Causes::default() });
     }
+}
+
+#[test]
+fn a_count_with_an_implausible_price_gives_no_price_and_no_bypass() {
+    let mut books = Books::new(0);
+    let tokens = [1_000_000, 0, 0, 0];
+    books.record(("m", 1), tokens);
+    books.bill(("m", 1), "ours", [1_000, 0, 0, 0], PRICES.map(|price| price * 1_000));
+    let pair = books.compare().into_values().next().unwrap();
+    assert!(pair.is_implausible && !pair.theirs.has_prices());
+    assert_eq!(pair.line.amounts.difference_nano_usd, Causes::default());
 }

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Map, Value, json};
-use tollgate_crds::{OwnPrices, Price, PriceOrigin, Snapshot};
-use tollgate_ratelimit::price::{NANO_USD, PerMillion};
+use tollgate_crds::{Price, PriceOrigin, Snapshot};
+use tollgate_ratelimit::price::NANO_USD;
 
-use super::compare::{Pair, Pairs, scale};
-use super::invoice::{Day, PerType, date_of, format_dollars};
-use super::recorded::{Metered, Source};
+use super::compare::{Pair, Pairs};
+use super::invoice::{Day, PerType, date_of, format_dollars, scale};
+use super::recorded::{Metered, base_prices, cost_at};
 
 /// The token types, as a PriceList names them.
 const FIELDS: PerType<&str> = ["input", "cachedInput", "cacheCreationInput", "output"];
@@ -56,27 +56,7 @@ struct BilledPrice {
 
 /// The price that applies today to the usage.
 pub(super) fn current_price(snapshot: &Snapshot, usage: &Metered, today: Day) -> Option<Arc<Price>> {
-    usage.sources.iter().find_map(|Source { backend, sent_model, billed_model }| {
-        let backend = snapshot.backends.iter().find(|known| known.name.to_string() == *backend)?;
-        let found = snapshot.quota.prices.find_for_response(
-            backend,
-            (sent_model, billed_model),
-            OwnPrices::Use,
-            today,
-        )?;
-        Some(found.price)
-    })
-}
-
-/// The price of each token type, without tiers. All are 0 if there is no price.
-pub(super) fn base_prices(price: Option<&Price>) -> PerType<PerMillion> {
-    let rates = price.map(|price| price.prices.rates).unwrap_or_default();
-    [
-        rates.input,
-        rates.cached_input.unwrap_or(rates.input),
-        rates.cache_creation_input.unwrap_or(rates.input),
-        rates.output,
-    ]
+    usage.sources.iter().find_map(|source| source.price(snapshot, today))
 }
 
 /// Returns the PriceList as YAML, or `None` if no price needs a change. Adds a note for each model that gets no entry.
@@ -136,7 +116,7 @@ pub(super) fn price_list(
 }
 
 impl Sample {
-    fn add(&mut self, day: Day, Pair { ours, theirs, line }: &Pair) {
+    fn add(&mut self, day: Day, Pair { ours, theirs, line, .. }: &Pair) {
         self.first_day.get_or_insert(day);
         self.ours.nano_usd = self.ours.nano_usd.saturating_add(ours.nano_usd);
         self.ours.sources.extend(ours.sources.iter().cloned());
@@ -165,7 +145,7 @@ impl Sample {
         let factor = scale(cost.saturating_add(self.difference), NANO_USD, cost.unsigned_abs());
         // The usage is mixed if the base prices do not give the ledger's cost, as with batches, long prompts and
         // service tiers. The billed prices are then averages, and only the overall factor can be used.
-        let is_mixed = known.is_some() && !is_near(self.cost_at(list), cost);
+        let is_mixed = known.is_some() && !is_near(cost_at(base_prices(known), self.ours.tokens), cost);
         // The change is even if several token types were billed, and all differ from the list by that same factor.
         let has_same_factor =
             |one: &BilledPrice| is_near(one.price, scale(list[one.index], factor.unsigned_abs(), NANO_USD));
@@ -220,13 +200,6 @@ impl Sample {
         }
         prices
     }
-
-    /// What the ledger's tokens cost at these prices.
-    fn cost_at(&self, prices: PerType<i64>) -> i64 {
-        let costs =
-            prices.into_iter().zip(self.ours.tokens).map(|(price, tokens)| scale(price, tokens, 1_000_000));
-        costs.fold(0, i64::saturating_add)
-    }
 }
 
 /// All token prices of `price`, multiplied by `factor` billionths.
@@ -254,6 +227,6 @@ fn rounded(price: i64) -> i64 {
     scale(price, 1, PRICE_STEP.unsigned_abs()).saturating_mul(PRICE_STEP)
 }
 
-fn is_near(one: i64, other: i64) -> bool {
+pub(super) fn is_near(one: i64, other: i64) -> bool {
     one.abs_diff(other) <= one.unsigned_abs().max(other.unsigned_abs()) / TOLERANCE
 }

@@ -190,11 +190,13 @@ impl Check {
 /// Differences count without their signs, so that two faults cannot hide each other.
 fn exceeds(Threshold { nano_percent, nano_usd }: Threshold, lines: &[ReportLine]) -> bool {
     // Usage that is not reported yet, or was billed on another day, is no fault.
-    let causes = lines
-        .iter()
-        .flat_map(|line| Causes { open: 0, timing: 0, ..line.amounts.difference_nano_usd }.named());
-    let difference: u128 = causes.map(|(_, amount)| u128::from(amount.unsigned_abs())).sum();
+    let causes = lines.iter().flat_map(|line| {
+        Causes { open: 0, timing: 0, unrecognized: 0, ..line.amounts.difference_nano_usd }.named()
+    });
     let total = Amounts::sum(lines.iter().map(|line| line.amounts));
+    // Unrecognized charges count only as far as the ledger has no usage that they could be for.
+    let amounts = causes.map(|(_, amount)| amount).chain([total.difference_nano_usd.unrecognized]);
+    let difference: u128 = amounts.map(|amount| u128::from(amount.unsigned_abs())).sum();
     let cost = u128::from(total.provider_nano_usd.max(total.ledger_nano_usd).unsigned_abs());
     // The second test is `difference / cost > percent / 100`, with the percentage in billionths.
     difference > u128::from(nano_usd) && difference * 100_000_000_000 > cost * u128::from(nano_percent)

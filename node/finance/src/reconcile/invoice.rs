@@ -1,11 +1,16 @@
 //! What a provider has billed, whichever report it comes from.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use jiff::civil::Date;
 use jiff::{Timestamp, tz::Offset};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tollgate_crds::{BillRule, BilledTokenType, ChargeKind};
+
+use crate::currency::Money;
+use crate::names::vocabulary::{CACHES, INPUTS, OUTPUTS, WRITES, has_any};
 
 pub(crate) const DAY_S: i64 = 86_400;
 
@@ -25,6 +30,12 @@ pub struct Invoice {
     /// Whether the costs and the tokens come from reports of different ages. Open days then show no prices.
     #[serde(default)]
     pub is_skewed: bool,
+    /// Whether some amounts were converted at a rate that the operator has stated. No prices are then suggested.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_stated_rate: bool,
+    /// The start and the end of the billing periods, in hours since 1970. They need not be at midnight UTC.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hours: Option<[u32; 2]>,
     /// Caveats for the reader.
     pub notes: Vec<String>,
 }
@@ -49,10 +60,40 @@ pub struct InvoiceLine {
     pub requests: u64,
     /// Negative for a credit.
     pub nano_usd: i64,
+    /// The amount as it was billed, if that was not in USD.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub billed: Option<Money>,
+    /// Further evidence of the model.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hints: ModelHints,
+    /// For a correction, the day of the usage that it corrects.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub corrects: Option<Day>,
+    /// Whether the charge is left out of the comparison, like those of services that are not models.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_excluded: bool,
+    /// Whether an operator's rule has been applied.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_mapped: bool,
+}
+
+/// What tells the model of a charge, in order of precedence.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ModelHints {
+    /// The model, or a pattern for the models that share the charge.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stands_for: String,
+    /// The ID of the resource that was charged. It counts if the ledger has it as a model.
+    #[serde(skip_serializing_if = "is_default")]
+    pub resource: String,
+    /// The parts of the description that start with the model's name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub spellings: Vec<String>,
 }
 
 /// What a line charges for. The four token types come first, and do not overlap.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Item {
     /// Input that is neither read from a cache nor written to one.
@@ -72,7 +113,65 @@ pub enum Item {
     Fee,
 }
 
+impl InvoiceLine {
+    /// Applies the first rule that fits, unless one has been applied already. Returns that rule.
+    pub fn apply_first<'r>(&mut self, rules: &'r [BillRule]) -> Option<&'r BillRule> {
+        if self.is_mapped || rules.is_empty() {
+            return None;
+        }
+        let name = self.model.to_lowercase();
+        // Only a rule that says what a charge is can bring an excluded one back.
+        let fits = |rule: &&BillRule| {
+            (!self.is_excluded || rule.treat_as.is_some()) && name.contains(&rule.contains)
+        };
+        let rule = rules.iter().find(fits)?;
+
+        self.is_mapped = true;
+        self.is_excluded = rule.treat_as == Some(ChargeKind::Excluded);
+        if let Some(model) = &rule.model {
+            self.hints.stands_for.clone_from(model);
+        }
+        match rule.treat_as {
+            Some(ChargeKind::Fee) => self.item = Item::Fee,
+            // A correction is for another period, so it cannot be compared with this one's usage.
+            Some(ChargeKind::Usage) if !self.item.is_tokens() && self.corrects.is_none() => {
+                self.item = Item::OtherUsage;
+            }
+            Some(ChargeKind::Usage | ChargeKind::Excluded) | None => {}
+        }
+        if let Some(token_type) = rule.token_type
+            && self.item != Item::Fee
+        {
+            self.item = match token_type {
+                BilledTokenType::Input => Item::Input,
+                BilledTokenType::CachedInput => Item::CachedInput,
+                BilledTokenType::CacheWrite => Item::CacheWrite,
+                BilledTokenType::Output => Item::Output,
+            };
+        }
+        Some(rule)
+    }
+}
+
 impl Item {
+    /// The token type that the words of a description name.
+    pub(crate) fn token_type_in(words: &[String]) -> Option<Self> {
+        if has_any(words, CACHES) {
+            return Some(if has_any(words, WRITES) { Self::CacheWrite } else { Self::CachedInput });
+        }
+        // The first word decides, because Google writes `output token count gemini 2.5 flash short input text`.
+        let first_of = |inputs: &[&str], outputs: &[&str]| {
+            words.iter().map(String::as_str).find_map(|word| {
+                if inputs.contains(&word) {
+                    Some(Self::Input)
+                } else {
+                    outputs.contains(&word).then_some(Self::Output)
+                }
+            })
+        };
+        first_of(INPUTS, OUTPUTS).or_else(|| first_of(&["prompt", "embed"], &["response", "completion"]))
+    }
+
     /// Whether it is one of the token types.
     pub(crate) const fn is_tokens(self) -> bool {
         (self as usize) < Self::OtherUsage as usize
@@ -90,6 +189,13 @@ pub struct ProviderKey {
     pub name: String,
     /// The part after the colon in the ledger's `account`, if the gateway uses it.
     pub identity: Option<String>,
+    /// Whether the bill does not show whose usage it is, as with a Marketplace subscription.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_opaque: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// The day that contains a time.
@@ -107,6 +213,17 @@ pub fn date_of(day: Day) -> Date {
     Offset::UTC.to_datetime(start_of(day)).date()
 }
 
+/// The first day of the month that contains a day.
+pub fn first_of_month(day: Day) -> Day {
+    day - Day::from(date_of(day).day().unsigned_abs() - 1)
+}
+
+/// The days of the month that contains a day.
+pub fn month_of(day: Day) -> Range<Day> {
+    let first = first_of_month(day);
+    first..first.saturating_add(date_of(day).days_in_month().unsigned_abs().into())
+}
+
 /// The current day.
 pub fn today() -> Day {
     tollgate_runtime::clock::unix_hour(tollgate_runtime::clock::unix_ms()) / 24
@@ -116,6 +233,30 @@ pub fn today() -> Day {
 #[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
 pub(crate) fn nano_usd(dollars: f64) -> Option<i64> {
     (dollars.abs() < 1e9).then(|| (dollars * 1e9).round() as i64)
+}
+
+/// Multiplies by a fraction, and rounds.
+pub(crate) fn scale(amount: i64, numerator: u64, denominator: u64) -> i64 {
+    let product = i128::from(amount) * i128::from(numerator);
+    let denominator = i128::from(denominator.max(1));
+    i64::try_from((product + denominator / 2).div_euclid(denominator)).unwrap_or(i64::MAX)
+}
+
+/// Divides `total` in proportion to `weights`, into parts that add up to it. `None` if all weights are 0.
+pub(crate) fn divide(total: i64, weights: &[u64]) -> Option<Vec<i64>> {
+    let sum: i128 = weights.iter().map(|weight| i128::from(*weight)).sum();
+    if sum == 0 {
+        return None;
+    }
+    // Each part is what its weight adds to a running total, so the rounding errors do not accumulate.
+    let mut given = 0;
+    let mut weight_so_far = 0;
+    let parts = weights.iter().map(|weight| {
+        weight_so_far += i128::from(*weight);
+        let due = i128::from(total).saturating_mul(weight_so_far) / sum;
+        i64::try_from(due - std::mem::replace(&mut given, due)).unwrap_or(i64::MAX)
+    });
+    Some(parts.collect())
 }
 
 /// Rounds a quantity. A negative one, as in a refund, counts as 0.

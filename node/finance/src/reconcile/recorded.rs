@@ -2,16 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
-use tollgate_crds::{Backend, BackendScope, CLIENT_IDENTITY, Snapshot};
+use tollgate_crds::{Backend, BackendScope, CLIENT_IDENTITY, OwnPrices, Price, Snapshot};
 use tollgate_ledger::archiver::Archiver;
 use tollgate_ledger::query::{Field, Period, Query};
+use tollgate_ratelimit::price::PerMillion;
 use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use tollgate_ratelimit::{Row, Usage};
 
-use super::invoice::{Day, PerType, date_of};
-use super::models::family;
+use super::invoice::{Day, PerType, date_of, scale, today};
 use super::report::TeamUsage;
+use crate::names::family;
+
+/// The price that is assumed for a model without any, where it has to share a charge with others.
+const GUESSED_PRICE: PerMillion = 5_000_000_000;
 
 /// The columns that the query groups by.
 const COLUMNS: [Column; 7] = [
@@ -32,6 +37,7 @@ pub(super) struct Recorded {
     pub(super) teams: BTreeMap<String, TeamUsage>,
     /// The identities of the credentials that have been used. `None` stands for an unknown one.
     pub(super) identities: BTreeSet<Option<String>>,
+    pub(super) backends: BTreeSet<String>,
 }
 
 /// One day of one model.
@@ -45,6 +51,21 @@ pub(super) struct Metered {
     /// The part of `tokens` that was recorded for those requests.
     pub(super) estimated_tokens: PerType<u64>,
     pub(super) sources: BTreeSet<Source>,
+    /// Whether some requests had no price, or only a fallback price.
+    pub(super) lacks_prices: bool,
+    pub(super) teams: BTreeMap<String, TeamMetered>,
+}
+
+/// One team's part of one day of one model.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TeamMetered {
+    pub(super) usage: TeamUsage,
+    /// The tokens that a bill would list.
+    pub(super) tokens: PerType<u64>,
+    /// Their cost in nano-dollars: the recorded one, or else that at the price which the model has now.
+    pub(super) value: u64,
+    /// The same for the tokens that were paid in advance.
+    pub(super) prepaid_value: u64,
 }
 
 /// A backend and the model names that some usage had there.
@@ -61,11 +82,10 @@ impl Recorded {
         archiver: &Archiver,
         snapshot: &Snapshot,
         scope: &BackendScope,
-        days: &Range<Day>,
+        hours: Range<u32>,
     ) -> Result<Self, String> {
-        let hours = (days.start.saturating_mul(24), days.end.saturating_mul(24));
         let query = Query {
-            hours,
+            hours: (hours.start, hours.end),
             group_by: COLUMNS.map(Field::Column).into(),
             period: Some(Period::Day),
             ..Query::default()
@@ -111,18 +131,38 @@ impl Recorded {
             // The query groups by day, so the line's start hour gives its day.
             let (first_hour, _) = line.hours;
             let day = first_hour / 24;
-            let metered = recorded.usage.entry((day, family(billed))).or_default();
-            // Provisioned throughput is paid in advance, so its requests and tokens are not on the invoice.
-            metered.add(&row, source != PriceSource::Provisioned.name());
-            metered.sources.insert(Source {
+            let names = Source {
                 backend: backend.to_owned(),
                 sent_model: sent.to_owned(),
                 billed_model: billed.to_owned(),
-            });
+            };
+            let usage = TeamUsage {
+                nano_usd: row.cost_nano_usd,
+                tokens: row.usage.total,
+                unpriced_requests: line.counters.unpriced_requests(),
+            };
+            // Provisioned throughput is paid in advance, so its requests and tokens are not on the invoice.
+            let is_prepaid = source == PriceSource::Provisioned.name();
+            let lacks_price = usage.unpriced_requests > 0 || source == PriceSource::Fallback.name();
+            let value = if lacks_price || is_prepaid {
+                late_value(names.price(snapshot, today()).as_deref(), &row)
+            } else {
+                row.cost_nano_usd
+            };
 
-            let of_team = recorded.teams.entry(team.to_owned()).or_default();
-            of_team.nano_usd = of_team.nano_usd.saturating_add(row.cost_nano_usd);
-            of_team.tokens = of_team.tokens.saturating_add(row.usage.total);
+            let metered = recorded.usage.entry((day, family(billed))).or_default();
+            metered.nano_usd = metered.nano_usd.saturating_add_unsigned(row.cost_nano_usd);
+            metered.lacks_prices |= lacks_price;
+            metered.sources.insert(names);
+            metered.teams.entry(team.to_owned()).or_default().usage.add(usage);
+            if is_prepaid {
+                let of_team = metered.teams.entry(team.to_owned()).or_default();
+                of_team.prepaid_value = of_team.prepaid_value.saturating_add(value);
+            } else {
+                metered.add_billed(team, &row, value);
+            }
+            recorded.teams.entry(team.to_owned()).or_default().add(usage);
+            recorded.backends.insert(backend.to_owned());
 
             // A row without an identity is attributed to the credentials that its backend has now.
             recorded.identities.extend(match (identity, known) {
@@ -134,18 +174,60 @@ impl Recorded {
     }
 }
 
+impl Source {
+    /// The price that applies to this usage on a day. `None` if the backend no longer exists.
+    pub(super) fn price(&self, snapshot: &Snapshot, day: Day) -> Option<Arc<Price>> {
+        let backend = snapshot.backends.iter().find(|known| known.name.to_string() == self.backend)?;
+        let names = (self.sent_model.as_str(), self.billed_model.as_str());
+        Some(snapshot.quota.prices.find_for_response(backend, names, OwnPrices::Use, day)?.price)
+    }
+}
+
 impl Metered {
-    /// `is_billed` is false for tokens that were paid in advance, and that an invoice does not list.
-    fn add(&mut self, row: &Row, is_billed: bool) {
-        self.nano_usd = self.nano_usd.saturating_add_unsigned(row.cost_nano_usd);
-        if !is_billed {
-            return;
-        }
+    /// Adds usage that a bill would list.
+    fn add_billed(&mut self, team: &str, row: &Row, value: u64) {
         self.requests += row.requests;
         self.estimated_requests += row.estimated_requests + row.unknown_requests;
         add_tokens(&mut self.tokens, row.usage);
         add_tokens(&mut self.estimated_tokens, row.estimated_usage.plus(row.unknown_usage));
+
+        let of_team = self.teams.entry(team.to_owned()).or_default();
+        add_tokens(&mut of_team.tokens, row.usage);
+        of_team.value = of_team.value.saturating_add(value);
     }
+
+    /// The value of all teams' tokens that a bill would list.
+    pub(super) fn value(&self) -> u64 {
+        self.teams.values().map(|team| team.value).fold(0, u64::saturating_add)
+    }
+}
+
+/// The price of each token type, without tiers. All are 0 if there is no price.
+pub(super) fn base_prices(price: Option<&Price>) -> PerType<PerMillion> {
+    let rates = price.map(|price| price.prices.rates).unwrap_or_default();
+    [
+        rates.input,
+        rates.cached_input.unwrap_or(rates.input),
+        rates.cache_creation_input.unwrap_or(rates.input),
+        rates.output,
+    ]
+}
+
+/// What tokens cost at these prices, in nano-dollars.
+pub(super) fn cost_at(prices: PerType<PerMillion>, tokens: PerType<u64>) -> i64 {
+    let cost =
+        |(price, tokens): (PerMillion, u64)| scale(price.try_into().unwrap_or(i64::MAX), tokens, 1_000_000);
+    prices.into_iter().zip(tokens).map(cost).fold(0, i64::saturating_add)
+}
+
+/// Values a row that was recorded without its real price. `price` is the one that its model has now.
+fn late_value(price: Option<&Price>, row: &Row) -> u64 {
+    let prices = match price {
+        Some(_) => base_prices(price),
+        None if row.cost_nano_usd > 0 => return row.cost_nano_usd,
+        None => [GUESSED_PRICE; _],
+    };
+    cost_at(prices, by_type(row.usage)).unsigned_abs()
 }
 
 fn add_tokens(sums: &mut PerType<u64>, usage: Usage) {

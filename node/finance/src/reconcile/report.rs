@@ -1,12 +1,13 @@
 //! The result of comparing the ledger with an invoice. A difference is the provider's amount minus the ledger's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::invoice::{Day, date_of};
+use crate::currency::Currency;
 
 /// The result for one provider account.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -39,6 +40,84 @@ pub struct Comparison {
     pub teams: BTreeMap<String, TeamUsage>,
     /// Caveats for the reader.
     pub notes: Vec<String>,
+    /// What became of the bill's rows.
+    #[serde(default)]
+    pub rows: Rows,
+    /// The parts of the bill that are not in USD.
+    #[serde(default)]
+    pub currencies: Vec<CurrencyTotal>,
+    /// The provider's amount, divided among the teams.
+    #[serde(default)]
+    pub shares: Vec<Share>,
+    /// The backends whose usage was compared.
+    #[serde(default)]
+    pub backends: BTreeSet<String>,
+}
+
+/// The rows of a bill. Each is matched, unrecognized or excluded, and the three amounts add up to the bill.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Rows {
+    /// All rows.
+    pub bill_nano_usd: i64,
+    /// Usage of a known model, and fees.
+    pub matched_nano_usd: i64,
+    /// Charges of a model service whose model is not known.
+    pub unrecognized_nano_usd: i64,
+    /// Charges that are neither compared nor divided, such as those of services that are not models.
+    pub excluded_nano_usd: i64,
+    /// The unrecognized charges by name.
+    pub unrecognized: BTreeMap<String, i64>,
+    /// The excluded charges by name.
+    pub excluded: BTreeMap<String, i64>,
+}
+
+/// The rows of a bill in one currency.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CurrencyTotal {
+    /// The currency.
+    pub currency: Currency,
+    /// The matched and unrecognized rows, in millionths of the currency.
+    pub micros: i64,
+    /// The same rows in USD.
+    pub nano_usd: i64,
+    /// The excluded rows, in millionths of the currency.
+    pub excluded_micros: i64,
+    /// The average rate at which the rows were converted.
+    pub usd_per_unit: f64,
+}
+
+/// One team's part of one kind of charge.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Share {
+    /// The team. It is empty for usage without a team, and null if no team has used the account.
+    pub team: Option<String>,
+    /// The kind of charge.
+    pub kind: ShareKind,
+    /// For usage, the model.
+    pub model: String,
+    /// For usage, what the ledger has.
+    pub usage: TeamUsage,
+    /// The team's part of the provider's amount.
+    pub nano_usd: i64,
+}
+
+/// The kinds of charges that a statement tells apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ShareKind {
+    /// Usage that passed the gateway.
+    #[default]
+    Usage,
+    /// Traffic that did not pass the gateway.
+    Outside,
+    /// Charges whose model is not known.
+    Unrecognized,
+    /// Charges that the gateway does not meter.
+    Fees,
+    /// Negative fees.
+    Credits,
+    /// Charges and refunds for an earlier billing period.
+    Corrections,
 }
 
 /// What a team has used.
@@ -48,6 +127,9 @@ pub struct TeamUsage {
     pub nano_usd: u64,
     /// Its tokens.
     pub tokens: u64,
+    /// Its requests that have no price in the ledger.
+    #[serde(default)]
+    pub unpriced_requests: u64,
 }
 
 /// One day of one model or fee.
@@ -94,6 +176,9 @@ pub struct Causes {
     pub timing: i64,
     /// The rest.
     pub unexplained: i64,
+    /// Charges whose model is not known, less the ledger's usage that they may be for.
+    #[serde(default)]
+    pub unrecognized: i64,
 }
 
 impl AccountReport {
@@ -109,10 +194,37 @@ impl AccountReport {
     }
 }
 
+impl TeamUsage {
+    /// Adds other usage to this.
+    pub const fn add(&mut self, other: Self) {
+        self.nano_usd = self.nano_usd.saturating_add(other.nano_usd);
+        self.tokens = self.tokens.saturating_add(other.tokens);
+        self.unpriced_requests = self.unpriced_requests.saturating_add(other.unpriced_requests);
+    }
+}
+
+impl ShareKind {
+    /// All kinds, in the order in which a statement lists them.
+    pub const ALL: [Self; 6] =
+        [Self::Usage, Self::Outside, Self::Unrecognized, Self::Fees, Self::Credits, Self::Corrections];
+
+    /// The name in statements.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Usage => "usage",
+            Self::Outside => "outside",
+            Self::Unrecognized => "unrecognized",
+            Self::Fees => "fees",
+            Self::Credits => "credits",
+            Self::Corrections => "corrections",
+        }
+    }
+}
+
 impl Causes {
     /// Each cause with its name.
-    pub const fn named(self) -> [(&'static str, i64); 7] {
-        let Self { bypass, price, estimates, fees, open, timing, unexplained } = self;
+    pub const fn named(self) -> [(&'static str, i64); 8] {
+        let Self { bypass, price, estimates, fees, open, timing, unexplained, unrecognized } = self;
         [
             ("bypass", bypass),
             ("price", price),
@@ -121,6 +233,7 @@ impl Causes {
             ("open", open),
             ("timing", timing),
             ("unexplained", unexplained),
+            ("unrecognized", unrecognized),
         ]
     }
 }
@@ -142,6 +255,7 @@ impl Amounts {
                     open: one.open.saturating_add(other.open),
                     timing: one.timing.saturating_add(other.timing),
                     unexplained: one.unexplained.saturating_add(other.unexplained),
+                    unrecognized: one.unrecognized.saturating_add(other.unrecognized),
                 },
             }
         })

@@ -115,7 +115,7 @@ pub(super) async fn read(
         Ok(keys) => {
             for Key { id, name, partial_key_hint } in keys.rows {
                 let identity = partial_key_hint.as_deref().and_then(key_identity);
-                invoice.keys.insert(id, ProviderKey { name, identity });
+                invoice.keys.insert(id, ProviderKey { name, identity, is_opaque: false });
             }
         }
         Err(error) => invoice.notes.push(without_keys(&error)),

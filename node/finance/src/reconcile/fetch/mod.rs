@@ -70,7 +70,29 @@ pub(super) async fn invoice(account: &BillingAccount, days: &Range<Day>) -> Resu
     let result = result.unwrap_or_else(|_| {
         Err(format!("the provider's reports took more than {TOTAL_TIMEOUT:?}; try a shorter period"))
     });
-    result.map_err(|error| redact(account, &error))
+    let mut invoice = result.map_err(|error| redact(account, &error))?;
+    mark_usage_without_key(account, &mut invoice);
+    Ok(invoice)
+}
+
+/// Excludes the usage that has no API key, if the account says so. Otherwise adds a note if there is any.
+fn mark_usage_without_key(account: &BillingAccount, invoice: &mut Invoice) {
+    // OpenAI's fees, such as those for storage, have no key although they are for the API.
+    let is_usage =
+        |line: &InvoiceLine| line.item != Item::Fee || account.provider == ReportProvider::Anthropic;
+    let lines = invoice.lines.iter_mut().filter(|line| line.key.is_empty() && is_usage(line));
+    if account.excludes_usage_without_key {
+        for line in lines {
+            line.model = format!("usage without an API key: {}", line.model);
+            line.is_excluded = true;
+            // The account's setting comes before any BillMapping.
+            line.is_mapped = true;
+        }
+    } else if lines.into_iter().any(|line| line.item != Item::Fee && line.nano_usd != 0) {
+        let note =
+            "some usage has no API key; to leave it out, set `excludeUsageWithoutKey` in the BillingAccount";
+        invoice.notes.push(note.to_owned());
+    }
 }
 
 fn redact(account: &BillingAccount, text: &str) -> String {

@@ -7,12 +7,17 @@ use serde::Deserialize;
 use tollgate_crds::{BillingAccount, key_identity};
 
 use super::{Client, Parameters, check_currency, without_keys};
+use crate::names::family;
+use crate::names::vocabulary::{MODALITIES, has_any, words};
 use crate::reconcile::invoice::{
-    DAY_S, Day, Invoice, InvoiceLine, Item, ProviderKey, nano_usd, start_of, whole,
+    DAY_S, Day, Invoice, InvoiceLine, Item, ModelHints, ProviderKey, nano_usd, start_of, whole,
 };
-use crate::reconcile::models::{family, words};
 
 const DAYS_PER_PAGE: &str = "7";
+/// Capacity that is bought in advance, training and storage are fees, although they may name a model.
+const FEES: &[&str] = &["scale", "training", "storage"];
+/// Words of the models whose line items have no token type.
+const UNTYPED_MODELS: &[&str] = &["embed", "whisper", "tts", "dall", "sora", "transcribe"];
 
 /// One day of a report.
 #[derive(Deserialize)]
@@ -23,7 +28,7 @@ struct Bucket<T> {
 
 #[derive(Deserialize)]
 struct Cost {
-    amount: Amount,
+    amount: Option<Amount>,
     api_key_id: Option<String>,
     project_id: Option<String>,
     line_item: Option<String>,
@@ -36,6 +41,7 @@ struct Cost {
 /// An amount in dollars. Some responses have the number as a string.
 #[derive(Deserialize)]
 struct Amount {
+    #[serde(default)]
     value: serde_json::Value,
     currency: Option<String>,
 }
@@ -70,13 +76,22 @@ pub(super) async fn read(
 
     // The projects in which an API key has costs. Keys can be listed only per project.
     let mut projects = BTreeSet::new();
+    let mut without_amount = 0_u64;
     let by_item = parameters(days, &["project_id", "api_key_id", "line_item"]);
     let costs = client.list::<Bucket<Cost>>("/v1/organization/costs", &by_item, "page").await?;
     for (day, cost) in by_day(costs.rows) {
         if cost.api_key_id.is_some() {
             projects.extend(cost.project_id.clone());
         }
-        invoice.lines.push(cost.line(day)?);
+        match cost.nano_usd()? {
+            Some(nano_usd) => invoice.lines.push(cost.line(day, nano_usd)),
+            None => without_amount += 1,
+        }
+    }
+    if without_amount > 0 {
+        invoice
+            .notes
+            .push(format!("{without_amount} rows of the cost report have no amount, and count as 0"));
     }
 
     add_usage(&client, days, &mut invoice).await?;
@@ -133,7 +148,8 @@ async fn add_keys(
         let path = format!("/v1/organization/projects/{project}/api_keys");
         let keys = client.list::<Key>(&path, &all_keys, "after").await?;
         for Key { id, name, redacted_value } in keys.rows {
-            let key = ProviderKey { name: name.unwrap_or_default(), identity: key_identity(&redacted_value) };
+            let identity = key_identity(&redacted_value);
+            let key = ProviderKey { name: name.unwrap_or_default(), identity, is_opaque: false };
             invoice.keys.insert(id, key);
         }
     }
@@ -159,55 +175,85 @@ fn by_day<T>(buckets: Vec<Bucket<T>>) -> impl Iterator<Item = (Day, T)> {
 }
 
 impl Cost {
-    /// Converts a cost to an invoice line, and derives what it charges for from the words of its name.
-    fn line(self, day: Day) -> Result<InvoiceLine, String> {
-        let Amount { value, currency } = &self.amount;
+    /// The amount, or `None` if the row has none.
+    fn nano_usd(&self) -> Result<Option<i64>, String> {
+        let Some(Amount { value, currency }) = &self.amount else { return Ok(None) };
+        if value.is_null() {
+            return Ok(None);
+        }
         if let Some(currency) = currency {
             check_currency(currency)?;
         }
         let dollars = value.as_f64().or_else(|| value.as_str()?.parse().ok());
-        let nano_usd =
-            dollars.and_then(nano_usd).ok_or_else(|| format!("the cost report has the amount {value}"))?;
+        dollars.and_then(nano_usd).map(Some).ok_or_else(|| format!("the cost report has the amount {value}"))
+    }
 
-        // A line item looks like `gpt-5, input_tokens`.
+    /// Converts a cost to an invoice line. Its name stands in for the optional fields `model` and `token_type`.
+    fn line(self, day: Day, nano_usd: i64) -> InvoiceLine {
         let line_item = self.line_item.as_deref().unwrap_or("(no line item)");
-        let (named, detail) = match line_item.split_once(", ") {
-            Some((model, detail)) => (Some(model), detail),
-            None => (None, ""),
-        };
-        // `all` has the words of the whole line item, and `detail` only those that describe the token type.
+        let LineItem { subject, detail } = LineItem::parse(line_item);
         let all = words(line_item);
-        let detail = words(self.token_type.as_deref().unwrap_or(detail));
-        let has = |words: &[String], word: &str| words.iter().any(|one| one == word);
         let unit = self.quantity_unit.as_deref().unwrap_or("tokens");
-        // If the name has a prefix that ends in ` | `, the model is the last part.
-        let model = self.model.as_deref().or(named).map(|model| model.rsplit(" | ").next().unwrap_or(model));
+        // A name without a detail can be a model, such as `text-embedding-3-small`, or a fee.
+        let is_certain = self.model.is_some() || detail.is_some();
+        let is_in_tokens = self.quantity_unit.as_ref().is_some_and(|unit| unit.ends_with("tokens"));
+        let is_model = is_certain || is_in_tokens || has_any(&all, UNTYPED_MODELS);
+        let model = self.model.as_deref().map_or(subject, |model| LineItem::parse(model).subject);
 
-        let item = match model {
-            _ if has(&all, "search") && has(&all, "calls") => Item::Search,
-            // Capacity that is bought in advance, and training, also name a model.
-            _ if ["scale", "training", "storage"].iter().any(|word| has(&all, word)) => Item::Fee,
-            None => Item::Fee,
-            Some(_) if !unit.ends_with("tokens") => Item::OtherUsage,
-            Some(_) if has(&detail, "write") => Item::CacheWrite,
-            Some(_) if has(&detail, "cached") => Item::CachedInput,
-            Some(_) if has(&detail, "output") => Item::Output,
-            Some(model) if has(&detail, "input") || model.contains("embedding") => Item::Input,
-            Some(_) => Item::OtherUsage,
+        let item = if has_any(&all, &["search"]) && has_any(&all, &["calls"]) {
+            Item::Search
+        } else if has_any(&all, FEES) || !is_model {
+            Item::Fee
+        } else if unit.ends_with("tokens") {
+            let stated = [self.token_type.as_deref(), detail].into_iter().flatten();
+            let token_type = stated.into_iter().find_map(|text| Item::token_type_in(&words(text)));
+            token_type.unwrap_or(if has_any(&words(model), &["embed"]) {
+                Item::Input
+            } else {
+                Item::OtherUsage
+            })
+        } else {
+            Item::OtherUsage
         };
 
+        let is_fee = item == Item::Fee;
+        let is_spelled_loosely = is_model && (is_fee || self.model.is_none());
+        let spellings = if is_spelled_loosely { vec![model.to_owned()] } else { Vec::new() };
         let tokens_per_unit = if unit == "1000_tokens" { 1e3 } else { 1.0 };
         let tokens = whole(self.quantity.unwrap_or(0.0) * tokens_per_unit);
-        let name = if item == Item::Fee { line_item } else { model.unwrap_or(line_item) };
-        Ok(InvoiceLine {
+        InvoiceLine {
             day,
-            model: name.to_owned(),
+            model: if is_fee { line_item } else { model }.to_owned(),
+            is_description: !is_fee && !is_certain,
             key: self.api_key_id.unwrap_or_default(),
             item,
             tokens: if item.is_tokens() { tokens } else { 0 },
             nano_usd,
+            hints: ModelHints { spellings, ..ModelHints::default() },
             ..InvoiceLine::default()
-        })
+        }
+    }
+}
+
+/// The parts of a name such as `batch api | gpt-image-1 text, cached input`.
+struct LineItem<'a> {
+    /// The model or the fee, without the service before it and the modality after it.
+    subject: &'a str,
+    /// What follows the first comma.
+    detail: Option<&'a str>,
+}
+
+impl<'a> LineItem<'a> {
+    fn parse(name: &'a str) -> Self {
+        let (start, detail) =
+            name.split_once(", ").map_or((name, None), |(start, detail)| (start, Some(detail)));
+        let subject = start.rsplit(" | ").next().unwrap_or(start);
+        match subject.rsplit_once(' ') {
+            Some((model, last)) if last == "text" || MODALITIES.contains(&last) => {
+                Self { subject: model, detail }
+            }
+            Some(_) | None => Self { subject, detail },
+        }
     }
 }
 
@@ -225,5 +271,34 @@ impl Usage {
             ..InvoiceLine::default()
         };
         super::token_lines(line, self.num_model_requests, [uncached, cached, written, output])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_line_item_stands_in_for_the_optional_fields() {
+        #[rustfmt::skip]
+        let rows = [
+            ("gpt-7, input",                             "gpt-7",            Item::Input),
+            ("gpt-7, cache writes",                      "gpt-7",            Item::CacheWrite),
+            ("priority | gpt-7, cached input, long context", "gpt-7",        Item::CachedInput),
+            ("gpt-image-7 image, output",                "gpt-image-7",      Item::Output),
+            ("gpt-realtime-7 audio, input",              "gpt-realtime-7",   Item::Input),
+            ("text-embedding-7",                         "text-embedding-7", Item::Input),
+            ("whisper",                                  "whisper",          Item::OtherUsage),
+            ("code interpreter",                         "code interpreter", Item::Fee),
+            ("gpt-7, training",                          "gpt-7, training",  Item::Fee),
+        ];
+        for (name, model, item) in rows {
+            let cost: Cost = serde_json::from_value(json!({"line_item": name})).unwrap();
+            assert_eq!(cost.nano_usd(), Ok(None), "the amount is optional");
+            let line = cost.line(0, 1);
+            assert_eq!((line.model.as_str(), line.item), (model, item), "{name}");
+        }
     }
 }

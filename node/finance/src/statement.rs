@@ -1,0 +1,327 @@
+//! Turns the teams' shares of some bills into one statement, in whole cents of one currency.
+//!
+//! Each bill is rounded on its own, first to teams and then to a team's lines. So a team's lines add up to its charge,
+//! the charges add up to the bill, and each charge is within a cent of its share of the rounded bill.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::currency::{Currency, Money, Rates, micros};
+use crate::reconcile::report::{Comparison, CurrencyTotal, Share, ShareKind, TeamUsage};
+
+const NO_TEAM: &str = "(no team)";
+/// The name in place of a team for the charges that no team pays.
+const UNALLOCATED: &str = "(unallocated)";
+
+/// An amount, and the teams' shares of it.
+pub struct Bill {
+    account: String,
+    shares: Vec<Share>,
+    total: Total,
+}
+
+enum Total {
+    /// The shares add up to the total in USD. These parts of it were billed in other currencies.
+    OfShares(Vec<CurrencyTotal>),
+    /// An amount that the operator has stated. The shares are only its proportions.
+    Stated(Money),
+}
+
+/// How a statement is made.
+pub struct Settings {
+    /// The statement's currency. Defaults to that of the bills, or to USD if they have several.
+    pub currency: Option<Currency>,
+    /// The rates for bills in other currencies.
+    pub rates: Rates,
+    /// The kinds of charges that no team pays.
+    pub unallocated: Vec<ShareKind>,
+}
+
+/// What each team pays.
+pub struct Statement {
+    /// The currency of all cents.
+    pub currency: Currency,
+    /// One per team and account, ordered by team.
+    pub parts: Vec<Part>,
+}
+
+/// One team's part of one bill.
+#[derive(Debug)]
+pub struct Part {
+    /// The team's name.
+    pub team: String,
+    /// The bill's account.
+    pub account: String,
+    /// The charge in US cents. `None` if the bill is in another currency, and there is no rate.
+    pub usd_cents: Option<i64>,
+    /// What the charge consists of.
+    pub lines: Vec<Line>,
+}
+
+/// One kind of charge, or the usage of one model.
+#[derive(Debug)]
+pub struct Line {
+    /// The kind of charge.
+    pub kind: ShareKind,
+    /// For usage, the model.
+    pub model: String,
+    /// For usage, what the ledger has.
+    pub usage: TeamUsage,
+    /// The charge in the statement's currency.
+    pub cents: i64,
+}
+
+impl Statement {
+    /// Divides the bills. Fails if one of them cannot be converted to the statement's currency.
+    pub fn new(bills: Vec<Bill>, settings: &Settings) -> Result<Self, String> {
+        let currency = settings.currency.clone().unwrap_or_else(|| common_currency(&bills));
+        let mut parts = Vec::new();
+        for mut bill in bills {
+            bill.leave_unallocated(&settings.unallocated);
+            let cents = bill.cents(&currency, &settings.rates).map_err(|lacking| {
+                format!("cannot convert {} to {currency}: {}", bill.account, lacking.rate_hint())
+            })?;
+            let usd_cents = bill.cents(&Currency::usd(), &settings.rates).ok();
+            parts.extend(bill.into_parts(&cents, usd_cents.as_deref()));
+        }
+        parts.sort_by(|one, other| one.team.cmp(&other.team));
+        Ok(Self { currency, parts })
+    }
+
+    /// Adds up each team's parts into one, whose account is `all`.
+    pub fn combine_accounts(&mut self) {
+        let mut combined = Vec::<Part>::new();
+        for part in std::mem::take(&mut self.parts) {
+            match combined.last_mut() {
+                Some(last) if last.team == part.team => {
+                    last.usd_cents = last.usd_cents.zip(part.usd_cents).map(|(one, other)| one + other);
+                    last.lines.extend(part.lines);
+                }
+                Some(_) | None => combined.push(Part { account: "all".to_owned(), ..part }),
+            }
+        }
+        for Part { lines, .. } in &mut combined {
+            lines.sort_by(|one, other| (one.kind, &one.model).cmp(&(other.kind, &other.model)));
+            lines.dedup_by(|next, kept| {
+                let is_same = next.kind == kept.kind && next.model == kept.model;
+                if is_same {
+                    kept.cents += next.cents;
+                    kept.usage.add(next.usage);
+                }
+                is_same
+            });
+        }
+        self.parts = combined;
+    }
+
+    /// The sum of all charges.
+    pub fn cents(&self) -> i64 {
+        self.parts.iter().map(Part::cents).sum()
+    }
+
+    /// The sum of all charges in US cents, if there is a rate.
+    pub fn usd_cents(&self) -> Option<i64> {
+        self.parts.iter().map(|part| part.usd_cents).sum()
+    }
+
+    /// The sum of one kind of charge.
+    pub fn cents_of(&self, kind: ShareKind) -> i64 {
+        self.parts.iter().map(|part| part.cents_of(kind)).sum()
+    }
+}
+
+impl Part {
+    /// The team's charge.
+    pub fn cents(&self) -> i64 {
+        self.lines.iter().map(|line| line.cents).sum()
+    }
+
+    /// The part of the charge that is of one kind.
+    pub fn cents_of(&self, kind: ShareKind) -> i64 {
+        self.lines.iter().filter(|line| line.kind == kind).map(|line| line.cents).sum()
+    }
+
+    /// What the ledger has for the team.
+    pub fn usage(&self) -> TeamUsage {
+        let mut sum = TeamUsage::default();
+        for line in &self.lines {
+            sum.add(line.usage);
+        }
+        sum
+    }
+}
+
+impl Bill {
+    /// The bill of a provider account.
+    pub fn of_account(account: String, comparison: Comparison) -> Self {
+        // A node of version 0.2.0 sends no shares.
+        if comparison.shares.is_empty() {
+            let total =
+                Money { currency: Currency::usd(), micros: comparison.amounts.provider_nano_usd / 1_000 };
+            return Self::of_usage(account, &comparison.teams, total);
+        }
+        Self { account, shares: comparison.shares, total: Total::OfShares(comparison.currencies) }
+    }
+
+    /// A total that is divided by the teams' cost in the ledger, or by their tokens if all usage was free.
+    pub fn of_usage(account: String, teams: &BTreeMap<String, TeamUsage>, total: Money) -> Self {
+        let has_cost = teams.values().any(|usage| usage.nano_usd > 0);
+        let share = |(team, usage): (&String, &TeamUsage)| {
+            let weight = if has_cost { usage.nano_usd } else { usage.tokens };
+            let nano_usd = weight.try_into().unwrap_or(i64::MAX);
+            Share { team: Some(team.clone()), usage: *usage, nano_usd, ..Share::default() }
+        };
+        let mut shares: Vec<Share> = teams.iter().map(share).collect();
+        if shares.iter().all(|share| share.nano_usd == 0) {
+            shares = vec![Share { nano_usd: 1, ..Share::default() }];
+        }
+        Self { account, shares, total: Total::Stated(total) }
+    }
+
+    /// Moves these kinds of charges to no team, and orders the shares by team.
+    fn leave_unallocated(&mut self, kinds: &[ShareKind]) {
+        for share in self.shares.iter_mut().filter(|share| kinds.contains(&share.kind)) {
+            share.team = None;
+        }
+        self.shares.sort_by(|one, other| {
+            (&one.team, one.kind, &one.model).cmp(&(&other.team, other.kind, &other.model))
+        });
+        self.shares.dedup_by(|next, kept| {
+            let is_same = next.team == kept.team && next.kind == kept.kind && next.model == kept.model;
+            if is_same {
+                kept.nano_usd += next.nano_usd;
+            }
+            is_same
+        });
+    }
+
+    /// The currencies in which something is billed.
+    fn currencies(&self) -> Vec<Currency> {
+        match &self.total {
+            Total::Stated(total) => vec![total.currency.clone()],
+            Total::OfShares(others) => {
+                let billed = others.iter().filter(|other| other.usd_per_unit > 0.0);
+                let mut all: Vec<Currency> = billed.map(|other| other.currency.clone()).collect();
+                if self.nano_usd() != others.iter().map(|other| other.nano_usd).sum::<i64>() {
+                    all.push(Currency::usd());
+                }
+                all
+            }
+        }
+    }
+
+    fn nano_usd(&self) -> i64 {
+        self.shares.iter().map(|share| share.nano_usd).fold(0, i64::saturating_add)
+    }
+
+    /// The cents of each share. The error is the currency whose rate is lacking.
+    fn cents(&self, currency: &Currency, rates: &Rates) -> Result<Vec<i64>, Currency> {
+        let (total_micros, mut exact) = self.convert(currency, rates)?;
+        let total = currency.to_cents(total_micros);
+        let cent = currency.micros_per_cent();
+
+        // What the converted shares lack of the rounded total is spread by their size.
+        let gross: i128 = self.shares.iter().map(|share| i128::from(share.nano_usd).abs()).sum();
+        let converted = exact.iter().copied().fold(0, i64::saturating_add);
+        let rest = total.saturating_mul(cent).saturating_sub(converted);
+        for (exact, share) in exact.iter_mut().zip(&self.shares) {
+            let part = (i128::from(rest) * i128::from(share.nano_usd).abs()).div_euclid(gross.max(1));
+            *exact = exact.saturating_add(part.try_into().unwrap_or(0));
+        }
+
+        let mut exact = exact.into_iter();
+        let teams = self.shares.chunk_by(|one, other| one.team == other.team);
+        let teams: Vec<Vec<i64>> = teams.map(|shares| exact.by_ref().take(shares.len()).collect()).collect();
+        let sums: Vec<i64> =
+            teams.iter().map(|lines| lines.iter().copied().fold(0, i64::saturating_add)).collect();
+        let charges = round(&sums, cent, total);
+        Ok(teams.iter().zip(charges).flat_map(|(lines, charge)| round(lines, cent, charge)).collect())
+    }
+
+    /// The total and the shares in millionths of a currency. The shares need not add up to the total yet.
+    #[expect(clippy::cast_precision_loss, reason = "amounts have fewer than 16 significant digits")]
+    fn convert(&self, currency: &Currency, rates: &Rates) -> Result<(i64, Vec<i64>), Currency> {
+        let stated_rate = |currency: &Currency| {
+            if currency.is_usd() {
+                Ok(1.0)
+            } else {
+                rates.get(currency).copied().ok_or_else(|| currency.clone())
+            }
+        };
+        let others = match &self.total {
+            Total::OfShares(others) => others,
+            Total::Stated(total) if total.currency == *currency => {
+                return Ok((total.micros, vec![0; self.shares.len()]));
+            }
+            Total::Stated(total) => {
+                let usd = total.micros as f64 / 1e6 * stated_rate(&total.currency)?;
+                return Ok((micros(usd / stated_rate(currency)?), vec![0; self.shares.len()]));
+            }
+        };
+
+        let at = |rate: f64, nano_usd: i64| micros(nano_usd as f64 / 1e9 / rate);
+        let own = others.iter().find(|other| other.currency == *currency && other.usd_per_unit > 0.0);
+        let (total, rate) = match own {
+            // The part that was billed in this currency is taken as it is.
+            Some(own) => {
+                let rate = stated_rate(currency).unwrap_or(own.usd_per_unit);
+                (own.micros.saturating_add(at(rate, self.nano_usd() - own.nano_usd)), own.usd_per_unit)
+            }
+            None if self.shares.iter().all(|share| share.nano_usd == 0) => (0, 1.0),
+            None => (at(stated_rate(currency)?, self.nano_usd()), stated_rate(currency)?),
+        };
+        Ok((total, self.shares.iter().map(|share| at(rate, share.nano_usd)).collect()))
+    }
+
+    fn into_parts(self, cents: &[i64], usd_cents: Option<&[i64]>) -> Vec<Part> {
+        let mut parts = Vec::new();
+        let mut start = 0;
+        for shares in self.shares.chunk_by(|one, other| one.team == other.team) {
+            let range = start..start + shares.len();
+            start = range.end;
+            let line = |(share, cents): (&Share, &i64)| Line {
+                kind: share.kind,
+                model: share.model.clone(),
+                usage: share.usage,
+                cents: *cents,
+            };
+            let mut lines: Vec<Line> = shares.iter().zip(&cents[range.clone()]).map(line).collect();
+            lines.retain(|line| line.cents != 0 || line.kind == ShareKind::Usage);
+
+            let usd_cents = usd_cents.map(|all| all[range].iter().sum());
+            let team = match shares[0].team.as_deref() {
+                None if lines.iter().all(|line| line.cents == 0) && usd_cents.unwrap_or(0) == 0 => continue,
+                None => UNALLOCATED,
+                Some("") => NO_TEAM,
+                Some(team) => team,
+            };
+            parts.push(Part { team: team.to_owned(), account: self.account.clone(), usd_cents, lines });
+        }
+        parts
+    }
+}
+
+fn common_currency(bills: &[Bill]) -> Currency {
+    let mut all = bills.iter().flat_map(Bill::currencies);
+    match all.next() {
+        Some(first) if all.all(|other| other == first) => first,
+        Some(_) | None => Currency::usd(),
+    }
+}
+
+/// Rounds millionths to cents that add up to `total`, by the largest remainder method: each amount is rounded down, and
+/// the cents that are left over go to the largest remainders.
+fn round(exact: &[i64], micros_per_cent: i64, total: i64) -> Vec<i64> {
+    let mut cents: Vec<i64> = exact.iter().map(|micros| micros.div_euclid(micros_per_cent)).collect();
+    let mut order: Vec<usize> = (0..exact.len()).collect();
+    order.sort_by_key(|index| Reverse(exact[*index].rem_euclid(micros_per_cent)));
+    let left = usize::try_from(total.saturating_sub(cents.iter().sum())).unwrap_or(0);
+    for index in order.into_iter().take(left) {
+        cents[index] += 1;
+    }
+    cents
+}
+
+#[cfg(test)]
+#[path = "statement_test.rs"]
+mod tests;
