@@ -148,6 +148,11 @@ fn key_id(key: &str) -> String {
     format!("key_{:08x}", crc32fast::hash(key.as_bytes()))
 }
 
+/// The `api_key_id` of a row. It is null for usage without a key.
+fn grouped_key(query: &Query, key: &str) -> Value {
+    if key.is_empty() { Value::Null } else { query.grouped("api_key_id", key_id(key)) }
+}
+
 /// The masked form of a key, which shows only its end.
 fn hint(key: &str) -> String {
     format!("sk-...{}", &key[key.floor_char_boundary(key.len().saturating_sub(4))..])
@@ -195,7 +200,7 @@ fn openai_costs(charge: &Charge<'_>, query: &Query) -> Vec<Value> {
             "object": "organization.costs.result",
             "amount": {"value": charge.usd[index], "currency": "usd"},
             "project_id": query.grouped("project_id", PROJECT),
-            "api_key_id": query.grouped("api_key_id", key_id(charge.key)),
+            "api_key_id": grouped_key(query, charge.key),
             "line_item": query.grouped("line_item", format!("{}, {kind}_tokens", charge.model)),
             "model": query.grouped("line_item", charge.model),
             "token_type": query.grouped("line_item", kind),
@@ -225,7 +230,7 @@ fn openai_usage(charge: &Charge<'_>, path: &str, query: &Query) -> Option<Value>
     Some(json!({
         "object": format!("organization.usage.{kind}.result"),
         "num_model_requests": charge.requests,
-        "api_key_id": query.grouped("api_key_id", key_id(charge.key)),
+        "api_key_id": grouped_key(query, charge.key),
         "model": query.grouped("model", charge.model),
         "input_tokens": input + cached + written,
         "input_cached_tokens": cached,
@@ -246,7 +251,7 @@ fn anthropic_report(books: &Books, path: &str, query: &Query) -> Option<Value> {
     for charge in books.charges(Provider::Anthropic).filter(|charge| days.contains(&charge.day)) {
         let mut group = json!({
             "model": query.grouped("model", charge.model),
-            "api_key_id": query.grouped("api_key_id", key_id(charge.key)),
+            "api_key_id": grouped_key(query, charge.key),
         });
         if is_usage_report {
             rows.push(anthropic_usage(&charge, &group));

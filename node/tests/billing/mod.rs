@@ -1,5 +1,6 @@
 //! The price of a request, and the comparison of the ledger with what providers bill.
 
+mod close;
 mod exports;
 mod prices;
 mod reports;

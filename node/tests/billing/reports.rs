@@ -226,3 +226,24 @@ async fn the_official_sdks_accept_the_simulated_reports() {
         Script { name: "billing_reports.py", environment: &environment, timeout: Duration::from_mins(3) };
     venv.run(&script).unwrap_or_else(|output| panic!("{output}"));
 }
+
+#[tokio::test]
+async fn usage_without_a_key_can_be_left_out() {
+    within_one_day().await;
+    let provider = MockProvider::start(&["--bill"]).await;
+    let chat_app =
+        json!({"days_ago": 0, "key": "", "model": "small", "requests": 9, "tokens": [450_000_000, 0, 0, 0]});
+    plant(&provider, json!({"add": [chat_app]})).await;
+    for (field, expected) in [("", [450, 0]), ("excludeUsageWithoutKey: true", [0, 450])] {
+        let gateway = tollgate_harness::Gateway::start(&manifest(&provider, "Anthropic", field)).await;
+        let comparison = &cli_json(&gateway, &["reconcile"]).await["accounts"][0]["comparison"];
+        let amounts =
+            [&comparison["difference_nano_usd"]["bypass"], &comparison["rows"]["excluded_nano_usd"]];
+        assert_eq!(
+            amounts.map(|amount| amount.as_i64().unwrap() / 1_000_000_000),
+            expected,
+            "{comparison:#}"
+        );
+        assert_eq!(comparison["notes"].to_string().contains("excludeUsageWithoutKey"), field.is_empty());
+    }
+}
