@@ -1,6 +1,7 @@
 //! Compiles BillMappings into one list of rules. An invalid BillMapping is left out.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::index::{Entry, Index};
@@ -8,9 +9,10 @@ use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{BillRuleSpec, ChargeKind};
 use crate::snapshot::BillRule;
 
-/// Returns the rules in the order in which they are tried: the longest text first, and then the oldest.
+/// Returns the rules in the order in which they are tried: the longest text first.
 pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> Arc<[BillRule]> {
-    let mut all = Vec::new();
+    // The oldest rule for each text, with the name of its BillMapping.
+    let mut all = BTreeMap::new();
     for Entry { loaded, spec } in index.bill_mappings.oldest_first() {
         if index.is_tenant(loaded) {
             let expected = "a namespace that is listed in platformNamespaces";
@@ -19,14 +21,27 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> Arc<[Bi
         }
         let rules = spec.rules.iter().enumerate().map(|(position, spec)| rule(position, spec));
         match rules.collect::<Result<Vec<_>, _>>() {
-            Ok(rules) => all.extend(rules),
+            Ok(rules) => {
+                for (position, rule) in rules.into_iter().enumerate() {
+                    let (owner, first) =
+                        all.entry(rule.contains.clone()).or_insert_with(|| (&loaded.name, rule.clone()));
+                    if *first != rule {
+                        let expected = format!(
+                            "a text that no earlier rule has (BillMapping {owner} has `{}`)",
+                            excerpt(&rule.contains)
+                        );
+                        problems.push(loaded.ignored(&format!("spec.rules[{position}]"), &expected));
+                    }
+                }
+            }
             Err(FieldError { field, value, expected }) => {
                 problems.push(loaded.problem(&field, value, expected));
             }
         }
     }
-    all.sort_by_key(|rule| Reverse(rule.contains.len()));
-    all.into()
+    let mut rules: Vec<BillRule> = all.into_values().map(|(_, rule)| rule).collect();
+    rules.sort_by_key(|rule| Reverse(rule.contains.len()));
+    rules.into()
 }
 
 fn rule(position: usize, spec: &BillRuleSpec) -> Result<BillRule, FieldError> {

@@ -7,13 +7,13 @@ use futures_util::future::join_all;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::reconciliation::{DailyCheck, DailyChecks, Exports, Reconciliation};
 use tollgate_admin_types::regions::MissingRegion;
-use tollgate_crds::{BackendScope, BillRule, Problem, Severity};
+use tollgate_crds::{BackendScope, BillRule, Problem, Severity, Snapshot};
 use tollgate_finance::focus::Export;
 use tollgate_finance::reconcile::invoice::{Day, date_of, day_of, start_of, today};
 use tollgate_finance::reconcile::report::AccountReport;
 use tollgate_finance::reconcile::{MAX_DAYS, Reconciler};
 use tollgate_ledger::cluster::LedgerRequest;
-use tollgate_ratelimit::selector::matches_name;
+use tollgate_ratelimit::selector::{matches, matches_name};
 
 use super::admin_request::AdminRequest;
 use super::consensus::catch_up;
@@ -33,7 +33,7 @@ pub(super) const EXPORT_PARAMETERS: [Parameter; 3] = [
     Parameter::new(
         "backend",
         Values::Text,
-        "Comma-separated backends that the export covers. Defaults to those of its provider.",
+        "Comma-separated backends that the export covers. Defaults to those of its provider. `PROVIDER=NAME` applies to one of several exports.",
     ),
 ];
 const DEFAULT_DAYS: Day = 30;
@@ -101,26 +101,28 @@ pub(super) async fn with_exports(
     let missing_regions = refresh(&admin).await?;
     let config = admin.gateway.config.latest();
     let left_out = keep_model_providers(&mut exports, &config.snapshot.bill_rules)?;
-    // A list of backends describes one provider's export, so it cannot apply to several.
-    let max_exports = if names.is_some() { 1 } else { MAX_EXPORTS };
+    let named: Vec<_> = names.iter().flat_map(|names| names.split(',')).map(NamedBackend::parse).collect();
+    // A backend without a provider describes one provider's export, so it cannot apply to several.
+    let max_exports = if named.iter().any(|backend| backend.provider.is_none()) { 1 } else { MAX_EXPORTS };
     if exports.len() > max_exports {
         let message = format!(
-            "the exports are from {} providers; expected at most {MAX_EXPORTS}, or one if backends are named",
+            "the exports are from {} providers; expected at most {MAX_EXPORTS}, or one if a backend is not written as PROVIDER=NAME",
             exports.len()
         );
         return Err(ApiError::bad_request(message));
     }
 
     let reconciler = Reconciler { archiver: &admin.gateway.history.archiver, snapshot: &config.snapshot };
-    // A backend's name without a namespace matches in every namespace.
-    let qualified =
-        |name: &str| if name.contains('/') { name.trim().to_owned() } else { format!("*/{}", name.trim()) };
-    let named = names.map(|names| BackendScope::Names(names.split(',').map(qualified).collect()));
+    if let Some(stray) = named.iter().find(|backend| !exports.iter().any(|export| backend.is_for(export)))
+        && let Some(provider) = &stray.provider
+    {
+        return Err(ApiError::bad_request(format!("backend: no export is from the provider `{provider}`")));
+    }
 
     let accounts = exports.into_iter().map(|mut export| {
         // Compare the days that are both requested and in the export. If requested days are missing, add a note.
         let [first, end] = export.days;
-        let scope = named.clone().unwrap_or_else(|| BackendScope::Vendors(export.vendors()));
+        let scope = scope_of(&mut export, &named, &config.snapshot);
         let days = since.unwrap_or(0).max(first)..until.unwrap_or(Day::MAX).min(end);
         let covered = coverage(first..end);
         if days.is_empty() {
@@ -143,6 +145,49 @@ pub(super) async fn with_exports(
     Ok(Json(Reconciliation { accounts, missing_regions }))
 }
 
+/// One entry of the parameter `backend`.
+struct NamedBackend {
+    /// Text in the name of the provider, in lower case.
+    provider: Option<String>,
+    /// A pattern for `namespace/name`.
+    pattern: String,
+}
+
+impl NamedBackend {
+    fn parse(text: &str) -> Self {
+        let (provider, name) = match text.split_once('=') {
+            Some((provider, name)) => (Some(provider.trim().to_lowercase()), name.trim()),
+            None => (None, text.trim()),
+        };
+        // A backend's name without a namespace matches in every namespace.
+        Self { provider, pattern: if name.contains('/') { name.to_owned() } else { format!("*/{name}") } }
+    }
+
+    fn is_for(&self, export: &Export) -> bool {
+        self.provider.as_deref().is_none_or(|provider| {
+            export.provider.to_lowercase().contains(provider) || export.vendors().contains(&provider)
+        })
+    }
+}
+
+/// The backends that an export covers. Adds a note for each name that no backend has.
+fn scope_of(export: &mut Export, named: &[NamedBackend], snapshot: &Snapshot) -> BackendScope {
+    let patterns: Vec<String> = named
+        .iter()
+        .filter(|backend| backend.is_for(export))
+        .map(|backend| backend.pattern.clone())
+        .collect();
+    for pattern in &patterns {
+        if !snapshot.backends.iter().any(|backend| matches(pattern, &backend.name.to_string())) {
+            export
+                .invoice
+                .notes
+                .push(format!("no current backend is named {}", pattern.trim_start_matches("*/")));
+        }
+    }
+    if patterns.is_empty() { BackendScope::Vendors(export.vendors()) } else { BackendScope::Names(patterns) }
+}
+
 /// Drops the exports whose charges are all excluded, even with the operator's rules. Returns a note that names them.
 fn keep_model_providers(exports: &mut Vec<Export>, rules: &[BillRule]) -> Result<Option<String>, ApiError> {
     let has_charges = !exports.is_empty();
@@ -163,11 +208,9 @@ fn keep_model_providers(exports: &mut Vec<Export>, rules: &[BillRule]) -> Result
         .then(|| format!("all rows of {names} are excluded, because none is for a model")))
 }
 
-/// Says in each comparison which BillMappings are rejected, because their charges would otherwise only seem unknown.
+/// Repeats the problems of BillMappings in each comparison, because a rule that does not apply moves money.
 fn note_invalid_mappings(accounts: &mut [AccountReport], problems: &[Problem]) {
-    let is_invalid = |problem: &&Problem| {
-        problem.severity == Severity::Rejected && problem.resource.starts_with("BillMapping ")
-    };
+    let is_invalid = |problem: &&Problem| problem.resource.starts_with("BillMapping ");
     for comparison in accounts.iter_mut().filter_map(|account| account.comparison.as_mut()) {
         comparison.notes.extend(problems.iter().filter(is_invalid).map(Problem::to_string));
     }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_crds::{Backend, OwnPrices, Price, Snapshot};
+use tollgate_crds::{Backend, OwnPrices, Price, PriceOrigin, Snapshot};
 use tollgate_ratelimit::Row;
 use tollgate_ratelimit::price::ExtraUsage;
 use tollgate_ratelimit::quota_state::rows::{PriceSource, SEARCH};
@@ -60,7 +60,10 @@ impl<'a> ListCosts<'a> {
             (sent_model, if is_search || billed_model.is_empty() { sent_model } else { billed_model });
         let table = &self.snapshot.quota.prices;
         let list = table.find_list_price(backend, names, day)?;
-        let own = table.find_for_response(backend, names, OwnPrices::Use, day)?.price;
+        // An own price that was added later has not applied to a discounted row.
+        let own_prices =
+            if source == PriceSource::Discount.name() { OwnPrices::Skip } else { OwnPrices::Use };
+        let own = table.find_for_response(backend, names, own_prices, day)?.price;
 
         let at_list = base_cost(&list, row);
         let at_own = base_cost(&own, row);
@@ -70,10 +73,9 @@ impl<'a> ListCosts<'a> {
         if at_list == 0 {
             return scaled(row.cost_nano_usd, list.per_audio_minute?, own.per_audio_minute?);
         }
-        // Free usage has no ratio, and neither has usage whose discount was deleted. Only its tokens are left.
-        if row.cost_nano_usd == 0 || at_own == at_list {
-            let was_discounted = row.cost_nano_usd == 0 || source == PriceSource::Discount.name();
-            return was_discounted.then_some(at_list);
+        // Free usage has no ratio, and neither has usage whose PriceList was deleted. Only its tokens are left.
+        if row.cost_nano_usd == 0 || own.origin == PriceOrigin::Catalog {
+            return Some(at_list);
         }
         scaled(row.cost_nano_usd, at_list, at_own)
     }

@@ -1,7 +1,7 @@
 //! Turns the teams' shares of some bills into one statement, in whole cents of one currency.
 //!
-//! Each bill is rounded on its own, first to teams and then to a team's lines. So a team's lines add up to its charge,
-//! the charges add up to the bill, and each charge is within a cent of its share of the rounded bill.
+//! Each bill is rounded on its own: first to the kinds of charges, then each kind to teams, and then a team's usage to
+//! models. So the charges add up to the bill, and all teams' fees add up to the bill's fees.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -229,13 +229,26 @@ impl Bill {
             *exact = exact.saturating_add(part.try_into().unwrap_or(0));
         }
 
-        let mut exact = exact.into_iter();
-        let teams = self.shares.chunk_by(|one, other| one.team == other.team);
-        let teams: Vec<Vec<i64>> = teams.map(|shares| exact.by_ref().take(shares.len()).collect()).collect();
-        let sums: Vec<i64> =
-            teams.iter().map(|lines| lines.iter().copied().fold(0, i64::saturating_add)).collect();
-        let charges = round(&sums, cent, total);
-        Ok(teams.iter().zip(charges).flat_map(|(lines, charge)| round(lines, cent, charge)).collect())
+        // The positions of the shares, by kind and team.
+        let mut kinds = BTreeMap::<_, BTreeMap<_, Vec<usize>>>::new();
+        for (index, share) in self.shares.iter().enumerate() {
+            kinds.entry(share.kind).or_default().entry(&share.team).or_default().push(index);
+        }
+        let sum = |lines: &Vec<usize>| lines.iter().map(|index| exact[*index]).fold(0, i64::saturating_add);
+        let of_kinds: Vec<i64> =
+            kinds.values().map(|teams| teams.values().map(sum).fold(0, i64::saturating_add)).collect();
+
+        let mut cents = vec![0; exact.len()];
+        for (teams, kind_total) in kinds.values().zip(round(&of_kinds, cent, total)) {
+            let of_teams: Vec<i64> = teams.values().map(sum).collect();
+            for (lines, team_total) in teams.values().zip(round(&of_teams, cent, kind_total)) {
+                let of_lines: Vec<i64> = lines.iter().map(|index| exact[*index]).collect();
+                for (index, line_total) in lines.iter().zip(round(&of_lines, cent, team_total)) {
+                    cents[*index] = line_total;
+                }
+            }
+        }
+        Ok(cents)
     }
 
     /// The total and the shares in millionths of a currency. The shares need not add up to the total yet.

@@ -1,3 +1,5 @@
+//! Rounding to cents, in each currency.
+
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -79,21 +81,23 @@ fn the_parts_add_up_and_are_each_within_a_cent() {
             "seed {seed}"
         );
         assert!((statement.usd_cents().unwrap() * 10_000_000 - nano_usd).abs() <= 5_001_000, "seed {seed}");
-        for part in &statement.parts {
-            let payer = |share: &Share| {
-                if unallocated.contains(&share.kind) {
-                    UNALLOCATED.to_owned()
-                } else {
-                    share.team.clone().unwrap()
-                }
-            };
-            let exact: i64 = shares
-                .iter()
-                .filter(|share| payer(share) == part.team)
-                .map(|share| share.nano_usd / 1_250)
-                .sum();
-            // The rounding of the total adds up to half a cent.
-            assert!((part.cents() * 10_000 - exact).abs() < 15_000, "seed {seed}: {part:?}");
+        // The rounding of the total adds up to half a cent.
+        let is_near = |cents: i64, exact: i64| (cents * 10_000 - exact / 1_250).abs() < 15_000;
+        for kind in ShareKind::ALL {
+            let of_kind = || shares.iter().filter(|share| share.kind == kind);
+            assert!(
+                is_near(statement.cents_of(kind), of_kind().map(|share| share.nano_usd).sum()),
+                "seed {seed}: {kind:?}"
+            );
+            for part in &statement.parts {
+                let pays = |share: &&Share| {
+                    let payer =
+                        if unallocated.contains(&kind) { Some(UNALLOCATED) } else { share.team.as_deref() };
+                    payer == Some(&part.team)
+                };
+                let exact = of_kind().filter(pays).map(|share| share.nano_usd).sum();
+                assert!(is_near(part.cents_of(kind), exact), "seed {seed}: {part:?}");
+            }
         }
     }
 }

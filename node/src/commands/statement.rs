@@ -18,7 +18,7 @@ use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::selector::matches_name;
 
 use super::bills::{self, Period, days_of_month};
-use super::output::{align, fetch, print_result, print_warning, warn_of_missing_regions};
+use super::output::{align, fetch, print_result, print_warning, sanitize, warn_of_missing_regions};
 use super::report;
 use crate::settings::{AdminArgs, StatementArgs, parse_month};
 
@@ -82,6 +82,12 @@ fn invoiced(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
             print_warning(&format!(
                 "{account}: {amount} USD are unrecognized; `tollgate reconcile` names these charges"
             ));
+        }
+        if !comparison.rows.excluded.is_empty() {
+            let amount = format_dollars(comparison.rows.excluded_nano_usd);
+            report(&sanitize(&format!(
+                "tollgate: note: {account}: {amount} USD are excluded, and not in this statement"
+            )));
         }
         for backend in &comparison.backends {
             accounts_by_backend.entry(backend.clone()).or_default().push(account.clone());

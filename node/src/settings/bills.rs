@@ -19,7 +19,8 @@ pub(crate) struct InvoiceArgs {
     /// The BillingAccounts whose reports to fetch, in addition to any exports. `*` is a wildcard.
     #[arg(long, value_name = "NAME")]
     pub(crate) account: Option<String>,
-    /// Comma-separated backends that the invoice covers [default: those of the export's provider].
+    /// Comma-separated backends that the invoice covers. With several providers' exports, write each as PROVIDER=NAME
+    /// [default: those of the export's provider].
     #[arg(long, value_name = "NAMES")]
     pub(crate) backend: Option<String>,
     /// Take the export's charges whose description contains TEXT as those of MODEL. Can be repeated.

@@ -157,6 +157,20 @@ async fn a_saved_mapping_applies_to_the_next_bill_and_all_rows_add_up() {
     assert_eq!(cli(&company.gateway, &["apply", "-f", &good]).await.0, 0);
     assert_eq!(compare(&[]).await, ([cost + 7 * usd, 0, 102 * usd, bill], json!({"bypass": 7 * usd})));
 
+    let conflict = write(
+        "conflict.yaml",
+        mapping("{contains: runtime, treatAs: Excluded}, {contains: Runtime, treatAs: Fee}"),
+    );
+    let (code, text) = cli(&company.gateway, &["apply", "-f", &conflict]).await;
+    assert!(code == 0 && text.contains("a text that no earlier rule has"), "{text}");
+
+    // With two providers' exports, each backend names its provider.
+    let second = write("aws.csv", format!("{header}{day},AWS,USD,Amazon Bedrock,Guardrails,1\n"));
+    let both = ["reconcile", &path, &second, "--backend", "azure=main,azure=mian"];
+    let accounts = cli_json(&company.gateway, &both).await["accounts"].take();
+    assert_eq!([0, 1].map(|index| accounts[index]["comparison"]["ledger_nano_usd"].clone()), [0, cost]);
+    assert!(accounts[1]["comparison"]["notes"].to_string().contains("no current backend is named mian"));
+
     let month = day.strftime("%Y-%m").to_string();
     let arguments = ["statement", &path, "--backend", "main", "--month", &month, "--unallocated", "outside"];
     let first = &cli_json(&company.gateway, &arguments).await["parts"][0];

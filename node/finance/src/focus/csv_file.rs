@@ -1,5 +1,6 @@
 //! Reads a CSV file in UTF-8 or UTF-16, whose fields are separated by commas, semicolons, tabs or bars.
 
+use std::borrow::Cow;
 use std::io::{BufRead, BufReader, Read};
 
 use csv::{ByteRecord, ReaderBuilder};
@@ -26,7 +27,7 @@ pub(super) fn read(input: impl Read, sums: &mut Sums<'_>) -> Result<(), String> 
     };
     let separator = separator_of(&header_line);
     // With another separator than the comma, the file may have decimal commas. That is learned from its numbers.
-    let mut decimals = if separator == b',' { Decimals::POINT } else { Decimals::default() };
+    let mut decimals = if separator == b',' { Decimals::LIKELY_POINT } else { Decimals::default() };
     let mut reader =
         ReaderBuilder::new().delimiter(separator).flexible(true).from_reader(header_line.chain(input));
 
@@ -62,7 +63,7 @@ pub(super) fn read(input: impl Read, sums: &mut Sums<'_>) -> Result<(), String> 
         }
 
         let cell = |position: Option<usize>| position.and_then(|index| row.get(index)).unwrap_or_default();
-        let values = positions.map(|position| String::from_utf8_lossy(cell(position)));
+        let values = positions.map(|position| plain_text(cell(position)));
         let record = Record(values.each_ref().map(|value| &**value));
         match totals.classify(&record, row.iter().map(String::from_utf8_lossy), decimals) {
             RowKind::Charge if row.len() == header.len() => {
@@ -79,7 +80,13 @@ pub(super) fn read(input: impl Read, sums: &mut Sums<'_>) -> Result<(), String> 
             RowKind::Other(remark) => sums.note(at_row(remark)),
         }
     }
-    Ok(())
+    if decimals.has_guessed() { sums.note_guessed_separator() } else { Ok(()) }
+}
+
+/// Undoes the non-breaking spaces and the dashes that office programs put in, because descriptions are split at ` - `.
+fn plain_text(cell: &[u8]) -> Cow<'_, str> {
+    let text = String::from_utf8_lossy(cell);
+    if text.is_ascii() { text } else { text.replace('\u{a0}', " ").replace('\u{2013}', "-").into() }
 }
 
 struct Header {

@@ -246,6 +246,7 @@ fn numbers_may_be_formatted() {
         ("0.5", "1,234", Some(1234.0)),
         ("0.5", "0,125", Some(0.125)),
         ("0.5", "(2.50)", Some(-2.5)),
+        ("0.5", "2.50-", Some(-2.5)),
         ("5,00", "1,234", Some(1.234)),
         ("5,00", "2.000", Some(2_000.0)),
         ("5,00", "-1.234,5", Some(-1234.5)),
@@ -402,4 +403,31 @@ fn a_wrong_total_and_a_remark_are_noted() {
             "row 4: it is not a charge, and was skipped"
         ]
     );
+}
+
+#[test]
+fn edited_names_stay_one_provider_and_one_charge() {
+    let typed = [("ProviderName", "Microsoft"), ("ChargeDescription", "Azure OpenAI - o7 Inp")];
+    let edited = [("ProviderName", "MICROSOFT."), ("ChargeDescription", "Azure\u{a0}OpenAI \u{2013} o7 Inp")];
+    let [export] = read_rows(&[&typed, &edited], |_| {}).unwrap().try_into().unwrap();
+    let lines: Vec<_> = export.invoice.lines.iter().map(|line| line.nano_usd).collect();
+    assert_eq!((export.provider.as_str(), lines), ("Microsoft", vec![3_000_000_000]));
+}
+
+#[test]
+fn an_amount_that_may_be_a_thousand_times_larger_is_not_guessed_silently() {
+    let read = |currency: &str, costs: &[&str]| {
+        let rows: Vec<_> =
+            costs.iter().map(|cost| [("BillingCurrency", currency), ("BilledCost", *cost)]).collect();
+        let rows: Vec<&[_]> = rows.iter().map(|row| &row[..]).collect();
+        let with_rate = |options: &mut Options| options.rates = [("EUR".parse().unwrap(), 1.0)].into();
+        let invoice = read_rows(&rows, with_rate)?.remove(0).invoice;
+        Ok::<_, String>((invoice.lines[0].nano_usd / 1_000_000, invoice.notes.concat().contains("two ways")))
+    };
+    assert!(read("EUR", &["9,000"]).unwrap_err().contains("can be read in two ways"));
+    assert!(read("EUR", &["9,000", "0,125"]).unwrap_err().contains("another decimal separator"));
+    assert_eq!(read("EUR", &["0,125", "9,000"]), Ok((9_125, false)));
+    assert_eq!(read("EUR", &["9,000", "0.5"]), Ok((9_000_500, false)));
+    assert_eq!(read("EUR", &["9.000"]), Ok((9_000, false)));
+    assert_eq!(read("USD", &["9,000"]), Ok((9_000_000, true)));
 }

@@ -10,11 +10,20 @@ pub(super) struct Decimals {
     known: Option<char>,
     /// The separator that was assumed for an ambiguous number, while none was known.
     assumed: Option<char>,
+    /// Whether a point is assumed, whichever separator a number has.
+    prefers_point: bool,
 }
 
 impl Decimals {
-    /// A decimal point, for comma-separated files and for Parquet.
-    pub(super) const POINT: Self = Self { known: Some('.'), assumed: None };
+    /// A decimal point, for Parquet.
+    pub(super) const POINT: Self = Self { known: Some('.'), assumed: None, prefers_point: true };
+    /// For comma-separated files. They have decimal commas only in quotes, which is rare.
+    pub(super) const LIKELY_POINT: Self = Self { known: None, assumed: None, prefers_point: true };
+
+    /// Whether a number such as `1,500` was read by a guess that no other number has confirmed.
+    pub(super) const fn has_guessed(self) -> bool {
+        self.known.is_none() && self.assumed.is_some()
+    }
 
     /// Learns the separator from a number. Returns false if it shows that earlier ones were misread.
     pub(super) fn observe(&mut self, text: &str) -> bool {
@@ -33,6 +42,8 @@ impl Decimals {
         // ambiguous separator is assumed to be it.
         let point = match (Self::separator(&text).or(self.known), last) {
             (Some(point), _) => point,
+            (None, Some(',')) if self.prefers_point => *self.assumed.insert('.'),
+            (None, Some(_)) if self.prefers_point => '.',
             (None, Some(last)) => *self.assumed.get_or_insert(last),
             (None, None) => '.',
         };
@@ -75,9 +86,14 @@ fn are_thousands(text: &str, separator: char) -> bool {
         && groups.all(|group| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Returns a sign and the bare number. The sign is -1 for a number in parentheses, as accountants write a negative one.
+/// Returns a sign and the bare number. The sign is -1 for the accountants' forms `(5)` and `5-`.
 /// Currency signs, apostrophes and spaces (also non-breaking ones) are removed, and a Unicode minus becomes `-`.
 fn strip_formatting(text: &str) -> (f64, Cow<'_, str>) {
+    if let Some(number) = text.strip_suffix('-')
+        && !number.contains('-')
+    {
+        return (-1.0, strip_formatting(number).1);
+    }
     if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".,-+".contains(&byte)) {
         return (1.0, text.into());
     }

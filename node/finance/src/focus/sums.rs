@@ -12,7 +12,7 @@ use super::periods::{Calendar, Coverage, When};
 use super::services::{self, Service};
 use super::{Export, MAX_CHARGES, Options, tokens};
 use crate::currency::{Currency, Money, micros};
-use crate::reconcile::invoice::{Day, Invoice, InvoiceLine, Item, date_of, month_of, whole};
+use crate::reconcile::invoice::{Day, Invoice, InvoiceLine, Item, ProviderKey, date_of, month_of, whole};
 
 /// The max number of billing accounts that a report names.
 const MAX_ACCOUNTS: usize = 10;
@@ -22,6 +22,10 @@ const MAX_NOTES: usize = 20;
 const SEPARATOR: char = '\u{1f}';
 /// The name of the excluded charge that makes amortized costs add up to the bill.
 const PREPAID: &str = "reservations: the amount paid, less the part that is amortized in this period";
+/// The key of excluded charges. If a BillMapping includes one, it must not seem to be for another key than the gateway's.
+const UNREAD_KEY: &str = "(any key)";
+const UNKNOWN_SEPARATOR: &str = "numbers such as 1,500 or 1.500 can be read in two ways, and no other number \
+    shows the decimal separator; save the file without thousands separators, and with two or four decimal places";
 const MIXED_SEPARATORS: &str = "earlier rows have numbers such as 1.234 that were read with another decimal \
     separator; save the file without thousands separators";
 
@@ -30,6 +34,8 @@ pub(super) struct Sums<'a> {
     options: &'a Options,
     calendar: Calendar,
     providers: BTreeMap<String, Provider>,
+    /// The first spelling of each provider, by its lower-case letters and digits.
+    spellings: HashMap<String, String>,
     /// The totals of model services. Their names are the joined values of a [`Charge`].
     charges: HashMap<Key, Total>,
     /// The totals of excluded rows. Their names are a provider and a service, joined.
@@ -74,6 +80,7 @@ impl<'a> Sums<'a> {
             options,
             calendar: Calendar::default(),
             providers: BTreeMap::new(),
+            spellings: HashMap::new(),
             charges: HashMap::new(),
             excluded: HashMap::new(),
             other_months: BTreeMap::new(),
@@ -105,28 +112,40 @@ impl<'a> Sums<'a> {
         }
     }
 
+    /// Reports that a file does not show its decimal separator. Version 0.2.0 read such bills in USD, so only those in
+    /// other currencies are refused.
+    pub(super) fn note_guessed_separator(&mut self) -> Result<(), String> {
+        if self.charges.keys().any(|key| !key.currency.is_usd()) {
+            return Err(UNKNOWN_SEPARATOR.to_owned());
+        }
+        self.note(UNKNOWN_SEPARATOR.to_owned());
+        Ok(())
+    }
+
     pub(super) fn add(&mut self, record: &Record<'_>, decimals: &mut Decimals) -> Result<(), String> {
         let when = self.calendar.when(record)?;
-        for column in [Column::BilledCost, Column::PricingQuantity] {
+        for column in
+            [Column::BilledCost, Column::PricingQuantity, Column::ListUnitPrice, Column::BilledCostInUsd]
+        {
             if !decimals.observe(record.get(column)) {
                 return Err(MIXED_SEPARATORS.to_owned());
             }
         }
         self.rows += 1;
 
-        let name = truncate(record.get(Column::Provider));
+        let name = &self.provider_name(record);
         // The limit only bounds memory, in case the column has arbitrary values.
-        if self.providers.len() + self.other_months.len() >= MAX_CHARGES {
+        if self.spellings.len() > MAX_CHARGES {
             return Err(record.invalid(Column::Provider, "one of a few providers"));
         }
         let service = services::of(record);
         if self.options.month.is_some_and(|month| month != when.month) {
             if matches!(service, Service::Models) {
-                self.other_months.entry(name.to_owned()).or_default().insert(when.month);
+                self.other_months.entry(name.clone()).or_default().insert(when.month);
             }
             return Ok(());
         }
-        let provider = self.providers.entry(name.to_owned()).or_insert_with(|| Provider {
+        let provider = self.providers.entry(name.clone()).or_insert_with(|| Provider {
             coverage: Coverage::of(when),
             accounts: BTreeSet::new(),
             stated_rates: BTreeSet::new(),
@@ -157,6 +176,13 @@ impl<'a> Sums<'a> {
         self.add_charge(record, when, costs, decimals)
     }
 
+    /// One name for `AWS` and `aws`. Two bills would each be compared with all of the provider's usage.
+    fn provider_name(&mut self, record: &Record<'_>) -> String {
+        let name = truncate(record.get(Column::Provider));
+        let plain = name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+        self.spellings.entry(plain).or_insert_with(|| name.to_owned()).clone()
+    }
+
     fn exclude(&mut self, provider: &str, service: &str, (day, currency): (Day, Currency), cost: Cost) {
         let service = if self.excluded.len() < MAX_CHARGES { service } else { "(other services)" };
         let key = Key { day, corrects: None, currency, name: join(&[provider, service]) };
@@ -177,7 +203,9 @@ impl<'a> Sums<'a> {
                 decimals.parse(text).ok_or_else(|| record.invalid(Column::PricingQuantity, "a number"))?
             }
         };
-        let charge = Charge::of(record);
+        let provider = self.provider_name(record);
+        let mut charge = Charge::of(record);
+        charge.provider = &provider;
         // Usage that is invoiced in a later period cannot be compared with that period's ledger either.
         let is_correction =
             record.is(Column::ChargeClass, "correction") || (when.is_late && charge.is_usage());
@@ -281,9 +309,16 @@ impl<'a> Sums<'a> {
             let mut values = key.name.split(SEPARATOR).map(str::to_owned);
             let provider = values.next().unwrap_or_default();
             let model = values.next().unwrap_or_default();
-            let line =
-                InvoiceLine { model, is_description: true, is_excluded: true, ..InvoiceLine::default() };
-            invoices.entry(provider).or_default().lines.push(key.with_amounts(line, cost));
+            let line = InvoiceLine {
+                model,
+                key: UNREAD_KEY.to_owned(),
+                is_description: true,
+                is_excluded: true,
+                ..InvoiceLine::default()
+            };
+            let invoice = invoices.entry(provider).or_default();
+            invoice.keys.insert(line.key.clone(), ProviderKey { is_opaque: true, ..ProviderKey::default() });
+            invoice.lines.push(key.with_amounts(line, cost));
         }
         // A fixed order gives the same rounding each time.
         for Invoice { lines, .. } in invoices.values_mut() {

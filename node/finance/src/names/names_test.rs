@@ -1,3 +1,5 @@
+//! Families, and the search for models in descriptions.
+
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};

@@ -72,6 +72,7 @@ const ABBREVIATIONS: &[(&str, &[&str])] = &[
 
 /// Two words that stand for one. Most are split by their capitals.
 const PAIRS: &[([&str; 2], &str)] = &[
+    (["ai", "21"], "ai"),
     (["deep", "seek"], "deepseek"),
     (["mini", "max"], "minimax"),
     // Azure bills Phi-4-multimodal as `Phi-4-Mini MM`.

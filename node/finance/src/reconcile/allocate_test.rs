@@ -134,3 +134,28 @@ fn a_correction_goes_to_the_teams_of_the_month_that_it_corrects() {
     let (shares, _) = close(&ledger(&[("new", "gpt-7", 10, Some(10))]), lines, &earlier);
     assert_eq!(shares, "new usage 10, old corrections -3");
 }
+
+#[test]
+fn a_doubtful_mapping_is_noted() {
+    let recorded = ledger(&[("a", "gpt-7", 1, Some(1)), ("b", "gpt-7-mini", 1, Some(1))]);
+    for (mut line, model, expected) in [
+        (usage("gpt 7 Inp", 1, 1), "gpt-7", ""),
+        (
+            usage("gpt 7 mini Inp", 1, 1),
+            "gpt-7",
+            "`gpt 7 mini Inp` is mapped to gpt-7, but seems to be for gpt-7-mini",
+        ),
+        (
+            fee("gpt 7 hosting", 1),
+            "gtp-7",
+            "a charge is mapped to gtp-7, which the ledger lacks in this period",
+        ),
+    ] {
+        line.apply_first(&[BillRule {
+            contains: "gpt 7".to_owned(),
+            model: Some(model.to_owned()),
+            ..BillRule::default()
+        }]);
+        assert_eq!(String::from_iter(recognize(&[line], &recorded, &BTreeSet::new()).notes), expected);
+    }
+}

@@ -17,7 +17,7 @@ use std::ops::RangeInclusive;
 use tollgate_ratelimit::price::PerMillion;
 use tollgate_ratelimit::quota_state::rows::SEARCH;
 
-use super::invoice::{Day, Invoice, InvoiceLine, PerType, date_of, scale};
+use super::invoice::{Day, Invoice, InvoiceLine, Item, PerType, date_of, scale};
 use super::recognize::Charges;
 use super::recorded::{Metered, Recorded};
 use super::report::{Causes, ReportLine};
@@ -106,7 +106,7 @@ pub(super) fn compare(
         if invoice.is_skewed && is_open {
             pair.theirs.tokens = [0; _];
             pair.theirs.requests = 0;
-        } else if pair.ours.tokens != [0; _] && !pair.theirs.has_plausible_prices(&list) {
+        } else if pair.ours.tokens != [0; _] && !pair.theirs.has_plausible_prices(&pair.known_prices(list)) {
             pair.theirs.tokens = [0; _];
             pair.is_implausible = true;
         }
@@ -270,6 +270,18 @@ impl Billed {
 pub(super) const MAX_NANO_USD: i64 = 1_000_000_000_000_000_000;
 
 impl Pair {
+    /// The `list` prices that a bill's can be checked against, and 0 for the others.
+    const fn known_prices(&self, mut list: PerType<PerMillion>) -> PerType<PerMillion> {
+        // A fallback price is only a guess, and so is the input price where it stands in for that of cached input.
+        if self.ours.lacks_prices {
+            return [0; _];
+        }
+        if list[Item::CachedInput as usize] == list[Item::Input as usize] {
+            list[Item::CachedInput as usize] = 0;
+        }
+        list
+    }
+
     /// Assigns the difference to its causes, except for the excess: what the provider has billed for usage that the
     /// ledger lacks. Returns that for `explain_excesses`.
     fn split(&mut self, list: &PerType<PerMillion>, is_open: bool) -> i64 {
@@ -308,6 +320,14 @@ impl Pair {
             // The ledger has too much. Its estimates explain that, up to their own value.
             causes.estimates = quantity.max(-estimated.max(0));
             causes.unexplained = quantity - causes.estimates;
+        } else if ours.lacks_prices && ours.tokens != [0; _] && !theirs.has_prices() {
+            // The ledger lacks a price and the bill a count, so nothing shows how much the ledger's usage has cost.
+            let may_get_counts = is_open && theirs.other_nano_usd == 0;
+            if may_get_counts {
+                causes.open = quantity;
+            } else {
+                causes.unexplained = quantity;
+            }
         } else if has_estimates {
             // The ledger has too little, and its estimates may be too low. The difference is divided by count between
             // the estimated requests (`own`) and those that only the provider has seen (`others`).

@@ -4,7 +4,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
-use crate::reconcile::invoice::{Item, ProviderKey};
+use crate::reconcile::invoice::ProviderKey;
 use crate::reconcile::recognize::recognize;
 
 const ITEMS: PerType<Item> = [Item::Input, Item::CachedInput, Item::CacheWrite, Item::Output];
@@ -203,4 +203,36 @@ fn a_count_with_an_implausible_price_gives_no_price_and_no_bypass() {
     let pair = books.compare().into_values().next().unwrap();
     assert!(pair.is_implausible && !pair.theirs.has_prices());
     assert_eq!(pair.line.amounts.difference_nano_usd, Causes::default());
+}
+
+#[test]
+fn a_fallback_price_does_not_make_a_count_implausible() {
+    for (is_fallback, is_implausible) in [(true, false), (false, true)] {
+        let mut books = Books::new(0);
+        let tokens = [1_000_000, 0, 0, 0];
+        books.record(("m", 1), tokens).lacks_prices = is_fallback;
+        books.bill(("m", 1), "ours", tokens, [20; 4]);
+        let charges = recognize(&books.invoice.lines, &books.recorded, &BTreeSet::new());
+        let pairs = compare(&books.recorded, &books.invoice, &charges, |_| [5_000_000_000; 4]);
+        assert_eq!(pairs.into_values().next().unwrap().is_implausible, is_implausible);
+    }
+}
+
+#[test]
+fn a_cost_without_a_count_is_no_bypass_if_the_ledger_lacks_a_price() {
+    let mut books = Books::new(0);
+    let usage = books.record(("m", 1), [1_000, 0, 0, 0]);
+    usage.lacks_prices = true;
+    usage.estimated_tokens = [1, 0, 0, 0];
+    let line = InvoiceLine {
+        day: 1,
+        model: "m".to_owned(),
+        key: "ours".to_owned(),
+        item: Item::Input,
+        nano_usd: 2_250_000,
+        ..InvoiceLine::default()
+    };
+    books.invoice.lines.push(line);
+    let causes = books.compare().into_values().next().unwrap().line.amounts.difference_nano_usd;
+    assert_eq!(causes, Causes { unexplained: 1_000_000, ..Causes::default() });
 }

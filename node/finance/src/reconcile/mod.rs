@@ -131,7 +131,7 @@ impl Reconciler<'_> {
             currencies: recognize::count_currencies(&invoice.lines),
             shares,
             teams: recorded.teams,
-            backends: recorded.backends,
+            backends: recorded.backends.into_iter().collect(),
         })
     }
 

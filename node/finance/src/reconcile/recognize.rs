@@ -10,10 +10,13 @@ use tollgate_ratelimit::quota_state::rows::SEARCH;
 use tollgate_ratelimit::selector::matches;
 
 use super::invoice::{InvoiceLine, Item, ModelHints, divide};
-use super::recorded::Recorded;
+use super::recorded::{Metered, Recorded};
 use super::report::{CurrencyTotal, Rows};
 use crate::currency::Currency;
 use crate::names::{Finder, Found, family};
+
+/// The max number of notes about mappings.
+const MAX_NOTES: usize = 20;
 
 /// The lines of an invoice that are not excluded.
 #[derive(Debug, Default)]
@@ -51,6 +54,25 @@ impl<'a> LedgerModels<'a> {
         found
     }
 
+    /// Why an operator's rule for this line may be a mistake.
+    fn doubt_about_mapping(&mut self, line: &InvoiceLine) -> Option<String> {
+        let stands_for = &line.hints.stands_for;
+        // A correction's model may have been used only in an earlier period.
+        if stands_for.is_empty() || line.corrects.is_some() {
+            return None;
+        }
+        let mapped = self.of(line).closest;
+        if mapped.is_empty() {
+            return Some(format!(
+                "a charge is mapped to {stands_for}, which the ledger lacks in this period"
+            ));
+        }
+        let hints = ModelHints { stands_for: String::new(), ..line.hints.clone() };
+        let named = self.of(&InvoiceLine { hints, ..line.clone() }).closest;
+        let other = named.first().filter(|_| named.iter().all(|model| !mapped.contains(model)))?;
+        Some(format!("`{}` is mapped to {stands_for}, but seems to be for {other}", line.model))
+    }
+
     fn find(&self, InvoiceLine { model, is_description, hints, .. }: &InvoiceLine) -> Found<'a> {
         let ModelHints { stands_for, resource, spellings } = hints;
         if !stands_for.is_empty() {
@@ -60,7 +82,8 @@ impl<'a> LedgerModels<'a> {
         }
 
         let id = if *is_description { resource } else { model };
-        if let Some(known) = self.families.get(family(id).as_str()) {
+        let has_id = !id.is_empty() || !is_description;
+        if has_id && let Some(known) = self.families.get(family(id).as_str()) {
             Found { closest: vec![known], related: Vec::new() }
         } else if *is_description || !spellings.is_empty() {
             self.finder.find(model, spellings)
@@ -76,6 +99,9 @@ pub(super) fn recognize(lines: &[InvoiceLine], recorded: &Recorded, catalog: &BT
     let mut ledger = LedgerModels::new(recorded);
     let mut usage = Vec::new();
     for line in lines.iter().filter(|line| !line.is_excluded) {
+        if line.is_mapped && charges.notes.len() < MAX_NOTES {
+            charges.notes.extend(ledger.doubt_about_mapping(line));
+        }
         match line.item {
             Item::Fee => charges.fees.push(line.clone()),
             Item::Search => charges.usage.push(InvoiceLine { model: SEARCH.to_owned(), ..line.clone() }),
@@ -100,7 +126,10 @@ pub(super) fn recognize(lines: &[InvoiceLine], recorded: &Recorded, catalog: &BT
     let billed: BTreeSet<&str> = usage.iter().flat_map(|(_, found)| found.closest.iter().copied()).collect();
     let catalog_finder = Finder::new(catalog.iter().map(String::as_str));
     let is_in_catalog = |model: &str| !catalog_finder.find(model, &[model.to_owned()]).closest.is_empty();
-    let are_names_known = ledger.families.difference(&billed).all(|model| is_in_catalog(model));
+    let paid =
+        recorded.usage.iter().filter(|(_, usage)| usage.value() > 0).map(|((_, model), _)| model.as_str());
+    let paid: BTreeSet<&str> = paid.filter(|model| *model != SEARCH).collect();
+    let are_names_known = paid.difference(&billed).all(|model| is_in_catalog(model));
 
     let mut in_catalog = HashMap::new();
     for (line, found) in usage {
@@ -110,11 +139,6 @@ pub(super) fn recognize(lines: &[InvoiceLine], recorded: &Recorded, catalog: &BT
         }
         let stands_for = &line.hints.stands_for;
         let model = if !stands_for.is_empty() {
-            if line.is_mapped {
-                charges.notes.insert(format!(
-                    "a charge is mapped to {stands_for}, which the ledger lacks in this period"
-                ));
-            }
             (line.is_mapped || are_names_known).then(|| family(stands_for))
         } else if !line.is_description {
             Some(family(&line.model))
@@ -140,8 +164,7 @@ fn share(line: &InvoiceLine, models: &[&str], recorded: &Recorded) -> Vec<Invoic
     let on_day = |model: &&str| recorded.usage.get(&(line.day, (*model).to_owned()));
     let tokens = |model| on_day(model).and_then(|usage| usage.tokens.get(line.item as usize).copied());
     let by_tokens: Vec<u64> = models.iter().map(|model| tokens(model).unwrap_or(0)).collect();
-    let by_value: Vec<u64> =
-        models.iter().map(|model| on_day(model).map_or(0, super::recorded::Metered::value)).collect();
+    let by_value: Vec<u64> = models.iter().map(|model| on_day(model).map_or(0, Metered::value)).collect();
     // On a day without usage, the first model takes the whole line.
     let weights = [by_tokens, by_value].into_iter().find(|weights| weights.iter().any(|weight| *weight > 0));
     let weights = weights.unwrap_or_else(|| vec![1]);

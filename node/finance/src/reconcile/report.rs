@@ -1,6 +1,6 @@
 //! The result of comparing the ledger with an invoice. A difference is the provider's amount minus the ledger's.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use schemars::JsonSchema;
@@ -51,7 +51,7 @@ pub struct Comparison {
     pub shares: Vec<Share>,
     /// The backends whose usage was compared.
     #[serde(default)]
-    pub backends: BTreeSet<String>,
+    pub backends: Vec<String>,
 }
 
 /// The rows of a bill. Each is matched, unrecognized or excluded, and the three amounts add up to the bill.
