@@ -72,7 +72,7 @@ fn a_model_is_found_among_its_relatives_and_never_mistaken_for_one() {
         let gap = ["", " ", "-"].choose(&mut rng).unwrap();
         let own_brand = if rng.random() { brand.to_uppercase() } else { String::new() };
         let date = ["", " 0314"].choose(&mut rng).unwrap();
-        let tier = ["", "Batch", "pp", "LongCo", "ShCo"].choose(&mut rng).unwrap();
+        let tier = ["", "Batch", "pp", "LongCo", "ShCo", "LnCo"].choose(&mut rng).unwrap();
         let meter = format!("{own_brand}{gap}{version}{gap}{variant}{date} {tier} Cd Inp Gl 1M Tokens");
 
         let found = Finder::new(known.iter().copied())

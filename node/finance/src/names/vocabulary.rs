@@ -97,6 +97,10 @@ pub(crate) fn words(text: &str) -> Vec<String> {
             if let Some((_, joined)) = PAIRS.iter().find(|(pair, _)| *pair == [previous, word]) {
                 words.pop();
                 words.push((*joined).to_owned());
+            } else if word == "co" && previous.starts_with(char::is_alphabetic) {
+                // Azure shortens `ShortCo` and `LongCo` in several ways, to fit the length of a meter's name.
+                words.pop();
+                words.push("context".to_owned());
             } else {
                 words.push(word.to_owned());
             }
