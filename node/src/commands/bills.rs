@@ -90,7 +90,19 @@ fn compare_exports(target: &AdminArgs, invoice: &InvoiceArgs, period: &Period) -
         }
         print_warning(&message);
     }
-    let response = post_json(target, &format!("{PATH}?{query}"), &Exports { exports })?;
+    let path = format!("{PATH}?{query}");
+    let mut body = Exports { exports };
+    let response = match post_json(target, &path, &body) {
+        Err(message) if message.contains("unknown field") => {
+            print_warning(
+                "the node has an older version, which recognizes fewer names and divides a bill as a whole",
+            );
+            body.exports.iter_mut().for_each(|export| export.invoice.drop_newer_fields());
+            body.exports.retain(|export| !export.invoice.lines.is_empty());
+            post_json(target, &path, &body)?
+        }
+        result => result?,
+    };
     if invoice.save {
         save_aliases(target, &invoice.model)?;
     }

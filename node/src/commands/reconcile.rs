@@ -61,7 +61,10 @@ fn describe(AccountReport { account, since, until, .. }: &AccountReport, compari
         let _ = writeln!(text, "\nThe provider may still add usage to the days from {open_from}.");
     }
 
-    text.push_str(&describe_rows(comparison));
+    // A node of version 0.2.0 does not count the rows.
+    if comparison.rows != Rows::default() {
+        text.push_str(&describe_rows(comparison));
+    }
 
     // A bypass is usage that the provider has billed, but that did not go through the gateway.
     let mut by_key = BTreeMap::<&str, i64>::new();

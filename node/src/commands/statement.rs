@@ -66,6 +66,7 @@ fn invoiced(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
 
     let end = first.saturating_add(1.month()).to_string();
     let mut accounts_by_backend = BTreeMap::<String, Vec<String>>::new();
+    let mut are_backends_known = true;
     let mut all = Vec::new();
     for one in result.accounts {
         let Some(comparison) = one.comparison else { continue };
@@ -89,6 +90,8 @@ fn invoiced(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
                 "tollgate: note: {account}: {amount} USD are excluded, and not in this statement"
             )));
         }
+        // A node of version 0.2.0 does not name the backends.
+        are_backends_known &= comparison.teams.is_empty() || !comparison.backends.is_empty();
         for backend in &comparison.backends {
             accounts_by_backend.entry(backend.clone()).or_default().push(account.clone());
         }
@@ -102,7 +105,7 @@ fn invoiced(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
         ));
     }
     // The statement does not depend on this check, so it may fail.
-    if let Ok(ledger) = read_ledger(target, first) {
+    if are_backends_known && let Ok(ledger) = read_ledger(target, first) {
         let paid = ledger.rows.iter().filter(|row| row.cost_nano_usd > 0);
         let mut without_bill: Vec<&str> = paid.map(|row| column(row, "backend")).collect();
         without_bill.retain(|backend| !accounts_by_backend.contains_key(*backend));

@@ -431,3 +431,35 @@ fn an_amount_that_may_be_a_thousand_times_larger_is_not_guessed_silently() {
     assert_eq!(read("EUR", &["9.000"]), Ok((9_000, false)));
     assert_eq!(read("USD", &["9,000"]), Ok((9_000_000, true)));
 }
+
+#[test]
+fn an_invoice_can_be_reduced_to_the_fields_of_version_0_2_0() {
+    let marketplace = [
+        ("ProviderName", "Microsoft"),
+        ("ChargeDescription", "claude-consumption-units"),
+        ("ChargeClass", "Correction"),
+        ("BillingPeriodEnd", "2026-12-01"),
+        ("BillingCurrency", "EUR"),
+    ];
+    let storage = [
+        ("ProviderName", "Microsoft"),
+        ("ServiceName", "Storage"),
+        ("ChargeDescription", "Hot"),
+        ("BillingPeriodEnd", "2026-12-01"),
+    ];
+    let with_rate = |options: &mut Options| options.rates = [("EUR".parse().unwrap(), 1.0)].into();
+    let mut invoice = read_rows(&[&marketplace, &storage], with_rate).unwrap().remove(0).invoice;
+    invoice.drop_newer_fields();
+
+    let json = serde_json::to_value(&invoice).unwrap();
+    let fields =
+        |object: &serde_json::Value| object.as_object().unwrap().keys().cloned().collect::<BTreeSet<_>>();
+    let names = |names: &str| names.split(' ').map(str::to_owned).collect::<BTreeSet<_>>();
+    assert_eq!(fields(&json), names("lines keys open_from is_skewed notes"));
+    assert_eq!(invoice.lines.len(), 1);
+    assert_eq!(
+        fields(&json["lines"][0]),
+        names("day model is_description key item tokens requests nano_usd")
+    );
+    assert_eq!(fields(&json["keys"]["(Marketplace)"]), names("name identity"));
+}

@@ -113,6 +113,26 @@ pub enum Item {
     Fee,
 }
 
+impl Invoice {
+    /// Leaves only what a node of version 0.2.0 accepts, for the time of a rolling upgrade.
+    pub fn drop_newer_fields(&mut self) {
+        self.has_stated_rate = false;
+        self.hours = None;
+        self.keys.values_mut().for_each(|key| key.is_opaque = false);
+        self.lines.retain(|line| !line.is_excluded);
+        for line in &mut self.lines {
+            let hints = std::mem::take(&mut line.hints);
+            if line.is_mapped && line.item != Item::Fee {
+                line.model = hints.stands_for;
+                line.is_description = false;
+            }
+            line.billed = None;
+            line.corrects = None;
+            line.is_mapped = false;
+        }
+    }
+}
+
 impl InvoiceLine {
     /// Applies the first rule that fits, unless one has been applied already. Returns that rule.
     pub fn apply_first<'r>(&mut self, rules: &'r [BillRule]) -> Option<&'r BillRule> {

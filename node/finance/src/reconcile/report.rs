@@ -55,7 +55,7 @@ pub struct Comparison {
 }
 
 /// The rows of a bill. Each is matched, unrecognized or excluded, and the three amounts add up to the bill.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Rows {
     /// All rows.
     pub bill_nano_usd: i64,
