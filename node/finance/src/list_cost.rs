@@ -81,7 +81,7 @@ impl<'a> ListCosts<'a> {
     }
 }
 
-/// What a row's tokens cost at the base rates. The row is a sum of requests, so the tiers for long prompts do not apply.
+/// What a row's tokens cost at the base rates. The row is a sum of requests, so long-prompt tiers do not apply.
 fn base_cost(price: &Price, row: &Row) -> u64 {
     let mut prices = price.prices.clone();
     prices.tiers.clear();

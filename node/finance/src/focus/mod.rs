@@ -2,8 +2,8 @@
 //!
 //! Rows are added up as they are read, so memory depends on the number of distinct charges and not on that of rows. The
 //! readers in `csv_file` and `parquet_file` pass a file's header to `Sums::positions`, and each row to `Sums::add`.
-//! That asks `periods` for the row's invoice and day, `services` whether it is for a model, `costs` and `tokens` for its
-//! amounts, and `charge` and `dialects` for what was billed.
+//! That asks `periods` for the row's invoice and day, `services` whether it is for a model, `costs` and `tokens` for
+//! its amounts, and `charge` and `dialects` for what was billed.
 
 mod charge;
 mod columns;

@@ -22,7 +22,7 @@ const MAX_NOTES: usize = 20;
 const SEPARATOR: char = '\u{1f}';
 /// The name of the excluded charge that makes amortized costs add up to the bill.
 const PREPAID: &str = "reservations: the amount paid, less the part that is amortized in this period";
-/// The key of excluded charges. If a BillMapping includes one, it must not seem to be for another key than the gateway's.
+/// The key of excluded charges. If a BillMapping includes one, it must not seem to be for a foreign key.
 const UNREAD_KEY: &str = "(any key)";
 const UNKNOWN_SEPARATOR: &str = "numbers such as 1,500 or 1.500 can be read in two ways, and no other number \
     shows the decimal separator; save the file without thousands separators, and with two or four decimal places";

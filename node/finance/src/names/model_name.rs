@@ -158,8 +158,8 @@ impl ModelName {
         set.insert(word.to_owned());
     }
 
-    /// How well this model fits a name on a bill that has the same [`Core`]. `None` if it is another model. `brands` has
-    /// those of the whole description.
+    /// How well this model fits a name on a bill that has the same [`Core`]. `None` if it is another model. `brands`
+    /// has those of the whole description.
     pub(super) fn distance(&self, billed: &Self, brands: &BTreeSet<String>) -> Option<Distance> {
         let fits = self.has_brands_of(billed, brands)
             && self.has_modalities_of(billed)

@@ -18,7 +18,8 @@ use tollgate_pipeline::CheckedMessage;
 use super::{Client, Connection};
 use crate::transport::SHORT_TIMEOUT;
 
-/// How long a server has to ask for the roots after the first change. Some servers never do, and cost one call this time.
+/// How long a server has to ask for the roots after the first change. A server that never does delays one call
+/// by this time.
 const FIRST_REQUEST_WAIT: Duration = Duration::from_secs(2);
 /// How long a server gets to apply the roots once it has read them. It does not confirm that.
 const APPLY_WAIT: Duration = Duration::from_millis(50);
