@@ -134,6 +134,8 @@ async fn a_region_serves_while_isolated_and_returns_its_quota_when_it_shrinks() 
     assert_refused(&cluster, 3, "bob", 429).await;
 
     assert_eq!(command(&cluster, 3, &["node", "leave"]).await.0, 0);
+    // If the node does not leave, its log has the reason.
+    cluster.nodes[3].as_mut().unwrap().process.announced("left the cluster permanently; ").await;
     wait_for_us_region(&cluster, |region| region["quota"].is_null() && region["nodes"] == 2).await;
     spend(&cluster, &[1, 2], "carol", LIMIT - ADVANCE).await;
     assert_refused(&cluster, 0, "carol", 429).await;

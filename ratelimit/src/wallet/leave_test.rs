@@ -33,6 +33,19 @@ fn drain_waits_for_every_request_row() {
 }
 
 #[test]
+fn a_drained_wallet_stays_drained_when_a_heartbeat_is_due() {
+    let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
+    let wallet = Arc::clone(&pair.wallets[0]);
+    pair.acquire(0, 10).expect("plenty").settle(&[10], row());
+    drop(wallet.drain(pair.now()));
+    (0..5).for_each(|_| drop(pair.advance(10)));
+    assert!(wallet.drained());
+
+    assert!(wallet.poll(pair.now().plus(3_600_000)).is_none());
+    assert!(wallet.drained());
+}
+
+#[test]
 fn lost_responses_only_delay_draining() {
     for lost_each in 1..=3 {
         for enforcement in [Enforcement::Strict, Enforcement::Bounded { per_node: 50 }] {

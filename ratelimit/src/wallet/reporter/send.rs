@@ -103,7 +103,8 @@ impl Reporter {
             // next request asks the leader instead of assuming that it is unreachable.
             self.shared.set_valid_until(NodeTime(0));
         }
-        let is_heartbeat_due = now >= self.heartbeat_at && !is_standby;
+        // A drained wallet sends none either. While one was in flight, the wallet would seem to have unreported usage.
+        let is_heartbeat_due = now >= self.heartbeat_at && !is_standby && !self.drained();
         if draft.items.is_empty() && rows.is_empty() && !is_heartbeat_due {
             return None;
         }
