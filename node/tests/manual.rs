@@ -1,5 +1,10 @@
 //! Runs every command and YAML block in the README and the manual exactly as printed, page by page. Blocks marked `sh
-//! elsewhere` need Kubernetes, a container engine or an hour, so only their options are checked.
+//! elsewhere` need Kubernetes, a container engine or an hour, so only their options are checked. A `text` block right
+//! after a `sh` block is its output, and is compared with what the commands print.
+//!
+//! `TOLLGATE_MANUAL_PAGES=budgets,keys` runs only those pages, and prints their output.
+
+mod output;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -7,6 +12,8 @@ use std::process::{Command, Output};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tollgate");
 const SESSION: &str = include_str!("manual/session.sh");
+/// A page's script prints this before each `sh` block.
+const NEXT_BLOCK: &str = "--- next block ---";
 /// Environment variables that hold API keys. Each variable's value is its own name.
 const KEYS: [&str; 5] = ["ALICE_KEY", "APP_KEY", "BOB_KEY", "BOT_KEY", "GITHUB_TOKEN"];
 
@@ -14,6 +21,8 @@ const KEYS: [&str; 5] = ["ALICE_KEY", "APP_KEY", "BOB_KEY", "BOT_KEY", "GITHUB_T
 struct Block<'p> {
     info: &'p str,
     text: &'p str,
+    /// Whether the block comes right after the previous one, with no prose in between.
+    is_adjacent: bool,
 }
 
 fn root() -> PathBuf {
@@ -30,10 +39,12 @@ fn pages() -> Vec<(PathBuf, String)> {
 }
 
 fn blocks(page: &str) -> Vec<Block<'_>> {
-    let mut parts = page.split("\n```");
-    let _before_the_first = parts.next();
-    let inside = parts.step_by(2);
-    inside.filter_map(|part| part.split_once('\n')).map(|(info, text)| Block { info, text }).collect()
+    let parts: Vec<&str> = page.split("\n```").collect();
+    let blocks = parts.chunks_exact(2).filter_map(|prose_and_block| {
+        let (info, text) = prose_and_block[1].split_once('\n')?;
+        Some(Block { info, text, is_adjacent: prose_and_block[0].trim().is_empty() })
+    });
+    blocks.collect()
 }
 
 /// Converts a block to a script that checks the HTTP status in each command's trailing comment.
@@ -52,7 +63,7 @@ fn commands(block: &str) -> String {
 /// Builds the shell script for a page, and writes the page's YAML files before anything runs.
 fn script(page: &str, directory: &Path) -> String {
     let mut script = SESSION.to_owned();
-    for Block { info, text } in blocks(page) {
+    for Block { info, text, .. } in blocks(page) {
         match info {
             "yaml" => {
                 let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
@@ -60,9 +71,9 @@ fn script(page: &str, directory: &Path) -> String {
                     name.unwrap_or_else(|| panic!("a YAML block must start with its file name:\n{text}"));
                 std::fs::write(directory.join(name), text).unwrap();
             }
-            "sh" => script.push_str(&commands(text)),
+            "sh" => write!(script, "echo '{NEXT_BLOCK}'\n{}", commands(text)).unwrap(),
             "sh elsewhere" => assert_options_exist(text),
-            // `security::certificates` runs the nginx configuration, and `text` is sample output.
+            // `security::certificates` runs the nginx configuration, and `outdated_output` checks `text`.
             "nginx" | "text" => {}
             other => panic!("unknown block type: {other}"),
         }
@@ -111,11 +122,23 @@ fn run_page(page: &str) -> (tempfile::TempDir, Output) {
 #[test]
 fn every_command_and_every_yaml_works_as_printed() {
     let mut failures = Vec::new();
+    let selection = std::env::var("TOLLGATE_MANUAL_PAGES").ok();
     for (path, page) in pages() {
+        let name = path.file_stem().unwrap();
+        if selection.as_ref().is_some_and(|names| !names.split(',').any(|selected| selected == name)) {
+            continue;
+        }
         let (directory, output) = run_page(&page);
-        if !output.status.success() {
-            let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
-            failures.push(format!("{}: {}\n{}", path.display(), output.status, text.concat()));
+        let printed = String::from_utf8_lossy(&output.stdout);
+        if selection.is_some() {
+            println!("{}\n{printed}", path.display());
+        }
+        if output.status.success() {
+            let outdated = outdated_output(&page, &printed);
+            failures.extend(outdated.iter().map(|problem| format!("{}: {problem}", path.display())));
+        } else {
+            let errors = String::from_utf8_lossy(&output.stderr);
+            failures.push(format!("{}: {}\n{printed}{errors}", path.display(), output.status));
         }
         failures.extend(validation_errors(&directory.path().join("work"), &path));
     }
@@ -127,6 +150,18 @@ fn every_command_and_every_yaml_works_as_printed() {
     let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let missing: Vec<&str> = names.filter(|name| !page.contains(&format!("`{name}`"))).collect();
     assert!(metrics.contains("# TYPE tollgate_raft_leads") && missing.is_empty(), "{missing:?}");
+}
+
+/// Describes each output on a page that its commands did not print.
+fn outdated_output(page: &str, printed: &str) -> Vec<String> {
+    let blocks = blocks(page);
+    let commands = blocks.iter().enumerate().filter(|(_, block)| block.info == "sh");
+    let problems = commands.zip(printed.split(NEXT_BLOCK).skip(1)).filter_map(|((index, _), printed)| {
+        let shown = blocks.get(index + 1).filter(|next| next.info == "text" && next.is_adjacent)?;
+        let line = output::first_missing_line(shown.text, printed)?;
+        Some(format!("the page shows\n{line}\nbut the commands printed{printed}"))
+    });
+    problems.collect()
 }
 
 /// Returns the errors that `tollgate validate` reports for a page's files.

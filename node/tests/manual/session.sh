@@ -3,6 +3,7 @@
 # What runs until it is stopped goes into the background here, and takes the place of what ran at its address.
 set -euo pipefail
 cd "$1"
+exec 2>&1
 trap 'echo "failed: $BASH_COMMAND" >&2' ERR
 trap 'kill -KILL $(jobs -p) 2>/dev/null || true; wait' EXIT
 
@@ -13,13 +14,16 @@ start() {
   local address=$1 path=$2
   shift 2
   if [ -n "${running[$address]:-}" ]; then
-    kill "${running[$address]}"
+    kill "${running[$address]}" 2>/dev/null || true
     wait "${running[$address]}" || true
   fi
   "$@" >"$address.log" 2>&1 </dev/null &
   running[$address]=$!
   for _ in $(seq 600); do
-    if command curl -sf --max-time 2 -o answer "http://$address$path"; then return; fi
+    if command curl -sf --max-time 2 -o answer "http://$address$path"; then
+      cat "$address.log"
+      return
+    fi
     kill -0 "${running[$address]}" 2>/dev/null || break
     sleep 0.2
   done
@@ -40,12 +44,12 @@ option() {
 }
 
 tollgate() {
+  # The ledger hears of a request within a second, and readers type for longer than that.
+  if rm requested 2>/dev/null; then sleep 1.2; fi
   case "${1:-}" in
     run) start "$(option --admin 127.0.0.1:1064 "$@")" /readyz tollgate-program "$@" ;;
     simulate-provider) start "$(option --listen 127.0.0.1:1100 "$@")" /simulate/stats tollgate-program "$@" ;;
     top) timeout --signal INT 2 tollgate-program top || [ $? = 124 ] ;;
-    # The ledger hears of spending within a second, and readers type for longer than that.
-    budget | ledger) sleep 1.2 && tollgate-program "$@" ;;
     *) tollgate-program "$@" ;;
   esac
 }
@@ -60,9 +64,15 @@ cargo() {
 curl() {
   local status
   status=$(command curl -sS --max-time 30 -o answer -w '%{http_code}' "$@")
+  touch requested
   cat answer
-  echo " ($status)"
-  [[ $status == ${expected:-2*} ]]
+  echo
+  [[ $status == ${expected:-2*} ]] || { echo "unexpected status $status" && return 1; }
+}
+
+# pkill SIGNAL -f PATTERN: looks only among this page's programs, because other tests run nodes too.
+pkill() {
+  command pkill "$@" --parent $$
 }
 
 export OPENAI_API_KEY=any OPENAI_BASE_URL=http://127.0.0.1:1100/v1
