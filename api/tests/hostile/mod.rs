@@ -12,6 +12,7 @@
 #![expect(clippy::disallowed_methods, reason = "golden data are files, and a variable says how long to try")]
 
 mod corpus;
+mod exchanges;
 mod messages;
 mod mutate;
 mod repetition;
@@ -26,11 +27,11 @@ use serde::de::IgnoredAny;
 use tollgate_api::bound::{ImageRule, bound};
 use tollgate_api::edit::BodyEdits;
 use tollgate_api::endpoint::{Endpoint, Schema};
-use tollgate_api::error::{ApiError, ErrorKind};
-use tollgate_api::exchange::{ResponseContext, ResponseStats, UpstreamRequest, prepare};
+use tollgate_api::exchange::{UpstreamRequest, prepare};
 use tollgate_api::peek::{Peek, peek};
 
-use corpus::{Corpus, frames};
+use corpus::Corpus;
+use exchanges::{frames, read};
 use mutate::SeededRng;
 
 #[global_allocator]
@@ -39,6 +40,7 @@ static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
 /// The parsers accept 64 MiB responses and 8 MiB events, held as chunks and then joined. More than this counts as
 /// unbounded.
 const MAX_MEMORY_BYTES: usize = 400 * 1024 * 1024;
+const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata");
 /// The default number of rounds.
 const ROUNDS: u64 = 300;
 
@@ -70,7 +72,7 @@ fn run_rounds(what: &str, mut round: impl FnMut(&mut SeededRng)) {
 
 #[test]
 fn requests() {
-    let corpus = Corpus::read();
+    let corpus = Corpus::read(TESTDATA);
     let edits =
         BodyEdits::new(vec![("user".to_owned(), "\"x\"".to_owned())], vec!["model".to_owned()]).unwrap();
     let none = BodyEdits::default();
@@ -87,7 +89,7 @@ fn requests() {
             let _bounded = bound(endpoint, &body, ImageRule::UNKNOWN);
             let schema = *rng.pick(&Schema::ALL);
             let (edits, cap) = if rng.below(2) == 0 { (&edits, Some(7)) } else { (&none, None) };
-            let target = corpus::target(schema, edits, cap);
+            let target = exchanges::target(schema, edits, cap);
             let sent = prepare(endpoint, &HeaderMap::new(), &body, &peeked.unwrap_or(named), &target);
             if let Ok(UpstreamRequest { body: sent, .. }) = sent
                 && serde_json::from_slice::<serde_json::Value>(&body).is_ok()
@@ -114,7 +116,7 @@ fn long_lists_of_small_values_use_bounded_memory() {
             let several = [one, ","].concat().repeat(BODY_BYTES / (one.len() + 1));
             let body = Bytes::from(format!(r#"{{"model":"m","max_tokens":9,"{list}":[{several}{one}]}}"#));
             let peeked = peek(endpoint, &body).unwrap();
-            let target = corpus::target(Schema::AwsBedrock, &none, None);
+            let target = exchanges::target(Schema::AwsBedrock, &none, None);
             let before = MEMORY.max_allocated();
             assert!(prepare(endpoint, &HeaderMap::new(), &body, &peeked, &target).is_err(), "{one}");
             let more = MEMORY.max_allocated() - before;
@@ -125,8 +127,8 @@ fn long_lists_of_small_values_use_bounded_memory() {
 
 #[test]
 fn whole_answers() {
-    let corpus = Corpus::read();
-    let exchanges = corpus::exchanges();
+    let corpus = Corpus::read(TESTDATA);
+    let exchanges = exchanges::all();
     run_rounds("whole_answers", |rng| {
         let body = rng.pick(&corpus.replies).clone();
         let other = rng.pick(&corpus.replies).clone();
@@ -143,8 +145,8 @@ fn whole_answers() {
 
 #[test]
 fn streams() {
-    let corpus = Corpus::read();
-    let exchanges = corpus::exchanges();
+    let corpus = Corpus::read(TESTDATA);
+    let exchanges = exchanges::all();
     run_rounds("streams", |rng| {
         let stream = rng.pick(&corpus.streams);
         let other = rng.pick(&corpus.streams).as_bytes();
@@ -186,42 +188,10 @@ fn random_chunks(rng: &mut SeededRng, body: &Bytes) -> Vec<Bytes> {
     chunks
 }
 
-/// The result of processing a response.
-#[derive(Debug, PartialEq)]
-struct Outcome {
-    text: String,
-    stats: ResponseStats,
-    error: Option<String>,
-}
-
-/// Processes a response as a server does: a parse error ends it with an error in the client's dialect.
-fn read(replies: &ResponseContext, content_type: &str, chunks: impl IntoIterator<Item = Bytes>) -> Outcome {
-    let mut reply = replies.begin_as(content_type);
-    let mut out = Vec::new();
-    let fed = chunks.into_iter().try_for_each(|chunk| reply.feed(chunk, &mut out));
-    let fault = fed.and_then(|()| reply.finish(&mut out)).err().map(|malformed| malformed.message);
-    if let Some(message) = &fault {
-        let error = ApiError {
-            status: StatusCode::BAD_GATEWAY,
-            kind: ErrorKind::Upstream,
-            message: message.clone(),
-            code: None,
-            param: None,
-            details: None,
-        };
-        reply.fail(&error, "id", &mut out);
-    }
-    Outcome {
-        text: String::from_utf8_lossy(&out.concat()).into_owned(),
-        stats: reply.stats().clone(),
-        error: fault,
-    }
-}
-
 #[test]
 fn endless_response_uses_bounded_memory() {
     let chunk = Bytes::from(vec![b'a'; 1024 * 1024]);
-    for (endpoint, schema, replies) in corpus::exchanges() {
+    for (endpoint, schema, replies) in exchanges::all() {
         for content_type in ["text/event-stream", "application/vnd.amazon.eventstream", "application/json"] {
             let mut reply = replies.begin_as(content_type);
             let mut out = Vec::new();

@@ -9,7 +9,7 @@ use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::exchange::prepare;
 use tollgate_api::peek::Peek;
 
-use super::corpus;
+use super::exchanges;
 
 const COUNT: usize = 200_000;
 
@@ -55,7 +55,7 @@ fn tools_calls_and_schemas_are_translated_in_linear_time() {
     ] {
         let edits = BodyEdits::default();
         let peek = Peek { model: "m".to_owned(), ..Peek::default() };
-        let target = corpus::target(Schema::Anthropic, &edits, Some(9));
+        let target = exchanges::target(Schema::Anthropic, &edits, Some(9));
         prepare(endpoint, &HeaderMap::new(), &Bytes::from(body), &peek, &target).unwrap();
     }
 }
