@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fs::File;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -24,6 +25,12 @@ const TIMES: [Column; 4] = [
 
 /// Adds the rows of a file to `sums`.
 pub(super) fn read(file: File, sums: &mut Sums<'_>) -> Result<(), String> {
+    // The `parquet` crate panics on some damaged files. After any error, the caller discards `sums`.
+    catch_unwind(AssertUnwindSafe(|| add_rows(file, sums)))
+        .unwrap_or_else(|_| Err("this Parquet file is damaged; download it again".to_owned()))
+}
+
+fn add_rows(file: File, sums: &mut Sums<'_>) -> Result<(), String> {
     let invalid = |error: ParquetError| error.to_string();
     let reader = SerializedFileReader::new(file).map_err(invalid)?;
     let schema = reader.metadata().file_metadata().schema();
