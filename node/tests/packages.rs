@@ -145,3 +145,25 @@ fn the_image_is_self_contained() {
     inside.args(["--map-root-user", "--root"]).arg(&root).arg("/usr/local/bin/tollgate");
     assert_serves(&mut inside, "/data");
 }
+
+/// The program is only a Mach-O header, and the runner starts the test binary in its place.
+#[test]
+fn a_macos_program_gets_the_packages_of_its_platform() {
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("program");
+    let arm64_header = [0xcf, 0xfa, 0xed, 0xfe, 0x0c, 0, 0, 0x01];
+    std::fs::write(&program, arm64_header).unwrap();
+    let runner = format!(r#"sh -c 'exec "{}" "$@"'"#, env!("CARGO_BIN_EXE_tollgate"));
+
+    let mut package = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package"));
+    package.args(["--runner", &runner]).arg("--program").arg(&program).arg("--to").arg(directory.path());
+    let made = run(&mut package);
+
+    let names: Vec<&str> = made.lines().filter_map(|path| path.rsplit('/').next()).collect();
+    let version = env!("CARGO_PKG_VERSION");
+    let archive = format!("tollgate-{version}-aarch64-macos.tar.gz");
+    let wheel = format!("tollgate-{version}-py3-none-macosx_11_0_arm64.whl");
+    assert_eq!(names, [&archive, &wheel]);
+    let content = run(Command::new("tar").arg("-tf").arg(directory.path().join(archive)));
+    assert!(content.contains("/bin/tollgate") && !content.contains("systemd"), "{content}");
+}
