@@ -3,6 +3,7 @@
 //! after a `sh` block is its output, and is compared with what the commands print.
 //!
 //! `TOLLGATE_MANUAL_PAGES=budgets,keys` runs only those pages, and prints their output.
+//! `TOLLGATE_TEST_OLDER_SOURCE` names the source of a release, whose manual then runs with today's binary.
 
 mod output;
 
@@ -25,8 +26,12 @@ struct Block<'p> {
     is_adjacent: bool,
 }
 
+fn older_source() -> Option<PathBuf> {
+    std::env::var_os("TOLLGATE_TEST_OLDER_SOURCE").map(PathBuf::from)
+}
+
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
+    older_source().unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned())
 }
 
 /// Returns the path and text of every page.
@@ -51,6 +56,8 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
 fn commands(block: &str) -> String {
     let mut script = String::new();
     for command in block.split_inclusive('\n') {
+        // The session itself puts a server into the background, and waits until it is ready.
+        let command = &command.replace(" 2>&1 &\n", " 2>&1\n");
         let status = command.trim_end().rsplit_once("  # ").map(|(_, comment)| comment);
         match status.filter(|comment| comment.len() == 3 && comment.parse::<u16>().is_ok()) {
             Some(status) => writeln!(script, "expected={status}\n{command}\nexpected=").unwrap(),
@@ -133,17 +140,24 @@ fn every_command_and_every_yaml_works_as_printed() {
         if selection.is_some() {
             println!("{}\n{printed}", path.display());
         }
-        if output.status.success() {
-            let outdated = outdated_output(&page, &printed);
-            failures.extend(outdated.iter().map(|problem| format!("{}: {problem}", path.display())));
-        } else {
+        if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
             failures.push(format!("{}: {}\n{printed}{errors}", path.display(), output.status));
+        } else if older_source().is_none() {
+            // A release's commands must keep working, but the wording of their output may change.
+            let outdated = outdated_output(&page, &printed);
+            failures.extend(outdated.iter().map(|problem| format!("{}: {problem}", path.display())));
         }
         failures.extend(validation_errors(&directory.path().join("work"), &path));
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    if older_source().is_none() {
+        assert_metrics_are_documented();
+    }
+}
 
+/// This is part of the test above, because it needs the same ports.
+fn assert_metrics_are_documented() {
     let page = std::fs::read_to_string(root().join("deploy/docs/metrics.md")).unwrap();
     let (_directory, output) = run_page("\n```sh\ntollgate run\ncurl http://127.0.0.1:1064/metrics\n```\n");
     let metrics = String::from_utf8(output.stdout).unwrap();
@@ -199,6 +213,17 @@ fn every_link_resolves() {
                 plain.replace(' ', "-").replace([',', '\'', '"', '.'], "")
             });
             assert!(heading.is_empty() || headings.any(|one| one == heading), "{}: {link}", path.display());
+        }
+    }
+}
+
+#[test]
+fn every_page_is_in_both_tables_of_contents() {
+    for file in ["README.md", "deploy/site/pages/SUMMARY.md"] {
+        let contents = std::fs::read_to_string(root().join(file)).unwrap();
+        for (path, _) in pages().iter().filter(|(path, _)| !path.ends_with(file)) {
+            let link = format!("]({})", path.strip_prefix(root()).unwrap().display());
+            assert!(contents.contains(&link), "{file} lacks {link}");
         }
     }
 }

@@ -70,11 +70,6 @@ curl() {
   [[ $status == ${expected:-2*} ]] || { echo "unexpected status $status" && return 1; }
 }
 
-# pkill SIGNAL -f PATTERN: looks only among this page's programs, because other tests run nodes too.
-pkill() {
-  command pkill "$@" --parent $$
-}
-
 export OPENAI_API_KEY=any OPENAI_BASE_URL=http://127.0.0.1:1100/v1
 export ANTHROPIC_API_KEY=any ANTHROPIC_BASE_URL=http://127.0.0.1:1100
 tollgate simulate-provider --no-auth
