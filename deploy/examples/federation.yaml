@@ -45,7 +45,7 @@ apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIServiceBackend
 metadata: {name: azure}
 spec:
-  schema: {name: AzureOpenAI, version: v1}
+  schema: {name: AzureOpenAI, version: "2024-10-21"}
   backendRef: {group: tollgate.dev, kind: Host, name: "acme.openai.azure.com:443"}
 ---
 apiVersion: aigateway.envoyproxy.io/v1beta1
