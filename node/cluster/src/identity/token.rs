@@ -150,7 +150,9 @@ impl FromStr for JoinToken {
 
     /// Error messages never include the token.
     fn from_str(text: &str) -> Result<Self, String> {
-        let text = text.trim();
+        // `tollgate rotate` prints the token as a JSON string, and people save that output as it is.
+        let quoted = text.split('"').find(|part| part.starts_with(PREFIX));
+        let text = quoted.unwrap_or(text).trim();
         let parts: Vec<&str> = text.split('.').collect();
         let [prefix, cluster, fingerprint, expires, secret, checksum] = parts[..] else {
             return Err(format!("expected a join token (`{PREFIX}.…`, 6 parts), got {} parts", parts.len()));
@@ -202,6 +204,7 @@ mod tests {
         let token = token(Some(NOON));
         let text = token.to_string();
         assert_eq!(format!("{text}\n").parse::<JoinToken>().unwrap(), token, "a file ends with a line break");
+        assert_eq!(format!("{{\n  \"join_token\": \"{text}\"\n}}\n").parse::<JoinToken>().unwrap(), token);
         for at in 0..text.len() {
             let mut changed = text.clone().into_bytes();
             changed[at] = if changed[at] == b'a' { b'b' } else { b'a' };
