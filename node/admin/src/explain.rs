@@ -140,7 +140,7 @@ fn describe(refusal: &Refusal) -> String {
         let (_, left) = state.requested_and_left();
         let lack = if left == 0 { "nothing" } else { "too little" };
         format!("{} has {lack} left", state.budget())
-    } else if let Refusal::UnknownModel { model } = refusal {
+    } else if let Refusal::UnknownModel { model } | Refusal::NoHttpListener { model } = refusal {
         format!("no route serves the model `{model}` for this host and these headers")
     } else if matches!(refusal, Refusal::UnknownKey) {
         "no Consumer has this key, it is revoked, or the route's SecurityPolicy does not list it".to_owned()

@@ -170,7 +170,7 @@ fn judge(run: &DryRun, request: &Request<'_>, spending: &mut Spending<'_>) -> Re
 }
 
 fn describe(refusal: &Refusal) -> String {
-    if let Refusal::UnknownModel { model } = refusal {
+    if let Refusal::UnknownModel { model } | Refusal::NoHttpListener { model } = refusal {
         format!("no route would serve the model {model}")
     } else if matches!(refusal, Refusal::UnknownKey) {
         "the key would not be valid".to_owned()

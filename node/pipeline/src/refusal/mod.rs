@@ -64,6 +64,12 @@ pub enum Refusal {
     Malformed(Malformed),
     #[error("no route serves the model `{model}`; GET /v1/models lists the available models")]
     UnknownModel { model: String },
+    /// Clients get the same status and code as for an unknown model. The usual cause is a switch to HTTPS.
+    #[error(
+        "no route serves the model `{model}`, because no Gateway accepts plain HTTP for this host and port; \
+         check whether the URL needs https"
+    )]
+    NoHttpListener { model: String },
     /// The object does not exist, or belongs to somebody else. The client must not learn which.
     #[error("no object with ID `{id}` was found")]
     UnknownObject { id: String, param: Option<String> },
@@ -283,7 +289,7 @@ impl Refusal {
             Self::BodyTimeout { .. } => "body_timeout",
             Self::UnreadableBody { .. } => "broken_body",
             Self::Malformed(_) => "malformed",
-            Self::UnknownModel { .. } => "unknown_model",
+            Self::UnknownModel { .. } | Self::NoHttpListener { .. } => "unknown_model",
             Self::UnknownObject { .. } | Self::UnknownItem { .. } => "unknown_object",
             Self::NoStorage { .. } => "no_storage",
             Self::NoBackend { .. } => "no_backend",
@@ -342,7 +348,7 @@ impl Refusal {
         let mut error =
             ApiError { status, kind, message: self.to_string(), code: None, param: None, details: None };
         // Some refusals have an error code that clients look for, or name the request parameter that is at fault.
-        if matches!(self, Self::UnknownModel { .. }) {
+        if matches!(self, Self::UnknownModel { .. } | Self::NoHttpListener { .. }) {
             error.code = Some("model_not_found".to_owned());
             error.param = Some("model".to_owned());
         } else if let Self::Guardrail(refusal) = &self
@@ -368,6 +374,7 @@ impl Refusal {
         match self {
             Self::UnknownPath { .. }
             | Self::UnknownModel { .. }
+            | Self::NoHttpListener { .. }
             | Self::UnknownObject { .. }
             | Self::UnknownItem { .. }
             | Self::NoStorage { .. } => (Code::NOT_FOUND, Kind::NotFound, Never),

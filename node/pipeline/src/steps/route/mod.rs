@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tollgate_api::endpoint::Endpoint;
 use tollgate_config::ActiveConfig;
-use tollgate_crds::{HttpMatchInput, HttpRule, McpEndpoint};
+use tollgate_crds::{HttpMatchInput, HttpRule, McpEndpoint, Protocol};
 use tollgate_runtime::compute::Effort;
 
 use crate::call::caller::Caller;
@@ -99,7 +99,9 @@ pub(crate) async fn plan(
 
 /// The refusal for a call that no rule matches.
 pub(crate) fn not_found(call: &Call) -> Refusal {
+    let lacks_http_listener = call.listener.is_none() && call.inbound_port.protocol == Protocol::Http;
     match call.kind.endpoint() {
+        Some(_) if lacks_http_listener => Refusal::NoHttpListener { model: call.peek.model.clone() },
         Some(_) => Refusal::UnknownModel { model: call.peek.model.clone() },
         None => Refusal::UnknownPath { path: call.uri.path().to_owned() },
     }
