@@ -19,12 +19,23 @@ use crate::error::{ErrorKind, Malformed, anthropic_type};
 #[derive(Debug, Default)]
 pub(crate) struct BedrockEvents {
     frames: Splitter,
+    has_failed: bool,
 }
 
 impl BedrockEvents {
     /// Processes a chunk and appends all complete events, including those that precede an error.
+    ///
+    /// Chunks after an error are discarded. The caller ignores an error that follows the terminal event and keeps
+    /// reading, and those chunks must be neither buffered nor forwarded.
     pub(crate) fn feed(&mut self, chunk: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
+        if self.has_failed {
+            return Ok(());
+        }
         self.frames.feed(chunk);
+        self.convert_frames(out).inspect_err(|_| self.has_failed = true)
+    }
+
+    fn convert_frames(&mut self, out: &mut Vec<u8>) -> Result<(), Malformed> {
         while let Some(message) = self.frames.next()? {
             rewrite(&message, out)?;
         }
