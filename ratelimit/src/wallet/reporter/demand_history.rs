@@ -22,8 +22,9 @@ const CATCH_UP_MS: u64 = 2_000;
 /// A size is rounded up if its fraction is at least this many hundredths. One request per fill time gives 1.10 with the
 /// margin, and that should still be a size of 1.
 const ROUND_UP_FROM_HUNDREDTHS: u128 = 15;
-/// The wanted size shrinks only after demand has been clearly lower for this long.
-const SHRINK_AFTER_MS: u64 = 2_000;
+/// The wanted size shrinks only after demand has been clearly lower for this long, because each move of a unit to
+/// another node loses some of its refill.
+const SHRINK_AFTER_MS: u64 = 3_000;
 /// Demand is clearly lower if it is below the wanted size by at least an eighth.
 const SHRINK_DIVISOR: u64 = 8;
 

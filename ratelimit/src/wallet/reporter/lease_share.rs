@@ -21,6 +21,8 @@ pub(super) struct LeaseShare {
     pub(super) asked_at: NodeTime,
     /// The most that the leader lets this node keep. `None` until it has responded.
     pub(super) size: Option<Amount>,
+    /// The spend beyond `size` that this node refills and then returns, instead of leaving that refill to the leader.
+    pub(super) refills_before_return: Amount,
     /// The amount that was refilled and is not yet reported.
     pub(super) refilled: Amount,
     /// The spend that may be reported as settled: this node has refilled it, or has left its refill to the leader.
@@ -35,6 +37,11 @@ impl LeaseShare {
     /// The total to report as settled. `None` if that is all spend.
     pub(super) fn settled(&self) -> Option<Amount> {
         (self.wanted > 0).then_some(self.reportable)
+    }
+
+    /// The amount that a share of this capacity refills per fill time. It is 0 until the leader has sized the share.
+    fn rate(&self, capacity: Amount) -> Amount {
+        self.size.map_or(0, |size| capacity.min(size + self.refills_before_return))
     }
 }
 
@@ -77,7 +84,8 @@ impl TrackedLease {
 
         let excess = capacity.saturating_sub(share.size.unwrap_or(capacity));
         // Reporting spend without refilling it shrinks the share, and leaves that refill to the leader.
-        let unrefilled = excess.min(lease.spent() - share.reportable);
+        let left_to_leader = excess.saturating_sub(share.refills_before_return);
+        let unrefilled = left_to_leader.min(lease.spent() - share.reportable);
         share.reportable += unrefilled;
         share.deficit = share.deficit.saturating_sub(unrefilled);
         lease.withdraw(excess - unrefilled);
@@ -93,7 +101,7 @@ impl TrackedLease {
         // Only spend that was known at the last call (`deficit`) counts, because a full bucket gains nothing. `mint`
         // returns what was refilled since that call. It only measures elapsed time, so node time can stand in for a
         // `Timestamp`.
-        let rate = capacity.min(share.size.unwrap_or(0));
+        let rate = share.rate(capacity);
         let fresh = rolling.mint(rate, &mut share.minted, Timestamp(now.0), share.deficit);
 
         lease.grant(lease.parts().granted + fresh);
@@ -104,8 +112,11 @@ impl TrackedLease {
 
     /// When a share of a rolling bucket will have refilled another unit.
     pub(super) fn next_refill(&self, fill_ms: u64, now: NodeTime) -> Option<NodeTime> {
-        let share = self.share.as_ref().filter(|share| share.wanted > 0 && share.deficit > 0)?;
-        let rate = self.capacity().min(share.size?);
+        let share = self.share.as_ref()?;
+        if share.wanted == 0 || share.deficit == 0 || share.size.is_none() {
+            return None;
+        }
+        let rate = share.rate(self.capacity());
         let rolling = Rolling { period_ms: fill_ms, burst: rate };
         let at = rolling.available_at(rate, &share.minted, Timestamp(now.0), 1);
         Some(NodeTime(at.0))

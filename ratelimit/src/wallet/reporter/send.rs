@@ -292,7 +292,7 @@ impl LocalBucketState {
         self.sample_demand(now);
         self.start_sharing(now);
         // Its result says whether a batch is needed, which does not matter while one is being built.
-        self.maintain_shares(now);
+        self.maintain_shares(now, round_trip_ms);
         self.give_back_recalled(now);
         self.shrink(now, round_trip_ms);
         if self.waiting.is_empty() {

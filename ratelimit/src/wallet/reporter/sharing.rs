@@ -42,6 +42,8 @@ const WINDOW_MS: u64 = 1_000;
 const REPORT_MS: u64 = 1_000;
 /// Min time between two refills of a share.
 const MIN_REFILL_MS: u64 = 10;
+/// The leader is near if a round trip takes at most a tenth of the fill time.
+const NEAR_LEADER_DIVISOR: u64 = 10;
 
 /// Whether a local bucket uses shares.
 #[derive(Debug)]
@@ -110,9 +112,9 @@ impl LocalBucketState {
 
     /// Records that a request has begun to wait. A second wait soon after the first makes sharing due.
     pub(super) fn note_wait(&mut self, now: NodeTime) {
-        // If not every node can have a share, the waits must be close enough together to keep one in use.
+        // If shares are scarce, the waits must be close enough together to keep one in use.
         let busy_ms = match self.local_bucket.terms().refill.fast_fill_ms() {
-            Some(fill_ms) if !self.has_room_for_all_nodes() => max_request_interval_ms(fill_ms).min(BUSY_MS),
+            Some(fill_ms) if self.are_shares_scarce() => max_request_interval_ms(fill_ms).min(BUSY_MS),
             Some(_) | None => BUSY_MS,
         };
         let Sharing::Off { waited_at, start_before, .. } = &mut self.sharing else { return };
@@ -146,10 +148,11 @@ impl LocalBucketState {
         if let Refill::Rolling { burst, .. } = terms.refill { burst } else { terms.limit }
     }
 
-    /// Whether every node of the cluster can have a share for one request.
-    fn has_room_for_all_nodes(&self) -> bool {
-        self.request_size().saturating_mul(self.current().handle.shared.node_count())
-            <= self.bucket_capacity()
+    /// Whether the bucket is so small that rarely used shares would leave too little for the busy nodes. That is so if
+    /// a share of one request for every node takes more than half of it.
+    fn are_shares_scarce(&self) -> bool {
+        let smallest_shares = self.request_size().saturating_mul(self.current().handle.shared.node_count());
+        smallest_shares > self.bucket_capacity() / 2
     }
 
     /// Whether the budget, the first waiting request and the wallet all allow a share.
@@ -228,7 +231,7 @@ impl LocalBucketState {
     }
 
     /// Refills and resizes the shares, or stops sharing. Returns whether the leader should be told something now.
-    pub(super) fn maintain_shares(&mut self, now: NodeTime) -> bool {
+    pub(super) fn maintain_shares(&mut self, now: NodeTime, round_trip_ms: u64) -> bool {
         let Some(&ShareState { refill, fill_ms, .. }) = self.share_state() else { return false };
         let may_continue = self.can_share(now) && self.local_bucket.terms().refill == refill;
         if may_continue && self.is_refilling() {
@@ -254,6 +257,7 @@ impl LocalBucketState {
                 && share.wanted > 0
             {
                 share.wanted = wanted;
+                share.refills_before_return = refills_before_return(fill_ms, round_trip_ms);
             }
             tracked.trim_share();
         }
@@ -315,13 +319,13 @@ impl LocalBucketState {
 
     /// Whether this node uses its share too rarely to keep it.
     ///
-    /// A bucket of 2 requests cannot give each of 5 nodes a share. A node that holds one and rarely uses it leaves
-    /// busier nodes without any. So in such a bucket, a node must serve about one request per fill time.
+    /// If six nodes rarely use their shares of a bucket of 10 requests, busier nodes are left with only 4. So in such a
+    /// bucket, a node must serve about one request per fill time.
     fn is_wasteful(&self, recent: RecentDemand, request_size: Amount, fill_ms: u64) -> bool {
         let recent_requests = recent.amount / request_size;
         let required_requests =
             (recent.elapsed_ms / max_request_interval_ms(fill_ms)).max(MIN_STEADY_REQUESTS);
-        !self.has_room_for_all_nodes() && recent_requests < required_requests
+        self.are_shares_scarce() && recent_requests < required_requests
     }
 
     fn shares(&self) -> impl Iterator<Item = &TrackedLease> {
@@ -416,6 +420,15 @@ impl LocalBucketState {
             None => Some(next_sample),
         }
     }
+}
+
+/// The spend that a shrinking share refills before it returns it.
+///
+/// Small shares pass single units between nodes all the time. A unit does not refill while it is full and on its way,
+/// which costs little if the leader is near. Otherwise it is better to pass it on empty, and let the leader refill it.
+fn refills_before_return(fill_ms: u64, round_trip_ms: u64) -> Amount {
+    let is_leader_near = round_trip_ms <= fill_ms / NEAR_LEADER_DIVISOR;
+    Amount::from(is_leader_near)
 }
 
 /// The longest interval between requests that still keeps a one-request share in use: just over 120% of the fill time.

@@ -55,7 +55,8 @@ impl Reporter {
         let must_report_unleased = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
 
         // An urgent local bucket is reported to the leader at once. A surplus is what can be returned after a recall.
-        let mut is_urgent = entry.maintain_shares(now) || has_switched_lease || entry.has_surplus(now);
+        let mut is_urgent =
+            entry.maintain_shares(now, round_trip_ms) || has_switched_lease || entry.has_surplus(now);
         let mut has_amount_to_return = entry.check_for_unneeded(now, round_trip_ms);
         if must_report_unleased {
             entry.owed_at = None; // Set again when the spend is reported.
