@@ -63,7 +63,8 @@ impl World {
         if self.reaches_global(node) {
             let budgets = self.budget_terms();
             let bypasses_groups = budgets.iter().any(|budget| {
-                self.global().bypasses_groups(&BucketName { budget: budget.id, key: Key::default() })
+                let name = BucketName { budget: budget.id, key: Key::default() };
+                self.global().bypasses_groups(&name, self.config.version == Version::Current)
             });
             let group = self.open_group(self.nodes[node].region);
 
@@ -94,7 +95,7 @@ impl World {
             serving.wallet.use_shares(Some(self.cluster_time(node)), self.clock(node));
         }
         if self.config.version == Version::Current && self.accounts[account].log == GLOBAL {
-            serving.wallet.use_exact_leases(self.global().smallest_advanced_limit());
+            serving.wallet.use_exact_leases();
         }
         serving.wallet.set_node_count(self.nodes.iter().filter(|node| node.is_registered()).count());
     }

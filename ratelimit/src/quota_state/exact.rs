@@ -33,6 +33,7 @@ impl QuotaState {
         if !can_count {
             return state;
         }
+        self.recall_next_advances(bucket);
 
         if let Verdict::Exhausted { until } = state.verdict
             && self.buckets[bucket].minted.is_some()

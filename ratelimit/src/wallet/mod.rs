@@ -279,9 +279,9 @@ impl Wallet {
     }
 
     /// Makes limits that are too small to divide use exact leases. Call this only for the wallet of the global quota
-    /// state, and only from data format 9 on. The argument is that state's `smallest_advanced_limit`.
-    pub fn use_exact_leases(&self, smallest_advanced_limit: u64) {
-        self.shared.enable_exact_leases(smallest_advanced_limit);
+    /// state, and only from data format 9 on.
+    pub fn use_exact_leases(&self) {
+        self.shared.enable_exact_leases();
     }
 
     /// Sets the number of nodes that may compete for shares.

@@ -71,8 +71,8 @@ pub(super) struct SharedState {
     clock_offset: AtomicU64,
     /// The number of nodes in the cluster, or 0 if it is unknown.
     node_count: AtomicU64,
-    /// The smallest limit of which regional groups get an advance, or 0 while exact leases are not used.
-    smallest_advanced_limit: AtomicU64,
+    /// Whether limits that are too small to divide use exact leases.
+    uses_exact_leases: AtomicBool,
 }
 
 impl SharedState {
@@ -88,7 +88,7 @@ impl SharedState {
             valid_until: AtomicU64::new(0),
             clock_offset: AtomicU64::new(SHARES_DISABLED),
             node_count: AtomicU64::new(0),
-            smallest_advanced_limit: AtomicU64::new(0),
+            uses_exact_leases: AtomicBool::new(false),
         }
     }
 
@@ -223,14 +223,12 @@ impl SharedState {
         Some(Timestamp(now.0.wrapping_add(offset)))
     }
 
-    pub(super) fn enable_exact_leases(&self, smallest_advanced_limit: u64) {
-        self.smallest_advanced_limit.store(smallest_advanced_limit.max(1), Ordering::Relaxed);
+    pub(super) fn enable_exact_leases(&self) {
+        self.uses_exact_leases.store(true, Ordering::Relaxed);
     }
 
-    /// The smallest limit of which regional groups get an advance. `None` if the wallet must not use exact leases.
-    pub(super) fn smallest_advanced_limit(&self) -> Option<u64> {
-        let limit = self.smallest_advanced_limit.load(Ordering::Relaxed);
-        (limit > 0).then_some(limit)
+    pub(super) fn uses_exact_leases(&self) -> bool {
+        self.uses_exact_leases.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_node_count(&self, count: u64) {

@@ -287,11 +287,10 @@ impl Wallets {
             wallet.leases().set_node_count(node_count);
         }
 
-        let smallest_advanced_limit = setup.global.with_state(|state| {
-            state.has_format(EXACT_LEASES_FORMAT).then(|| state.quota().smallest_advanced_limit())
-        });
-        if let (Some(wallet), Some(limit)) = (self.global(), smallest_advanced_limit) {
-            wallet.leases().use_exact_leases(limit);
+        if setup.global.with_state(|state| state.has_format(EXACT_LEASES_FORMAT))
+            && let Some(wallet) = self.global()
+        {
+            wallet.leases().use_exact_leases();
         }
     }
 

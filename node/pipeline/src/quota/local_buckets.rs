@@ -13,6 +13,7 @@ use std::sync::{Arc, PoisonError};
 
 use hashbrown::HashMap;
 use tollgate_cluster::member::Member;
+use tollgate_cluster::state::quota::EXACT_LEASES_FORMAT;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
@@ -179,10 +180,10 @@ pub(crate) fn has_switched(member: &Member, account: &Account) -> bool {
 fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
     let bypasses = |bucket: &RequestBucket| {
         matches!(Refill::of(&bucket.budget.budget), Refill::Rolling { .. } | Refill::EverySecond)
-            && member
-                .node
-                .replica()
-                .with_state(|state| state.quota().bypasses_groups(bucket.local_bucket.name()))
+            && member.node.replica().with_state(|state| {
+                let has_exact_leases = state.has_format(EXACT_LEASES_FORMAT);
+                state.quota().bypasses_groups(bucket.local_bucket.name(), has_exact_leases)
+            })
     };
     if account.covering.iter().any(bypasses) { member.wallet.responsive_global() } else { None }
 }

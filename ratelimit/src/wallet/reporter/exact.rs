@@ -26,14 +26,17 @@ fn patience_ms(round_trip_ms: u64) -> u64 {
 impl LocalBucketState {
     /// Whether the local bucket uses exact leases.
     pub(super) fn is_exact(&self) -> bool {
+        self.current().handle.shared.uses_exact_leases() && self.is_too_small_to_divide()
+    }
+
+    /// Whether the budget is a strict limit on the rate of requests that is too small to divide among the nodes.
+    pub(super) fn is_too_small_to_divide(&self) -> bool {
         let shared = &self.current().handle.shared;
-        let Some(smallest_advanced_limit) = shared.smallest_advanced_limit() else { return false };
         let terms = self.local_bucket.terms();
         let capacity = match terms.refill {
             Refill::Rolling { burst, .. } => burst,
-            // Regional groups would take their advance of each window before this node asks for it.
-            Refill::EverySecond if terms.limit < smallest_advanced_limit => terms.limit,
-            Refill::EverySecond | Refill::Rarely | Refill::EveryMinute | Refill::Paced => return false,
+            Refill::EverySecond => terms.limit,
+            Refill::Rarely | Refill::EveryMinute | Refill::Paced => return false,
         };
         terms.unit == Unit::Requests
             && !terms.has_slots

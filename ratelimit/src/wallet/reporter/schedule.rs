@@ -62,8 +62,8 @@ impl LocalBucketState {
         if self.is_sharing() {
             return None; // Shares of later windows are requested by `windows_to_request`.
         }
-        if self.is_exact() {
-            return None;
+        if self.is_too_small_to_divide() {
+            return None; // An unused lease would be missing on the other nodes.
         }
         // `window` is in cluster time. `until` is when the lease ends on this node's clock.
         let window = self.current().window?;
