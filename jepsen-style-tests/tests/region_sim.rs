@@ -3,7 +3,7 @@
 use tollgate_jepsen::region_sim::campaign::Campaign;
 use tollgate_jepsen::region_sim::plan::{BUDGET, Kind, Plan, Traffic};
 use tollgate_jepsen::region_sim::run;
-use tollgate_jepsen::region_sim::small_limits::{KINDS, LIMITS, LOADS, Layout, compare};
+use tollgate_jepsen::region_sim::small_limits::{KINDS, LIMITS, LOADS, Layout, compare, compare_plan};
 use tollgate_jepsen::world::config::Version;
 use tollgate_jepsen::world::fault::BudgetChange::{Reapply, Remove, Reserve, SetLimit};
 use tollgate_jepsen::world::fault::Fault;
@@ -236,8 +236,47 @@ fn three_regions_serve_nearly_what_an_ideal_counter_would() {
     assert_is_nearly_ideal(Layout::ThreeRegions, 970);
 }
 
-/// Each region gets a whole number of requests in advance, so groups lose a part of what is left over.
 #[test]
-fn regional_groups_serve_most_of_what_an_ideal_counter_would() {
-    assert_is_nearly_ideal(Layout::Groups, 890);
+fn regional_groups_serve_nearly_what_an_ideal_counter_would() {
+    assert_is_nearly_ideal(Layout::Groups, 970);
+}
+
+/// Region 1 gets three quarters of the traffic, which is 81 % of the limit.
+#[test]
+fn quiet_regions_leave_a_small_limit_to_a_busy_one() {
+    for kind in [Kind::EverySecond, Kind::Rolling(1_000)] {
+        for has_groups in [false, true] {
+            for limit in [5, 9, 12] {
+                let regions = vec![0, 1, 1, 1, 1, 1, 1, 2];
+                let interval_us = 100_000_000 / (81 * limit);
+                let traffic = Traffic { regions, interval_us, is_random: false, duration_ms: 200 };
+                let plan = Plan { has_groups, traffic, ..Plan::healthy(kind, limit) };
+                let comparison = compare_plan(&plan);
+                assert!(comparison.per_mille() >= 970, "{plan:?}: {comparison:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_small_limit_per_second_stays_with_the_only_group_that_uses_it() {
+    let traffic = Traffic { regions: vec![1], interval_us: 250_000, is_random: false, duration_ms: 200 };
+    assert_is_served(&Plan { length_ms: 60_000, traffic, ..Plan::healthy(Kind::EverySecond, 5) });
+}
+
+/// Each region gets 1.1 requests per second, and has an advance of one.
+#[test]
+fn a_partitioned_region_gets_its_advance_of_a_bypassed_limit_back() {
+    let faults = [(30_000, Fault::Region(1, Partition)), (90_000, Fault::Region(1, Heal))];
+    let mut plan = plan(Kind::EverySecond, 4, &faults);
+    plan.traffic.interval_us = 300_000;
+    let outcome = run(&plan, Version::Current).expect("no property is violated");
+
+    let mut before = outcome.admitted.iter().filter(|one| (20_000..29_000).contains(&one.arrived_ms));
+    assert!(before.all(|admission| admission.wait_ms >= 2 * plan.latency_ms), "the leader counts them");
+    let in_partition = 40_000..90_000;
+    let served = outcome.admitted.iter().filter(|one| in_partition.contains(&one.arrived_ms)).count();
+    let refused = outcome.refused.iter().filter(|one| in_partition.contains(&one.arrived_ms)).count();
+    // Without its advance, the region would refuse a third of all requests.
+    assert!(refused * 5 < served + refused, "{served} served, {refused} refused");
 }

@@ -11,7 +11,7 @@ use crate::world::config::Version;
 pub const KINDS: [Kind; 5] =
     [Kind::EverySecond, Kind::Rolling(1_000), Kind::Rolling(15_000), Kind::EveryMinute, Kind::Lifetime];
 /// The limits that are compared.
-pub const LIMITS: [u64; 9] = [1, 2, 3, 4, 9, 10, 12, 20, 100];
+pub const LIMITS: [u64; 11] = [1, 2, 3, 4, 7, 9, 10, 12, 14, 20, 100];
 /// The loads that are compared.
 pub const LOADS: [Load; 5] = [
     Load { is_random: false, percent: 81 },
@@ -23,6 +23,10 @@ pub const LOADS: [Load; 5] = [
 /// A run lasts for this many periods of its window, and at most `MAX_LENGTH_MS`.
 const PERIODS: u64 = 150;
 const MAX_LENGTH_MS: u64 = 600_000;
+/// In a run with fewer requests, one of them is more than a percent of the result.
+const MIN_PRECISE_REQUESTS: u64 = 100;
+/// Such a run is repeated for this many times as long, if the cluster has served less than the ideal counter.
+const LONG_RUN_FACTOR: u64 = 10;
 /// The traffic under a lifetime budget is spread over this time.
 const LIFETIME_MS: u64 = 60_000;
 
@@ -94,8 +98,23 @@ pub fn compare(layout: Layout, kind: Kind, limit: u64, load: Load) -> Comparison
     let interval_us = period_ms * 1_000 * 100 / (load.percent * limit);
     plan.traffic = Traffic { is_random: load.is_random, interval_us, ..plan.traffic };
 
-    let Outcome { admitted, refused } = run(&plan, Version::Current)
-        .unwrap_or_else(|violation| panic!("{layout:?}, {kind:?}, {limit}, {load:?}: {violation:?}"));
+    let comparison = compare_plan(&plan);
+    let is_imprecise = comparison.ideal < MIN_PRECISE_REQUESTS && comparison.served < comparison.ideal;
+    // A lifetime budget is used up once, so a longer run would have no more requests.
+    if is_imprecise && kind != Kind::Lifetime {
+        plan.length_ms *= LONG_RUN_FACTOR;
+        return compare_plan(&plan);
+    }
+    comparison
+}
+
+/// Runs a plan whose limit does not change.
+///
+/// # Panics
+/// If the run violates a property.
+pub fn compare_plan(plan: &Plan) -> Comparison {
+    let Outcome { admitted, refused } =
+        run(plan, Version::Current).unwrap_or_else(|violation| panic!("{plan:?}: {violation:?}"));
     let mut arrivals_ms: Vec<u64> = admitted.iter().map(|admission| admission.arrived_ms).collect();
     arrivals_ms.extend(refused.iter().map(|refusal| refusal.arrived_ms));
     arrivals_ms.sort_unstable();
@@ -103,7 +122,7 @@ pub fn compare(layout: Layout, kind: Kind, limit: u64, load: Load) -> Comparison
     waits_ms.sort_unstable();
     Comparison {
         served: admitted.len() as u64,
-        ideal: serve_ideally(&plan, &arrivals_ms),
+        ideal: serve_ideally(plan, &arrivals_ms),
         median_wait_ms: waits_ms.get(waits_ms.len() / 2).copied().unwrap_or(0),
     }
 }
