@@ -24,7 +24,7 @@ const CATCH_UP_MS: u64 = 2_000;
 const ROUND_UP_FROM_HUNDREDTHS: u128 = 15;
 /// The wanted size shrinks only after demand has been clearly lower for this long, because each move of a unit to
 /// another node loses some of its refill.
-const SHRINK_AFTER_MS: u64 = 3_000;
+const SHRINK_AFTER_MS: u64 = 2_500;
 /// Demand is clearly lower if it is below the wanted size by at least an eighth.
 const SHRINK_DIVISOR: u64 = 8;
 
