@@ -151,7 +151,7 @@ impl Serialize for Url<'_> {
 
 /// Encodes all turns. `replay` and `signatures` say whether this upstream expects earlier thinking to be sent back: as
 /// text, and as the opaque signatures with which vendors verify it. `has_markers` says whether it takes cache
-/// markers.
+/// markers (Anthropic's `cache_control`, which ends a cacheable prefix of the prompt).
 pub(in crate::dialects) fn messages(
     turns: &[Turn],
     replay: ReasoningReplay,
@@ -179,33 +179,33 @@ fn user<'a>(
     has_markers: bool,
     messages: &mut Vec<Message<'a>>,
 ) -> Result<(), Untranslatable> {
-    let mut rest = Vec::new();
+    let mut user_parts = Vec::new();
     for part in turn {
-        if let Content::ToolResult { call_id, parts: result, is_error } = &part.content {
-            let (mut texts, files): (Vec<_>, Vec<_>) =
-                parts(result, false)?.into_iter().partition(|part| matches!(part, WirePart::Text { .. }));
-            // A tool message can hold only text, so the files move to the user message, under a heading.
-            if !files.is_empty() {
-                rest.push(WirePart::text(WireText::ResultOf(call_id)));
-                rest.extend(files);
-                if texts.is_empty() {
-                    texts.push(WirePart::text(WireText::Text(SEE_NEXT_MESSAGE)));
-                }
+        let Content::ToolResult { call_id, parts: result, is_error } = &part.content else {
+            user_parts.extend(marked_part(part, has_markers)?);
+            continue;
+        };
+        let (mut texts, files): (Vec<_>, Vec<_>) =
+            parts(result, false)?.into_iter().partition(|part| matches!(part, WirePart::Text { .. }));
+        // A tool message can hold only text, so the files move to the user message, under a heading.
+        if !files.is_empty() {
+            user_parts.push(WirePart::text(WireText::ResultOf(call_id)));
+            user_parts.extend(files);
+            if texts.is_empty() {
+                texts.push(WirePart::text(WireText::Text(SEE_NEXT_MESSAGE)));
             }
-            if *is_error {
-                mark_as_error(&mut texts);
-            }
-            if has_markers && let Some(last) = texts.last_mut() {
-                copy_marker(part, last);
-            }
-            // A tool message needs content even if the result is empty.
-            let content = message_content(texts).unwrap_or(MessageContent::Text(WireText::Text("")));
-            messages.push(Message::Tool { tool_call_id: call_id, content });
-        } else {
-            rest.extend(marked_part(part, has_markers)?);
         }
+        if *is_error {
+            mark_as_error(&mut texts);
+        }
+        if has_markers && let Some(last) = texts.last_mut() {
+            copy_marker(part, last);
+        }
+        // A tool message needs content even if the result is empty.
+        let content = message_content(texts).unwrap_or(MessageContent::Text(WireText::Text("")));
+        messages.push(Message::Tool { tool_call_id: call_id, content });
     }
-    messages.extend(message_content(rest).map(|content| Message::User { content }));
+    messages.extend(message_content(user_parts).map(|content| Message::User { content }));
     Ok(())
 }
 
