@@ -1,7 +1,9 @@
 //! Validates a value against a schema the way a Kubernetes API server does: drops nulls, applies defaults, rejects
 //! unknown fields, and evaluates CEL rules only on otherwise valid values. Reports all errors, not only the first.
 //!
-//! A `Shape` is a parsed schema. An error's `expected` text completes a message, as in "expected a mapping".
+//! The manifest loader calls `check` for each resource. A `Shape` is a parsed schema. A "short form" is a convenience
+//! field that the loader expands into regular fields before validation. An error's `expected` text completes a message,
+//! as in "expected a mapping".
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -29,8 +31,8 @@ static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()
 /// something other than a string.
 pub(crate) type SourceTexts<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 
-/// The short forms that the mapping at a path allows: each field's name, and the `expected` text in case it is still
-/// there, because it could not be expanded.
+/// Returns the short forms that the mapping at a path allows, as pairs of field name and `expected` text. The checker
+/// only meets a short form that could not be expanded, and reports it with that text.
 pub(crate) type ShortForms<'a> = &'a dyn Fn(&str) -> Vec<(&'static str, &'static str)>;
 
 /// What the checker needs to know about the text that a value came from.
@@ -88,14 +90,7 @@ impl Checker<'_> {
                 *value = Value::String(number.to_string());
             }
             (ShapeKind::String(text), value @ (Value::Number(_) | Value::Bool(_))) => {
-                // A number or boolean stands where a string belongs. It is checked as if it had been quoted. If it then
-                // passes, or is an amount that `convert` accepts, the only error is the missing quotes. Otherwise the
-                // errors from that check stay.
-                self.text(&value.to_string(), text);
-                if self.errors.len() == before || shape.kind.convert(value).is_some() {
-                    self.errors.truncate(before);
-                    self.report(summarize(value), "a string (put it in quotes)".to_owned());
-                }
+                self.report_unquoted(value, text, &shape.kind);
             }
             // The opposite mistake, such as `"3"` where an integer belongs.
             (kind, value) if kind.convert(value).is_some() => {
@@ -106,6 +101,18 @@ impl Checker<'_> {
         let is_valid_so_far = self.errors.len() == before;
         if is_valid_so_far && !shape.rules.is_empty() {
             self.rules(value, &shape.rules);
+        }
+    }
+
+    /// Reports a number or boolean that stands where a string belongs. If the value would be valid in quotes, or is an
+    /// amount, the only error is the missing quotes. Otherwise the errors are those of the quoted value.
+    fn report_unquoted(&mut self, value: &Value, string: &StringShape, kind: &ShapeKind) {
+        let before = self.errors.len();
+        self.text(&value.to_string(), string);
+        let is_valid_in_quotes = self.errors.len() == before;
+        if is_valid_in_quotes || kind.convert(value).is_some() {
+            self.errors.truncate(before);
+            self.report(summarize(value), "a string (put it in quotes)".to_owned());
         }
     }
 
@@ -138,10 +145,12 @@ impl Checker<'_> {
         // An unknown field is usually the missing one misspelled, and one mistake should give one error.
         let has_unknown =
             shape.additional.is_none() && fields.keys().any(|name| !shape.fields.contains_key(name));
-        for name in shape.required.iter().filter(|name| !has_unknown && !fields.contains_key(*name)) {
-            self.at_key(name, |checker| {
-                checker.report(String::new(), "a value: the field is required".to_owned());
-            });
+        if !has_unknown {
+            for name in shape.required.iter().filter(|name| !fields.contains_key(*name)) {
+                self.at_key(name, |checker| {
+                    checker.report(String::new(), "a value: the field is required".to_owned());
+                });
+            }
         }
         if fields.len() < shape.min || fields.len() > shape.max {
             self.report(format!("{} fields", fields.len()), describe_count("field", shape.min, shape.max));
@@ -168,15 +177,9 @@ impl Checker<'_> {
             .map(String::as_str)
             .chain(short_forms.iter().map(|(short, _)| *short))
             .collect();
-        let typed = name.to_lowercase().replace(['_', '-'], "");
-        let similar = known.iter().filter(|known| known.len().abs_diff(typed.len()) <= MAX_TYPO_EDITS);
-        let nearest = similar.map(|known| (strsim::osa_distance(&typed, &known.to_lowercase()), known)).min();
-        let hint = match nearest {
-            // Two edits can turn any short word into another.
-            Some((edits, known)) if edits <= MAX_TYPO_EDITS && 2 * edits < known.len() => {
-                format!(", probably {known}")
-            }
-            Some(_) | None => String::new(),
+        let hint = match likely_intended(name, &known) {
+            Some(known) => format!(", probably {known}"),
+            None => String::new(),
         };
         format!("a known field name ({}){hint}", known.into_iter().collect::<Vec<_>>().join(", "))
     }
@@ -250,6 +253,7 @@ impl Checker<'_> {
         }
     }
 
+    /// Runs `then` with `key` appended to the current path.
     fn at_key(&mut self, key: &str, then: impl FnOnce(&mut Self)) {
         let end = self.path.len();
         push_key(&mut self.path, key);
@@ -325,6 +329,18 @@ impl ShapeKind {
             Self::IntegerOrString => "a non-negative integer or a non-empty string".to_owned(),
         }
     }
+}
+
+/// The known field of which `name` is probably a misspelling. Case, `_` and `-` are ignored.
+fn likely_intended<'a>(name: &str, known: &BTreeSet<&'a str>) -> Option<&'a str> {
+    let typed = name.to_lowercase().replace(['_', '-'], "");
+    let (edits, nearest) = known
+        .iter()
+        .filter(|field| field.len().abs_diff(typed.len()) <= MAX_TYPO_EDITS)
+        .map(|field| (strsim::osa_distance(&typed, &field.to_lowercase()), *field))
+        .min()?;
+    // Two edits can turn any short word into another, so more than half of the name must be unchanged.
+    (edits <= MAX_TYPO_EDITS && 2 * edits < nearest.len()).then_some(nearest)
 }
 
 /// Appends a key to a field path: `a.b`, or `a[b.c/d]` if the key contains `.`, `/` or brackets.

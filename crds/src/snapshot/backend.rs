@@ -15,7 +15,7 @@ use super::egress::Egress;
 pub struct Backend {
     /// The AIServiceBackend's name.
     pub name: ResourceName,
-    /// Its labels, and those of the Backend or InferencePool that has its addresses.
+    /// The labels of the AIServiceBackend, and of the Backend or InferencePool that lists its addresses.
     pub labels: std::collections::BTreeMap<String, String>,
     /// The upstream's API.
     pub schema: Schema,
@@ -56,23 +56,23 @@ pub struct Backend {
     pub is_chat_only: bool,
     /// Whether the gateway adds markers for Claude's prompt cache.
     pub cache_markers: CacheMarkers,
-    /// The name of the provider preset that the backend names, or whose host it has.
+    /// The preset (built-in settings for a known provider) that the backend selects, by name or by its host.
     pub preset: Option<&'static str>,
-    /// What the server does after a disconnect, if its preset is known for that.
+    /// What the upstream does with a running request after a disconnect, if the preset says so.
     pub on_disconnect: Option<crate::catalog::OnDisconnect>,
     /// The region whose prices apply, as the operator states it.
     pub price_region: crate::catalog::PriceRegion,
 }
 
 impl Backend {
-    /// The service tier for the place where the backend processes data: `regional` at a regional endpoint of Vertex AI,
-    /// or that of its price region. It is empty for global processing.
+    /// The price tier for the place where the backend processes data. It is `regional` at a regional endpoint of Vertex
+    /// AI, and otherwise the tier of `price_region`, which is empty for global processing.
     pub fn pricing_location(&self) -> TermValue {
         let is_regional = self.google.as_ref().is_some_and(|google| google.region != "global");
         TermValue::new(if is_regional { "regional" } else { self.price_region.tier() })
     }
 
-    /// The preset and the day on which its service closed, if the backend is at the address of such a preset.
+    /// If the backend's host belongs to a provider that has shut down, returns the preset's name and the closing date.
     pub fn closed_preset(&self) -> Option<(&'static str, &'static str)> {
         let Endpoint::Host { host, .. } = self.endpoints.first()? else { return None };
         let provider = crate::providers::at_host(host)?;

@@ -51,7 +51,7 @@ pub struct HealthCheck {
     pub active: Option<ActiveCheck>,
     /// How many errors in a row move requests away. With 0, errors never do.
     pub errors_in_row: Option<u32>,
-    /// For how long they move away the first time.
+    /// How long an address gets no requests after it first reaches `errors_in_row`.
     pub base_ejection_time: Option<Duration>,
 }
 
@@ -79,7 +79,7 @@ pub struct HttpCheck {
     pub path: String,
     /// Replaces the `Host` header.
     pub hostname: Option<HeaderValue>,
-    /// Never empty.
+    /// The status codes that pass. Never empty.
     pub statuses: Vec<u16>,
     /// Text that the start of the body must contain.
     pub text: Option<String>,

@@ -1,4 +1,7 @@
-//! A provider's reports of usage and cost, the backends that they cover, and the meaning of the names on a bill.
+//! A compiled BillingAccount: an account at a provider, whose reports of usage and cost are compared with the ledger.
+//!
+//! It says where the reports are read and which backends they cover. A `BillRule` maps charges on a bill to models and
+//! token types.
 
 use tollgate_ratelimit::selector::matches;
 use tollgate_ratelimit::unit::Amount;
@@ -25,16 +28,16 @@ pub struct BillingAccount {
     pub excludes_usage_without_key: bool,
 }
 
-/// What the charges with some text in their name are for.
+/// Classifies the charges on a bill whose name contains a given text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BillRule {
-    /// The text, in lower case.
+    /// The text to find in a charge's name, in lower case.
     pub contains: String,
     /// The model, or a pattern for the models that share the charge.
     pub model: Option<String>,
     /// The type of the tokens that the charge counts.
     pub token_type: Option<BilledTokenType>,
-    /// How the charge is counted. If `None`, that does not change.
+    /// How the charge is counted. If `None`, the charge keeps its kind.
     pub treat_as: Option<ChargeKind>,
 }
 
@@ -47,7 +50,7 @@ pub enum BackendScope {
     Names(Vec<String>),
 }
 
-/// The difference between a day's reported cost and the ledger that causes an alert. It must exceed both values.
+/// An alert is raised if a day's reported cost differs from the ledger by more than both of these values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Threshold {
     /// The relative difference, in billionths of a percent of the day's cost.

@@ -75,7 +75,7 @@ pub fn certificate_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     if names.is_empty() { common_name(parsed.subject()).into_iter().collect() } else { names }
 }
 
-/// Returns `None` unless the content of a distinguished name has exactly one common name.
+/// The common name in a DER-encoded subject. Returns `None` unless the subject has exactly one.
 fn common_name(subject: &[u8]) -> Option<String> {
     // `subject` lacks the header of its DER sequence, which the parser needs.
     let sequence =
