@@ -1,4 +1,8 @@
-//! Meters chat and legacy completions. A stream has choice chunks, then a usage chunk if requested, then `[DONE]`.
+//! Meters OpenAI chat and legacy completions that are forwarded without translation.
+//!
+//! A stream has chunks with `choices` (the alternative answers), then a chunk with only the usage if that was
+//! requested, then `[DONE]`. Chunks are parsed without copying their text: a `TextBytes` field keeps only the total
+//! length of the strings in its value.
 
 use std::fmt;
 
@@ -59,6 +63,24 @@ impl ChoicesObserver {
         Self { kind, usage_chunk, id: String::new(), created: 0, started: 0, finished: 0 }
     }
 
+    /// Decides whether the client gets `chunk`, which is the parsed data of `event`.
+    fn action_for(&self, chunk: &Chunk<'_>, event: &Event<'_>) -> EventAction {
+        // OpenAI's SDKs raise an error for a top-level `error`, so this chunk can pass as it is.
+        if chunk.error.is_set {
+            return EventAction::Pass;
+        }
+        // The SDKs would overlook any other form of failure, which therefore needs an error event from the gateway.
+        if event.name.is_some_and(is_error_type) || is_error_type(&chunk.object) || chunk.choices.has_failed()
+        {
+            return EventAction::Fail;
+        }
+        let is_usage_chunk = chunk.has_usage() && chunk.choices.is_empty_list;
+        if is_usage_chunk && self.usage_chunk == UsageChunk::Hidden {
+            return EventAction::Hide;
+        }
+        EventAction::Pass
+    }
+
     /// A chunk that the gateway generates, with the ID and model of the stream.
     fn chunk(&self, stats: &ResponseStats, choices: &Value) -> Value {
         json!({
@@ -92,8 +114,7 @@ impl StreamObserver for ChoicesObserver {
             stats.complete = true;
             return EventAction::Pass;
         }
-        let is_error_event = event.name.is_some_and(is_error_type);
-        if is_error_event {
+        if event.name.is_some_and(is_error_type) {
             stats.fail(|| ApiError::from_event(&event.data));
         }
         let Ok(chunk) = serde_json::from_slice::<Chunk<'_>>(&event.data) else {
@@ -109,29 +130,14 @@ impl StreamObserver for ChoicesObserver {
         self.finished |= chunk.choices.finished;
         stats.stopped = self.all_finished();
         stats.has_other_output |= chunk.choices.has_audio;
-        let has_usage = chunk.has_usage();
+        let action = self.action_for(&chunk, event);
 
-        // This only chooses what the client gets. `chunk.record` below adds a failure in the chunk to `stats`.
-        let reports_failure = is_error_event || is_error_type(&chunk.object) || chunk.choices.has_failed();
-        let is_usage_chunk = has_usage && chunk.choices.is_empty_list;
-        let action = if chunk.error.is_set {
-            // OpenAI's SDKs raise an error for a top-level `error`, so this chunk can pass as it is. They would
-            // overlook any other form of failure, which therefore needs an error event from the gateway.
-            EventAction::Pass
-        } else if reports_failure {
-            EventAction::Fail
-        } else if is_usage_chunk && self.usage_chunk == UsageChunk::Hidden {
-            EventAction::Hide
-        } else {
-            EventAction::Pass
-        };
-
-        // The usage of one of several choices would be less than the bill.
+        // Usage inside a choice covers only that choice, so it is the response's usage only if choice 0 is alone.
         if let Some(usage) = &chunk.choices.usage {
             stats.usage = if self.started == 1 { Some(usage.usage()) } else { None };
         }
         chunk.record(&event.data, stats);
-        if has_usage {
+        if chunk.has_usage() {
             // These read what the usage has besides its totals, such as audio tokens and the service tier.
             modalities::record(Wire::ChatCompletions, &event.data, &mut stats.modalities);
             usage_reader::record(Wire::ChatCompletions, &event.data, stats);

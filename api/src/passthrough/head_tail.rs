@@ -1,8 +1,11 @@
-//! Fast path that reads the model and usage from the start and end of a long response. The middle is mostly one string
-//! or array of numbers, and parsing it would cost more than all other work on the response.
+//! A fast path that meters a long chat, completions or embeddings response without parsing all of it.
 //!
-//! This is correct because an unescaped `"usage"` cannot occur inside a string, and an object that closes at the body's
-//! last byte is the top-level object. Other layouts fall back to a full parse.
+//! The model is read from the head of the body and the usage from its tail. The middle is mostly one string or array
+//! of numbers, and parsing it would cost more than all other work on the response.
+//!
+//! The tail is found by a text search for the last `"usage"`, which cannot occur unescaped inside a string. A `{` is
+//! put before it: `...,"usage":{...},"id":"a"}` becomes `{"usage":{...},"id":"a"}`. That is valid JSON only if `usage`
+//! is a top-level member. Other layouts fall back to a full parse.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -31,19 +34,19 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
     let Some(tail) = usage_object(body) else { return false };
     // `tail` is an object with the usage and the members after it. It is validated as UTF-8 at once, which is faster
     // than letting the parser validate each name.
-    let chunk =
-        simdutf8::basic::from_utf8(&tail).ok().and_then(|tail| serde_json::from_str::<Chunk<'_>>(tail).ok());
-    let Some(chunk) = chunk.filter(Chunk::has_usage) else {
+    let Ok(tail_text) = simdutf8::basic::from_utf8(&tail) else { return false };
+    let Ok(chunk) = serde_json::from_str::<Chunk<'_>>(tail_text) else { return false };
+    if !chunk.has_usage() {
         return false;
-    };
+    }
     let Some(model) = model(body) else { return false };
     if may_have_failed(body) {
         return false;
     }
     chunk.record(&tail, stats);
-    // Audio and image counts are in objects within the usage. The first two braces open `tail` and the usage, so there
-    // are none without a third.
-    if memchr::memchr_iter(b'{', &tail).nth(2).is_some() {
+    // Audio and image counts are in objects nested in the usage. The first `{` opens `tail`, and the second the usage.
+    let may_have_nested_counts = memchr::memchr_iter(b'{', &tail).nth(2).is_some();
+    if may_have_nested_counts {
         // Completions and embeddings report their usage in the format of chat completions.
         modalities::record(Wire::ChatCompletions, &tail, &mut stats.modalities);
     }
@@ -52,17 +55,21 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
     true
 }
 
-/// Whether any finish reason reports a failure, or is `null`, as it may be beside a choice's `error`.
+/// Whether a choice may have failed, which only a full parse can record. A failed choice has a finish reason that
+/// reports the failure, or has an `error` and possibly no finish reason.
 fn may_have_failed(body: &[u8]) -> bool {
     static NAME: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"finish_reason\""));
-    let reason = |at: usize| {
-        let colon = skip_space(body, at + NAME.needle().len());
-        let start = skip_space(body, after(body, colon, b':')?);
-        scan::text(&body[start..value_end(body, start)?])
-    };
-    NAME.find_iter(body)
-        .map(reason)
-        .any(|reason| reason.is_none_or(|reason| reason.is_empty() || stop_reason(&reason).is_err()))
+    NAME.find_iter(body).any(|name_start| match member_text(body, name_start + NAME.needle().len()) {
+        Some(reason) => reason.is_empty() || stop_reason(&reason).is_err(),
+        None => true,
+    })
+}
+
+/// The value of the member whose quoted name ends at `name_end`, if that value is a string.
+fn member_text(body: &[u8], name_end: usize) -> Option<Cow<'_, str>> {
+    let colon = skip_space(body, name_end);
+    let start = skip_space(body, after(body, colon, b':')?);
+    scan::text(&body[start..value_end(body, start)?])
 }
 
 /// Records the usage of a response that was too large to buffer, given its last bytes.

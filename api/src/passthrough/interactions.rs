@@ -85,7 +85,7 @@ impl StreamObserver for InteractionsObserver {
         encode_event("error", event.to_string().as_bytes())
     }
 
-    /// The API has no reasons for an incomplete interaction.
+    /// Stops the open step and ends the interaction as `incomplete`. The API has no field for the stop reason.
     fn truncation_events(&self, usage: &Usage, _: StopReason, stats: &ResponseStats) -> Bytes {
         let stop = self.open_step.map(|index| json!({"event_type": "step.stop", "index": index}));
         let completed = json!({"event_type": "interaction.completed", "interaction": {
@@ -162,26 +162,32 @@ struct ToolCount {
     count: Count,
 }
 
+/// A part of a step's `content` or `summary`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Part {
+    text: TextBytes,
+}
+
+/// The length of the text in `json`, which is a list of parts or a single part.
+fn parts_text_bytes(json: &RawValue) -> u64 {
+    if let Ok(parts) = serde_json::from_str::<Vec<Part>>(json.get()) {
+        return parts.iter().map(|part| part.text.bytes).sum();
+    }
+    serde_json::from_str::<Part>(json.get()).map_or(0, |part| part.text.bytes)
+}
+
 impl Step<'_> {
     fn output_bytes(&self) -> u64 {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Part {
-            text: TextBytes,
-        }
-        let text_bytes = |json: &RawValue| {
-            let one = || serde_json::from_str(json.get()).map(|part| vec![part]);
-            let parts: Vec<Part> = serde_json::from_str(json.get()).or_else(|_| one()).unwrap_or_default();
-            parts.iter().map(|part| part.text.bytes).sum::<u64>()
-        };
         if matches!(&*self.r#type, "user_input" | "system_input") {
             return 0;
         }
-        let nested: u64 = [self.content, self.summary].into_iter().flatten().map(text_bytes).sum();
+        let nested: u64 = [self.content, self.summary].into_iter().flatten().map(parts_text_bytes).sum();
         self.text.bytes + self.arguments.bytes + nested
     }
 
-    /// Messages and thoughts start empty. Anything else is a file, or a call that may have side effects.
+    /// Whether the step counts as output even without text: it is a file, or a call that may have side effects.
+    /// Messages and thoughts start empty, and count only when their text arrives.
     fn is_other_output(&self) -> bool {
         !matches!(&*self.r#type, "model_output" | "user_input" | "text")
             && !self.r#type.starts_with("thought")
@@ -197,8 +203,8 @@ impl Interaction<'_> {
             stats.fail(|| ApiError::from_event(json));
         }
         record_status(&self.status, stats);
-        stats
-            .record_tier((!self.service_tier.is_empty()).then(|| TermValue::from_gemini(&self.service_tier)));
+        let tier = (!self.service_tier.is_empty()).then(|| TermValue::from_gemini(&self.service_tier));
+        stats.record_tier(tier);
         if let Some(usage) = self.usage {
             record_usage(usage, stats);
         }
@@ -217,14 +223,18 @@ fn record_usage(usage: &RawValue, stats: &mut ResponseStats) {
     let tokens: UsageRead = serde_json::from_str(json).unwrap_or_default();
     stats.usage = tokens.usage().or(stats.usage);
     stats.modalities = modalities::from_interaction_usage(json.as_bytes());
+    record_searches(json, stats);
+}
 
-    let grounding: Grounding = serde_json::from_str(json).unwrap_or_default();
+/// Records the billed web searches that a usage object reports.
+fn record_searches(usage_json: &str, stats: &mut ResponseStats) {
+    let grounding: Grounding = serde_json::from_str(usage_json).unwrap_or_default();
     let mut web = 0_u64;
     for tool in grounding.grounding_tool_count.iter().flatten().filter(|tool| tool.count.or_zero() > 0) {
         if tool.r#type == "google_search" {
             web = web.saturating_add(tool.count.or_zero());
         } else if stats.details.unknown_fields.is_empty() {
-            // The fees of the other tools are not in the catalog.
+            // The price catalog has no fees for the other tools, so their use is noted as an unknown usage field.
             stats.details.unknown_fields.push("grounding_tool_count".to_owned());
         }
     }

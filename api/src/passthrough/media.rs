@@ -78,8 +78,7 @@ pub(super) fn record_transcript(body: &[u8], stats: &mut ResponseStats) -> serde
     stats.record_model(&transcript.model);
     stats.record_output(transcript.text.bytes);
     stats.failed |= transcript.error.is_present;
-    // The duration is used twice: in whole seconds to estimate tokens, and in milliseconds for the usage details.
-    record_seconds(transcript.duration, stats);
+    estimate_input_tokens(transcript.duration, stats);
     record_duration(std::str::from_utf8(body).unwrap_or_default(), "duration", stats);
     if let Some(usage) = transcript.usage {
         record_usage(usage, stats);
@@ -96,7 +95,7 @@ fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
     if let Ok(DurationUsage { seconds }) = serde_json::from_str(raw.get())
         && seconds.value.is_some()
     {
-        record_seconds(seconds, stats);
+        estimate_input_tokens(seconds, stats);
         return;
     }
 
@@ -122,7 +121,7 @@ fn record_duration(object: &str, name: &str, stats: &mut ResponseStats) {
 }
 
 /// Estimates the input tokens from the length of the audio.
-fn record_seconds(seconds: Count, stats: &mut ResponseStats) {
+fn estimate_input_tokens(seconds: Count, stats: &mut ResponseStats) {
     if let Some(seconds) = seconds.value {
         let output = stats.estimate.map_or(0, |estimate| estimate.output);
         stats.estimate = Some(media::MediaEstimate { input: media::audio_tokens(seconds), output });

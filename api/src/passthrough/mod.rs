@@ -100,15 +100,16 @@ impl PassthroughStream {
         stats: &mut ResponseStats,
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
-        // `at` starts after the LF of a CRLF that was split between chunks. That LF belongs to the previous event.
-        let mut at = self.splitter.block_start(chunk);
-        // The bytes from `forward_from` to `start`, where the current event starts, are forwarded as one slice.
+        // A chunk may start with the LF of a CRLF that was split between chunks. That LF belongs to the previous event,
+        // and is forwarded only if that event was.
+        let mut event_start = self.splitter.block_start(chunk);
+        let mut event_end = event_start;
+        // Consecutive events that pass are forwarded as one slice, `forward_from..event_start`.
         let mut forward_from = match self.last_action {
             EventAction::Pass => 0,
-            EventAction::Hide | EventAction::Fail => at,
+            EventAction::Hide | EventAction::Fail => event_start,
         };
-        let mut start = at;
-        while let Some(event) = self.splitter.next(chunk, &mut at)? {
+        while let Some(event) = self.splitter.next(chunk, &mut event_end)? {
             // After a failure, events are still metered, but none is forwarded.
             let had_failed = self.last_action == EventAction::Fail;
             let action =
@@ -119,18 +120,18 @@ impl PassthroughStream {
                 EventAction::Pass => out.append(&mut self.pending),
                 EventAction::Hide | EventAction::Fail => {
                     self.pending.clear();
-                    push(out, chunk.slice(forward_from..start));
-                    forward_from = at;
+                    push(out, chunk.slice(forward_from..event_start));
+                    forward_from = event_end;
                 }
             }
-            // The first failure is replaced by an error event, which has no request ID.
-            if action == EventAction::Fail && !had_failed {
-                out.extend(stats.failure.as_ref().map(|error| self.observer.error(error, "")));
+            let is_first_failure = action == EventAction::Fail && !had_failed;
+            if is_first_failure {
+                out.extend(self.failure_event(stats));
             }
-            start = at;
+            event_start = event_end;
         }
-        push(out, chunk.slice(forward_from..start));
-        push(&mut self.pending, chunk.slice(start..));
+        push(out, chunk.slice(forward_from..event_start));
+        push(&mut self.pending, chunk.slice(event_start..));
         Ok(())
     }
 
@@ -147,15 +148,15 @@ impl PassthroughStream {
         {
             is_truncated = !is_complete(&last.data);
             let action = if is_truncated { EventAction::Hide } else { self.observer.observe(&last, stats) };
-            match action {
-                _ if self.last_action == EventAction::Fail => {}
-                EventAction::Pass => {
-                    out.append(&mut self.pending);
-                    out.push(Bytes::from_static(b"\n\n"));
-                }
-                EventAction::Hide => {}
-                EventAction::Fail => {
-                    out.extend(stats.failure.as_ref().map(|error| self.observer.error(error, "")));
+            let had_failed = self.last_action == EventAction::Fail;
+            if !had_failed {
+                match action {
+                    EventAction::Pass => {
+                        out.append(&mut self.pending);
+                        out.push(Bytes::from_static(b"\n\n"));
+                    }
+                    EventAction::Hide => {}
+                    EventAction::Fail => out.extend(self.failure_event(stats)),
                 }
             }
         }
@@ -169,6 +170,11 @@ impl PassthroughStream {
         push(out, end);
         stats.complete = true;
         Ok(())
+    }
+
+    /// The error event that replaces the upstream's report of a failure. It has no request ID.
+    fn failure_event(&self, stats: &ResponseStats) -> Option<Bytes> {
+        stats.failure.as_ref().map(|error| self.observer.error(error, ""))
     }
 }
 
