@@ -25,16 +25,20 @@ pub struct Reading {
 /// Returns this node's reading after a comparison. `peers` are the responses of the `asked` nodes.
 pub fn compare(own: Reading, peers: &[Reading], asked: usize) -> Reading {
     let agree = |one: Timestamp, other: Timestamp| one.0.abs_diff(other.0) <= TOLERANCE_MS;
-    let is_majority = |count: usize| 2 * count > asked + 1;
+    let nodes = asked + 1; // Including this node.
+    let is_majority = |count: usize| 2 * count > nodes;
     if is_majority(peers.len() + 1) && peers.iter().all(|peer| agree(peer.wall, own.wall)) {
-        // This includes an operator's correction of all clocks.
+        // A majority has responded and all their system clocks agree, so this node's is trusted. This is also how an
+        // operator's correction of all clocks takes effect.
         return Reading { cluster: own.wall, is_verified: true, ..own };
     }
 
     // Otherwise the nodes vote on the time. If any clocks are verified, only those vote.
     let mut voters: Vec<&Reading> = peers.iter().chain([&own]).collect();
     let has_verified = voters.iter().any(|voter| voter.is_verified);
-    voters.retain(|voter| voter.is_verified || !has_verified);
+    if has_verified {
+        voters.retain(|voter| voter.is_verified);
+    }
     let support = |time: Timestamp| voters.iter().filter(|voter| agree(voter.cluster, time)).count();
     // In a tie the earlier time wins, because a step forward cannot be undone.
     let best = voters.iter().map(|voter| voter.cluster).max_by_key(|time| (support(*time), Reverse(*time)));

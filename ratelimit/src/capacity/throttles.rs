@@ -1,9 +1,12 @@
-//! What a provider's 429s say about each of its limits. A queue can span several limits, and a 429 pauses only its own.
+//! Decides when a provider's 429 responses mean that a rate limit is reached, and how long to pause that limit. A queue
+//! can send to several limits, and a 429 pauses only the limit that refused the request.
 //!
-//! Providers also refuse single requests for passing contention, or for a burst. So a limit counts as reached only if
-//! the response shows that nothing is left of it, or if much of the recent traffic was refused. After any other 429,
-//! only the refused request waits. Many refusals can still be chance, so their pause begins short, and grows to the
-//! stated wait only while the first request after each pause is refused too.
+//! Providers also refuse single requests because of a burst or of brief contention. So a limit counts as reached only
+//! if the response says that nothing is left of it, or if much of the recent traffic was refused. After any other 429,
+//! only the refused request waits.
+//!
+//! Frequent refusals can still be chance, so the first pause is short. The first request after a pause is the *probe*.
+//! Each refused probe doubles the backoff. Once the backoff is at its max, the provider's stated wait is used in full.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +21,13 @@ const RECENT_REQUESTS: f64 = 30.0;
 const REACHED_SHARE: f64 = 0.4;
 /// Fewer refusals than this say nothing about the size of a limit.
 const MIN_TELLING_REFUSALS: f64 = 4.0;
-/// The wait after a 429 that states none, and a limit's first pause. That doubles if the first request after it is refused too.
+/// The wait after a 429 that states none, and the length of a limit's first pause.
 const MIN_BACKOFF_MS: u64 = 250;
 const MAX_BACKOFF_MS: u64 = 4_000;
 /// Clients choose model names, so the number of limits that a queue tracks is bounded.
 const MAX_LIMITS: usize = 256;
 
-/// Identifies one of a provider's limits on all nodes: that of one backend, model and service tier.
+/// Identifies a provider's limit for one backend, model and service tier. The ID is the same on all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LimitId(pub u64);
 
@@ -67,7 +70,7 @@ struct Limit {
     paused_until: NodeTime,
     /// Whether no request has been sent since the last pause.
     is_resuming: bool,
-    /// How long the last pause was allowed to be, unless the provider said that the limit is used up.
+    /// The cap on a pause while it is uncertain that the limit is reached. Each refused probe doubles it.
     backoff_ms: u64,
 }
 
@@ -104,19 +107,9 @@ impl Throttles {
             return Meaning::Passing;
         }
 
-        // The backoff grows once per pause, however many running requests get a 429 during it.
-        if is_probe {
-            limit.backoff_ms = (2 * limit.backoff_ms).clamp(MIN_BACKOFF_MS, MAX_BACKOFF_MS);
-        } else if now >= limit.paused_until {
-            limit.backoff_ms = MIN_BACKOFF_MS;
-        }
-        limit.is_resuming = true;
-        let is_certain = throttle.is_used_up || limit.backoff_ms == MAX_BACKOFF_MS;
-        let max_pause_ms = if is_certain { MINUTE_MS } else { limit.backoff_ms };
-        let pause_ms = throttle.wait_ms.unwrap_or(limit.backoff_ms).min(max_pause_ms);
-        limit.paused_until = limit.paused_until.max(now.plus(pause_ms));
-        let is_telling = is_frequent && limit.refused >= MIN_TELLING_REFUSALS && !throttle.is_contention;
-        if is_telling { Meaning::Exceeded } else { Meaning::Reached }
+        limit.pause(throttle, is_probe, now);
+        let reveals_size = is_frequent && limit.refused >= MIN_TELLING_REFUSALS && !throttle.is_contention;
+        if reveals_size { Meaning::Exceeded } else { Meaning::Reached }
     }
 
     /// How much longer no request may be sent to a limit.
@@ -159,6 +152,22 @@ impl Throttles {
 }
 
 impl Limit {
+    /// Starts or extends a pause after a 429.
+    fn pause(&mut self, throttle: Throttle, is_probe: bool, now: NodeTime) {
+        // The backoff grows once per pause, however many running requests get a 429 during it.
+        if is_probe {
+            self.backoff_ms = (2 * self.backoff_ms).clamp(MIN_BACKOFF_MS, MAX_BACKOFF_MS);
+        } else if now >= self.paused_until {
+            self.backoff_ms = MIN_BACKOFF_MS;
+        }
+        self.is_resuming = true;
+
+        let is_certainly_reached = throttle.is_used_up || self.backoff_ms == MAX_BACKOFF_MS;
+        let max_pause_ms = if is_certainly_reached { MINUTE_MS } else { self.backoff_ms };
+        let pause_ms = throttle.wait_ms.unwrap_or(self.backoff_ms).min(max_pause_ms);
+        self.paused_until = self.paused_until.max(now.plus(pause_ms));
+    }
+
     fn is_in_use(&self, now: NodeTime) -> bool {
         self.sent > 0.0 && now.since(self.used_at) < MINUTE_MS
     }

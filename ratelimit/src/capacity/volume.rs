@@ -1,4 +1,7 @@
 //! The requests and tokens that a node has sent within the last minute.
+//!
+//! When a provider refuses requests, the traffic that it accepted is an estimate of its rate limit. That holds only
+//! if the provider was serving throughout the minute, so this is tracked too.
 
 use std::collections::VecDeque;
 

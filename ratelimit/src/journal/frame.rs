@@ -1,5 +1,7 @@
-//! The journal's file format. Each frame's checksum continues from the previous frame's, and the first from the file
-//! number. So neither a leftover block of an older file nor a misplaced frame is accepted as valid.
+//! Encodes the journal's file format: a header, and then one *frame* per record. `replay` decodes it.
+//!
+//! Each frame's checksum continues from the previous frame's, and the first from the header's, which covers the file
+//! number. So neither a leftover block of an older file nor a misplaced frame is accepted as valid. Sizes are in bytes:
 //!
 //! ```text
 //! header  magic (8) · version (2) · file (8) · checksum (4)
@@ -25,6 +27,7 @@ pub const MAX_RECORD_BYTES: usize = 16 << 10;
 /// Max size of a frame: a batch with the max number of rows, each at most slightly larger than the largest record.
 pub const MAX_FRAME_BYTES: usize = MAX_BATCH_ROWS * 2 * MAX_RECORD_BYTES;
 
+/// Max checkpoint entries per record.
 const ENTRIES_PER_CHUNK: usize = 256;
 pub(super) const HEADER_BYTES: usize = 8 + 2 + 8 + 4;
 pub(super) const FRAME_HEADER_BYTES: usize = 4 + 4;

@@ -5,22 +5,37 @@
 //! wallet ─ records ─▶ Writer ─ bytes ─▶ file …crash… file ─▶ replay ─▶ settle_previous_session ─▶ batches
 //! ```
 //!
-//! Replay is only correct if the writer follows these rules:
-//! 1. Write `Reserved` and `Extended` before bytes go upstream, and give `Settled` its position before
-//!    `PendingSettlement::record`. Records may be buffered, in order. A write survives a killed process; a flush
-//!    survives a power loss. Resolve a record's sources when writing it: the first lease may arrive between
-//!    `WalletReservation::spend` and `Settled`, and an amount recorded under the bucket's name after `Leased` is
-//!    misattributed.
-//! 2. Flush `Sent` n, with all rows of batch n, before the batch leaves the node, so that the quota state never
-//!    receives anything that a restart forgets. Unreported rows are the settled rows minus the sent rows, so threads
-//!    may write in any order that follows rules 1 and 2.
-//! 3. One file belongs to one session. A new file has a greater number than the previous one, starts with a
-//!    checkpoint, and takes over once that is flushed. The same holds for the first file of a session that replaces
-//!    a lost one (see `JournalState::resumed`).
-//! 4. After a restart, flush the old file before sending the batches from `settle_previous_session`, so that a second
-//!    restart reads the same contents.
-//! 5. Write no other record between `WalletReservation::spend` and its `Settled`. Spending frees the unused amount, and
-//!    a restart would charge it twice if another request or a batch had taken it.
+//! # What is recorded
+//!
+//! | event | [`Record`] |
+//! | --- | --- |
+//! | A request reserves an amount, and more if its response grows | `Reserved`, `Extended` |
+//! | The request ends. Its usage is a *row* for the ledger | `Settled` |
+//! | A bucket gets its first lease | `Leased` |
+//! | The node reports rows to the quota state, in a numbered message called a *batch* | `Sent` |
+//! | A new file begins with a copy of the state so far | `Checkpoint` |
+//!
+//! After a restart, the rows that are still to report are the settled rows minus the sent rows.
+//!
+//! # Rules for the caller
+//!
+//! A *write* survives a killed process, and a *flush* also survives a power loss. Records may be buffered, in order.
+//! Threads may write in any order that follows these rules:
+//!
+//! 1. **Record before acting.**
+//!    - Write `Reserved` and `Extended` before the request's bytes go upstream.
+//!    - Give `Settled` its position in the journal before `PendingSettlement::record` hands the row to the wallet.
+//!    - Look up which lease or bucket a record charges only when writing the record. A bucket's first lease can arrive
+//!      while a request settles, and after `Leased` the amount must name the lease.
+//! 2. **Flush `Sent`, with all rows of its batch, before the batch leaves the node.** The quota state then never
+//!    receives anything that a restart forgets.
+//! 3. **One file belongs to one node session.** A new file has a greater number than the previous one, starts with a
+//!    checkpoint, and takes over once that is flushed. The same holds for the first file of a session that replaces a
+//!    lost one (see `JournalState::resumed`).
+//! 4. **After a restart, flush the old file before sending the batches from [`settle_previous_session`].** A second
+//!    restart then reads the same contents.
+//! 5. **Write no other record between `WalletReservation::spend` and its `Settled`.** `spend` frees the unused part of
+//!    the reservation. If another request or a batch took that part first, a restart would charge it twice.
 
 pub mod frame;
 pub mod record;

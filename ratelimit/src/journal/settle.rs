@@ -1,5 +1,8 @@
 //! Builds the batches that a restarted node sends for its previous session, so that the ledger records every request
-//! once and gets back what was not spent.
+//! once and the buckets get back what was not spent.
+//!
+//! A *batch* is a numbered message to the quota state. It has *rows*, which are usage totals for the ledger, and one
+//! *item* per lease, with the lease's totals. *Overrun* is spend beyond a lease.
 //!
 //! A batch of the previous session may have been applied without its response arriving, or may still be in transit and
 //! arrive after these batches. The node may also crash again during recovery. All of this is harmless, because a
@@ -13,10 +16,6 @@
 //!
 //! Lease items are the exception: they depend on the quota state's view of the leases, and carry totals, which can be
 //! repeated safely. They are added from batch n + 2 onward.
-//!
-//! An *item* reports the totals of one lease, and a *row* is a usage total for the ledger. To *forfeit* an amount is to
-//! count it as spent. *Overrun* is spend beyond a lease. `fault::planted` guards a deliberate bug, which only the
-//! simulator switches on.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,7 +90,7 @@ pub fn settle_previous_session(
     // An earlier attempt at recovery can have sent batches up to `last_planned`. If the quota state has applied even
     // later ones, the end of the journal must be missing.
     let complete = replayed.complete && unfinished.last_sequence <= last_planned;
-    let (items, forfeited) = lease_items(unfinished, replayed, complete);
+    let LeaseReport { items, forfeited } = report_leases(unfinished, replayed, complete);
 
     let numbered = (replayed.state.sent..).zip(contents);
     let unapplied = numbered.filter(|(sequence, _)| *sequence >= next_sequence).collect();
@@ -150,6 +149,7 @@ fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> 
     let mut contents = vec![batch_n, empty_batch];
 
     let mut rows = state.rows.clone();
+    // A deliberate bug, which only the simulator switches on.
     if next_sequence > state.sent && fault::planted(PlantedFault::RowsSentTwice) {
         merge(&mut rows, &state.in_flight);
     }
@@ -162,6 +162,7 @@ fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> 
         FundingSource::Bucket(bucket) => Some(without_lease(bucket, spent)),
         FundingSource::Lease(_) => None,
     });
+    // Split the rest into batches n + 2 and later.
     let mut rows = to_owned(sorted(&rows)).into_iter();
     loop {
         let content = BatchContent {
@@ -214,13 +215,16 @@ fn spent_by_source(replayed: &Replayed) -> BTreeMap<FundingSource, Spent> {
     spent
 }
 
-/// The items to report for the leases, and the amounts to forfeit. `complete` says that no record is missing from the
-/// end of the journal.
-fn lease_items(
-    unfinished: &UnfinishedSession,
-    replayed: &Replayed,
-    complete: bool,
-) -> (Vec<Item>, Vec<(LeaseId, Amount)>) {
+/// What recovery does with the session's leases.
+struct LeaseReport {
+    /// The totals to send.
+    items: Vec<Item>,
+    /// The balances that the journal cannot prove to be unspent.
+    forfeited: Vec<(LeaseId, Amount)>,
+}
+
+/// Compares each lease with the journal. `complete` says that no record is missing from the end of the journal.
+fn report_leases(unfinished: &UnfinishedSession, replayed: &Replayed, complete: bool) -> LeaseReport {
     let mut spent = spent_by_source(replayed);
     let mut items = Vec::new();
     let mut forfeited = Vec::new();
@@ -242,7 +246,7 @@ fn lease_items(
         }
     }
     // Leases that the quota state does not list are already closed.
-    (items, forfeited)
+    LeaseReport { items, forfeited }
 }
 
 /// An item for spend that preceded the first lease. The quota state resolves the bucket name to a lease.

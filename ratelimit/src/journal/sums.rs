@@ -1,5 +1,8 @@
-//! Sums rows by key and subtracts batches from the sums. The unreported usage is a difference of sums, so it does not
-//! depend on the order in which threads settle and send.
+//! The maps in which the journal state keeps its totals, and arithmetic on them.
+//!
+//! A *row* is the usage of one consumer, model, backend and hour. Each settled request is added to its row, and each
+//! batch of rows that is sent to the quota state is subtracted. What remains is the unreported usage. It is a
+//! difference of sums, so it does not depend on the order in which threads settle and send.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,8 +38,9 @@ pub(super) fn sorted<K: Ord, V>(table: &HashMap<K, V, FixedState>) -> Vec<(&K, &
 
 /// Subtracts a batch from `rows`. Returns `None` and changes nothing if the batch contains more than `rows`.
 ///
-/// A wallet with too many rows merges an hour's rows into [`Rows::OTHER`], which loses their keys. Until that hour is
-/// fully reported, only its total is kept here too.
+/// A wallet with too many rows merges an hour's rows into one *overflow row*, named [`Rows::OTHER`]. Its batches can
+/// then no longer be matched key by key. So that hour is *summed* here too: until it is fully reported, only its total
+/// is kept, in an overflow row.
 pub(super) fn subtract(rows: &mut RowsByKey, batch: &RowsByKey) -> Option<()> {
     let hours: BTreeSet<u32> = batch.keys().map(|key| key.hour).collect();
     let is_summed =
