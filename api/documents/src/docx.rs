@@ -1,4 +1,7 @@
 //! Reads a DOCX file: a ZIP archive of XML parts (ECMA-376).
+//!
+//! The XML elements that matter are `p` (a paragraph), `tbl`, `tr` and `tc` (a table, a row and a cell), and `br` and
+//! `cr` (line breaks). Tabs separate the cells of a row in the output, so breaks within a cell become spaces.
 
 use std::io::{Cursor, Read as _};
 
@@ -19,7 +22,7 @@ const LAYOUT_PARTS: [&str; 7] = [
     "word/webSettings",
     "docProps/app",
 ];
-/// The elements whose text is a position, a date or a count.
+/// The elements whose text is skipped, because it is a position, a date or a count.
 const NUMBERS: [&[u8]; 7] =
     [b"posOffset", b"pctWidth", b"pctHeight", b"created", b"modified", b"lastPrinted", b"revision"];
 /// The elements that hold a value of their own: the document's properties, and the data of charts.
@@ -65,7 +68,8 @@ pub(crate) fn read(file: &[u8], budget: &mut Budget, extracted: &mut Extracted) 
     Some(())
 }
 
-/// Word splits a text into runs at any character, so the runs of a paragraph are joined.
+/// Appends the text of one XML part. Word splits a text into runs at any character, so the runs of a paragraph are
+/// joined without a separator.
 fn read_part(xml: &str, text: &mut String) -> Option<()> {
     let mut reader = quick_xml::Reader::from_str(xml);
     let mut open_cells = 0_usize;
@@ -107,6 +111,7 @@ fn read_part(xml: &str, text: &mut String) -> Option<()> {
     }
 }
 
+/// Appends the separator that follows the element `name`.
 fn end_element(name: &[u8], open_cells: &mut usize, text: &mut String) {
     match name {
         b"p" if *open_cells > 0 => text.push(' '),

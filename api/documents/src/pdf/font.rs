@@ -1,4 +1,7 @@
-//! Turns the codes of a font into text, and tells how far they advance.
+//! Decodes the strings of a PDF page with their font, and measures their width.
+//!
+//! A PDF string holds character codes, whose meaning depends on the font. A code has one byte in a simple font and two
+//! in a composite font. The page reader needs the widths to find the gaps between words.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +10,13 @@ use lopdf::{Dictionary, Document, Encoding, Object};
 use super::MAX_STREAM_BYTES;
 use crate::Budget;
 
-/// The width of a glyph whose font states none, in thousandths of the font's size. The standard fonts need not.
+/// The width assumed for a glyph whose font states none, as the standard fonts may. Widths are in thousandths of the
+/// font's size.
 const USUAL_WIDTH: f32 = 550.0;
 
 /// One font of a document.
 pub(super) struct Font<'d> {
-    /// `None` if the codes do not tell their characters.
+    /// `None` if the codes cannot be mapped to characters.
     encoding: Option<Encoding<'d>>,
     /// Whether a code has two bytes.
     is_composite: bool,

@@ -1,7 +1,8 @@
-//! Parses the objects of a PDF file within limits.
+//! Parses the objects of a PDF file within a memory limit.
 //!
-//! Parsed objects take up to 60 times the memory of their source. `lopdf` limits only the size of each stream, so the
-//! rest is counted here.
+//! Parsed objects take up to 60 times the memory of their source, and `lopdf` limits only the size of each stream. So a
+//! filter that `lopdf` calls for each object estimates the object's source size, and aborts the parse once the total is
+//! too large.
 
 use std::cell::Cell;
 
@@ -17,15 +18,18 @@ const MAX_SOURCE_BYTES: usize = 4 << 20;
 const OBJECT_BYTES: usize = 4;
 
 thread_local! {
-    /// The source that the file on this thread may still have. The library's filter can capture no state.
+    /// The bytes of source that the file being parsed on this thread may still use. This is a thread-local because the
+    /// filter is a function pointer, which cannot capture state.
     static REST: Cell<Budget> = const { Cell::new(Budget(0)) };
 }
 
+/// Parses `file` and charges `budget`. Returns `None` if the file is damaged or too large. If its objects exceed the
+/// limit during the parse, this unwinds to the `catch_unwind` in [`crate::extract`].
 pub(super) fn load(file: &[u8], budget: &mut Budget) -> Option<Document> {
     if bytes_outside_streams(file) > MAX_SOURCE_BYTES {
         return None;
     }
-    // An object that comes from a stream of objects is counted twice.
+    // The limit is doubled because an object in an object stream is counted twice: with the stream, and on its own.
     let allowed = budget.0.min(2 * MAX_SOURCE_BYTES);
     REST.set(Budget(allowed));
     let options =
@@ -47,7 +51,7 @@ fn count(id: ObjectId, object: &mut Object) -> Option<(ObjectId, Object)> {
         } else if stream.dict.get(b"Subtype").and_then(Object::as_name).is_ok_and(|name| name == b"Image") {
             stream.content = Vec::new();
         } else {
-            // Many entries of the index may name the same data, and each gets a copy.
+            // Many cross-reference entries may point to the same data, and each gets a copy, so the data is not free.
             bytes += stream.content.len() / 8;
         }
     }
@@ -61,6 +65,7 @@ fn count(id: ObjectId, object: &mut Object) -> Option<(ObjectId, Object)> {
     Some((id, object.clone()))
 }
 
+/// Estimates the size of the source of `object`, with its nested objects and without the data of a stream.
 fn source_bytes(object: &Object) -> usize {
     let dictionary = object.as_dict().or_else(|_| object.as_stream().map(|stream| &stream.dict));
     let entries = dictionary.into_iter().flatten().map(|(_, value)| value);
@@ -69,7 +74,8 @@ fn source_bytes(object: &Object) -> usize {
     OBJECT_BYTES + own + entries.chain(items).map(source_bytes).sum::<usize>()
 }
 
-/// One object is parsed whole before it can be counted, so the source is measured beforehand too.
+/// The size of the file without the data of its streams. The filter sees an object only after it has been parsed, so
+/// this check beforehand guards against a single huge object.
 fn bytes_outside_streams(file: &[u8]) -> usize {
     let mut outside = 0;
     let mut rest = file;

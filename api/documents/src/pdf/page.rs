@@ -1,4 +1,4 @@
-//! Follows the operators of a page that show text, in the order in which it is drawn.
+//! Extracts the text of a PDF page by interpreting its drawing operators (ISO 32000, 8 and 9), in drawing order.
 //!
 //! A page has neither words nor lines, only glyphs at positions. A glyph on another line gets a line break before it,
 //! and one after a gap gets a space or a tab.
@@ -17,7 +17,9 @@ use crate::{Budget, Extracted};
 const MAX_DEPTH: usize = 16;
 /// What drawing a stream costs besides its bytes, so that many empty ones use up the budget too.
 const STREAM_BYTES: usize = 256;
-/// Gaps, as multiples of the font's size.
+/// The max depth of the stack of saved graphics states.
+const MAX_SAVED_STATES: usize = 1_024;
+/// The gaps above which a space, a tab and a line break are inserted, as multiples of the font's size.
 const WORD_GAP: f32 = 0.17;
 const COLUMN_GAP: f32 = 0.9;
 const LINE_GAP: f32 = 0.5;
@@ -49,7 +51,7 @@ pub(super) struct PageReader<'d, 'r> {
     fonts: HashMap<*const Dictionary, Rc<Font<'d>>>,
     /// Where the last glyph has ended.
     end: Option<Matrix>,
-    /// Whether that is a guess for several glyphs, which may be wrong by more than a gap.
+    /// Whether `end` rests on guessed widths of several glyphs, so that it may be wrong by more than a gap.
     is_end_vague: bool,
 }
 
@@ -58,7 +60,7 @@ impl<'d, 'r> PageReader<'d, 'r> {
         Self { document, budget, extracted, fonts: HashMap::new(), end: None, is_end_vague: false }
     }
 
-    /// Returns `None` if the budget is used up, as do the other functions.
+    /// Appends the text of `page`. Like the methods that it calls, it returns `None` if the budget is used up.
     pub(super) fn read_page(&mut self, page: ObjectId) -> Option<()> {
         let mut content = Vec::new();
         for id in self.document.get_page_contents(page) {
@@ -78,6 +80,7 @@ impl<'d, 'r> PageReader<'d, 'r> {
         Some(())
     }
 
+    /// Interprets a content stream. `depth` is the number of forms that enclose it.
     fn draw(
         &mut self,
         content: &[u8],
@@ -92,8 +95,10 @@ impl<'d, 'r> PageReader<'d, 'r> {
                 break;
             };
             match (operator.as_str(), &operands[..]) {
-                ("q", _) if saved.len() < 1_024 => saved.push(state.clone()),
+                // Save and restore the graphics state.
+                ("q", _) if saved.len() < MAX_SAVED_STATES => saved.push(state.clone()),
                 ("Q", _) => state = saved.pop().unwrap_or(state),
+                // Select a font.
                 ("Tf", [name, size]) => {
                     state.size = number(size).unwrap_or(1.0);
                     let font = self.resource(resources, b"Font", name).and_then(|font| font.as_dict().ok());
@@ -102,15 +107,18 @@ impl<'d, 'r> PageReader<'d, 'r> {
                         None => None,
                     };
                 }
+                // Show a string, or a list of strings and gaps.
                 ("Tj", [shown]) => self.show(shown, &mut state)?,
                 ("TJ", [Object::Array(parts)]) => {
                     parts.iter().try_for_each(|part| self.show(part, &mut state))?;
                 }
+                // Show a string on the next line.
                 ("'" | "\"", [.., shown]) => {
                     state.next_line(0.0, -state.leading);
                     self.show(shown, &mut state)?;
                 }
                 ("Do", [name]) => self.draw_object(name, resources, &state, depth)?,
+                // An inline image.
                 ("BI", _) => self.extracted.has_images = true,
                 _ => state.apply(&operator, &operands),
             }
@@ -158,20 +166,14 @@ impl<'d, 'r> PageReader<'d, 'r> {
         self.extracted.is_incomplete |= text.contains(char::REPLACEMENT_CHARACTER);
 
         let start = state.position.then(state.transformation);
-        let mut separator = self.end.and_then(|end| end.separator_before(start, state.size));
-        // Text that is placed anew on the same line is most likely the next cell of a table.
-        if self.is_end_vague
-            && state.is_at_line_start
-            && separator.is_none_or(|one| one == ' ')
-            && self.end.is_some()
-        {
-            separator = Some('\t');
+        if let Some(separator) = self.separator(start, state) {
+            let is_second_space = separator == ' ' && self.extracted.text.ends_with(' ');
+            if !is_second_space {
+                self.extracted.text.push(separator);
+            }
         }
         self.is_end_vague = font.lacks_widths() && codes.len() > 2;
         state.is_at_line_start = false;
-        self.extracted
-            .text
-            .extend(separator.filter(|one| *one != ' ' || !self.extracted.text.ends_with(' ')));
         self.extracted.text.extend(text.chars().flat_map(without_ligature));
 
         let spacing: f32 = text.chars().map(|_| state.character_spacing).sum();
@@ -180,7 +182,16 @@ impl<'d, 'r> PageReader<'d, 'r> {
         Some(())
     }
 
-    /// A stream that cannot be expanded is empty.
+    /// The whitespace between the previous text and a text that begins at `start`, if there is any.
+    fn separator(&self, start: Matrix, state: &State<'d>) -> Option<char> {
+        let measured = self.end?.separator_before(start, state.size);
+        // If the gap cannot be measured, text that is placed anew on the same line is most likely the next table cell.
+        let is_next_cell =
+            self.is_end_vague && state.is_at_line_start && matches!(measured, None | Some(' '));
+        if is_next_cell { Some('\t') } else { measured }
+    }
+
+    /// Decompresses a stream. A stream that cannot be decompressed is treated as empty.
     fn expand(&mut self, stream: &Stream) -> Option<Vec<u8>> {
         let content = stream.get_plain_content_with_limit(MAX_STREAM_BYTES);
         self.extracted.is_incomplete |= content.is_err();
@@ -286,7 +297,7 @@ impl Matrix {
     }
 }
 
-/// Typesetting joins these letters into one glyph, also within an address or a key.
+/// Expands a ligature to its letters. Typesetting also uses ligatures within an e-mail address or a key.
 fn without_ligature(glyph: char) -> impl Iterator<Item = char> {
     let letters = match glyph {
         'ﬀ' => "ff",

@@ -1,7 +1,7 @@
-//! Reads a name and the value that it is given, in the ways of configuration files, programs and sentences.
+//! Parses `name = value` in the notations of configuration files, programs and sentences, for the credential detectors.
 //!
-//! A candidate starts at the keyword that ends the name, such as `KEY` in `API_KEY=…`. The rest of the name is in the
-//! text before it.
+//! A candidate (a regex match) starts at the keyword that ends the name. In `API_KEY = "abc"`, the *keyword* is `KEY`,
+//! the *gap* is ` = "`, and the value is `abc`. The rest of the name, `API_`, is in the text before the candidate.
 
 use std::ops::Range;
 
@@ -34,7 +34,8 @@ pub(super) struct Assignment {
     /// The value's position in the candidate.
     pub(super) value: Range<usize>,
     pub(super) style: Style,
-    /// Whether the keyword is in capitals and follows an underscore, as in an environment variable.
+    /// Whether the name looks like an environment variable: its keyword is in capitals, and follows an underscore or is
+    /// longer than three bytes.
     pub(super) is_variable: bool,
 }
 
@@ -50,7 +51,8 @@ pub(super) enum Style {
 }
 
 impl Assignment {
-    /// Returns `None` unless the value passes `may_be_value`. That spares reading the name of most candidates.
+    /// Returns `None` unless the candidate has a value that passes `may_be_value`. That test runs first, which saves
+    /// building the name for most candidates.
     pub(super) fn read(
         Candidate { before, text }: Candidate<'_>,
         may_be_value: fn(&str) -> bool,
@@ -67,6 +69,7 @@ impl Assignment {
             && !keyword.contains(char::is_lowercase)
             && (before.ends_with('_') || keyword.len() > 3);
 
+        // A match of `ON_NEXT_LINE` has its gap after the word `value` on the second line.
         let gap_start = match text.split_once('\n') {
             Some((line, next_line)) => line.len() + 1 + next_line.find("value")? + "value".len(),
             None => name_end,
@@ -94,7 +97,8 @@ fn value_start(text: &str, gap_start: usize) -> usize {
     }
     let start = text.len() - rest.len();
 
-    // A value may itself start with a separator, such as `*`.
+    // A value may itself start with a separator, such as `*`. So it starts right after the last quote, space, `=` or
+    // `:`, unless a `>` follows there, as in `=>`.
     let gap = &text[gap_start..start];
     let last_sign = gap.rfind(['"', '\'', '`', ' ', '\t', '=', ':']);
     match last_sign {
@@ -111,26 +115,17 @@ fn measure(gap: &str, rest: &str, is_variable: bool) -> Option<(usize, Style)> {
     }
     let assigns = gap.contains([':', '=', '(']) || gap.contains(char::is_alphabetic);
     if let Some(quote) = gap.chars().next_back().filter(|last| QUOTES.contains(last)) {
-        // Without a closing quote, this one has ended a string, or the value is a sentence.
+        // If no closing quote follows, the gap's quote ended a string or the value has spaces. Neither is a credential.
         let value = rest[..rest.find(quote)?].trim_end_matches('\\');
         // SQL and PHP's `define` write the name in capitals.
         return Some((value.len(), if assigns || is_variable { Style::Literal } else { Style::Loose }));
     }
+    // An XML element, as in `<password>value</password>`.
     if gap == ">" {
         return Some((rest.find("</")?, Style::Literal));
     }
 
-    // The value ends where its string, its line or its parameter does.
-    let mut value = &rest[..rest.find(QUOTES).unwrap_or(rest.len())];
-    value = &value[..value.find("\\n").unwrap_or(value.len())];
-    let starts_parameter = |at: &usize| {
-        let after = &value[at + 1..];
-        let after_name = after.trim_start_matches(|c: char| c.is_ascii_alphabetic() || "_-".contains(c));
-        after_name.len() < after.len() && after_name.starts_with('=')
-    };
-    let next_parameter = value.match_indices([';', '&', ',']).map(|(at, _)| at).find(starts_parameter);
-    value = value[..next_parameter.unwrap_or(value.len())].trim_end_matches([',', ';', '.', '\\']);
-
+    let value = unquoted_value(rest);
     let style = if gap.contains('(') || !assigns {
         Style::Loose
     } else if is_variable && matches!(gap, "=" | ": ") && !rest.ends_with(',') {
@@ -141,6 +136,20 @@ fn measure(gap: &str, rest: &str, is_variable: bool) -> Option<(usize, Style)> {
     Some((value.len(), style))
 }
 
+/// The value at the start of `rest`, which ends at a quote, an escaped line break, or a parameter such as `&user=`.
+fn unquoted_value(rest: &str) -> &str {
+    let mut value = &rest[..rest.find(QUOTES).unwrap_or(rest.len())];
+    value = &value[..value.find("\\n").unwrap_or(value.len())];
+    let starts_parameter = |at: &usize| {
+        let after = &value[at + 1..];
+        let after_name = after.trim_start_matches(|c: char| c.is_ascii_alphabetic() || "_-".contains(c));
+        after_name.len() < after.len() && after_name.starts_with('=')
+    };
+    let next_parameter = value.match_indices([';', '&', ',']).map(|(at, _)| at).find(starts_parameter);
+    value[..next_parameter.unwrap_or(value.len())].trim_end_matches([',', ';', '.', '\\'])
+}
+
+/// Builds [`Assignment::name`] from the keyword and the text before it.
 fn name(before: &str, keyword: &str) -> String {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || "_-. ".contains(c);
     let start = &before[before.trim_end_matches(is_in_name).len()..];
@@ -153,7 +162,7 @@ fn name(before: &str, keyword: &str) -> String {
     letters.flat_map(char::to_lowercase).collect()
 }
 
-/// A name that ends with one of these words is that of something else.
+/// The suffixes that make a name refer to something other than the credential, as in `KEY_ID`.
 #[rustfmt::skip]
 const OTHER_VALUES: [&str; 24] = [
     "ID", "IDS", "NAME", "URL", "URI", "PATH", "FILE", "DIR", "ARN", "TYPE", "HASH", "SHA", "SHA256", "LEN", "LENGTH", "SIZE",

@@ -1,6 +1,8 @@
 //! Detects the values of Kubernetes Secrets, in YAML and in indented JSON.
 //!
-//! A manifest has its `kind` before its `data`. `kubectl get` sorts the members, so that the `kind` comes after it.
+//! A written manifest has its `kind` before its `data`, but `kubectl get` sorts the members, which puts `kind` after
+//! `data`. So the values of every object are collected line by line, and are reported at the object's end if it turned
+//! out to be a Secret. The text may also be a diff, or output of `grep` or `cat -n`.
 
 use std::ops::Range;
 
@@ -34,7 +36,9 @@ struct Object {
     is_secret: bool,
     /// The indentation of `data` or `stringData`, while their entries are being read.
     data_indent: Option<usize>,
+    /// Whether the entries are in base64, as in `data` and unlike in `stringData`.
     is_encoded: bool,
+    /// The positions of the entries' values that look like credentials.
     values: Vec<Range<usize>>,
 }
 
@@ -47,6 +51,7 @@ struct Line<'t> {
     value_start: usize,
 }
 
+/// Returns the positions of the credentials in a candidate, which may span several objects.
 fn values(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     let mut object = Object::default();
@@ -66,9 +71,15 @@ fn values(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
                 object.values.push(start..start + line.value.len());
             }
         } else if is_separator || (line.name == "apiVersion" && object.has_data()) {
+            // The next object starts here.
             found.extend(std::mem::take(&mut object).into_credentials());
         } else if line.name == "kind" && (line.value == "Secret" || !object.has_data()) {
-            object.is_secret = line.value == "Secret" || (object.is_secret && line.indent > 0);
+            if line.value == "Secret" {
+                object.is_secret = true;
+            } else if line.indent == 0 {
+                // An indented `kind` may belong to a nested member, so only one at the top level rules out a Secret.
+                object.is_secret = false;
+            }
         } else if line.name == "data" || line.name == "stringData" {
             object.data_indent = Some(line.indent);
             object.is_encoded = line.name == "data";
@@ -84,7 +95,7 @@ fn without_prefix(line: &str) -> &str {
     let name_end =
         [".yaml", ".yml", ".json"].iter().find_map(|ending| Some(first_word.find(ending)? + ending.len()));
     let line = name_end.and_then(|end| line[end..].strip_prefix([':', '-'])).unwrap_or(line);
-    // The lines around a match have a hyphen after their number.
+    // `grep` prints the context lines around a match with a hyphen after their number.
     let after_number = line.trim_start_matches(|c: char| c.is_ascii_digit());
     match after_number.strip_prefix('-') {
         Some(content) if after_number.len() < line.len() => content,
@@ -102,7 +113,7 @@ fn is_credential(line: &Line<'_>, is_encoded: bool) -> bool {
     }
     let Ok(decoded) = BASE64.decode(line.value) else { return false };
     let decoded = String::from_utf8_lossy(&decoded);
-    // A whole file may mention anything.
+    // A long value, such as a whole file, counts even if it contains a placeholder word.
     line.value.len() >= MIN_BASE64_BYTES && (decoded.len() > 40 || !is_stand_in(decoded.trim()))
 }
 

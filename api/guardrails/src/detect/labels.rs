@@ -1,4 +1,7 @@
-//! Finds the words that say what a number is. Labels are whole words: `tel` is in `telNo`, but not in `tell`.
+//! Finds labels: words such as `phone` or `card` that tell what kind of value follows.
+//!
+//! The detectors look for a label in the text just before an ambiguous number, and table handling looks for one in a
+//! column's header. Most labels must be whole words: `tel` is in `telNo`, but not in `tell`.
 
 use std::sync::LazyLock;
 
@@ -57,7 +60,7 @@ const OTHER_VALUES: [&str; 9] =
 
 /// The labels of one kind of value.
 pub(crate) struct Labels {
-    /// The labels in each spelling that `finder` looks for.
+    /// The label for each pattern of `finder`, by the pattern's index.
     spelled: Vec<Label>,
     /// Finds the first word of each label.
     finder: AhoCorasick,
@@ -72,7 +75,7 @@ enum Label {
 }
 
 impl Labels {
-    /// Takes labels in lowercase.
+    /// Builds the set from [`Label::Words`] and [`Label::Stem`] texts, all in lowercase.
     fn new(words: &[&'static str], stems: &[&'static str]) -> Self {
         let words = words.iter().map(|words| (words.split(' ').next().unwrap_or(words), Label::Words(words)));
         let stems = stems.iter().map(|stem| (*stem, Label::Stem));
@@ -114,7 +117,7 @@ fn of_columns() -> [&'static Labels; 4] {
     [&PHONE, &CARD, &SSN, &CREDENTIAL]
 }
 
-/// A quick test for [`is_label`] in all parts of a line.
+/// Whether any part of `line` may pass [`is_label`]. This is a quick test with false positives.
 pub(crate) fn may_be_in(line: &str) -> bool {
     of_columns().iter().any(|labels| labels.finder.is_match(line))
 }
@@ -128,7 +131,7 @@ pub(crate) fn is_label(name: &str) -> bool {
 fn starts_word(before: &str, rest: &str) -> bool {
     match before.chars().next_back() {
         Some(last) => !last.is_alphabetic(),
-        // A context of full length may start within a word, such as `hotel`.
+        // A context of full length may have been cut within a word, which would turn `hotel` into `tel`.
         None => rest.len() < CONTEXT_BYTES,
     }
 }

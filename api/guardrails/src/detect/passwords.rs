@@ -1,4 +1,7 @@
-//! Detects the credentials that only their name or their place shows to be one, such as `DB_PASSWORD=…`.
+//! Detects credentials that have no recognizable format, by their name or position, as in `DB_PASSWORD=…`.
+//!
+//! Each entry of [`KEYWORD_PATTERNS`] pairs a regex with a check, which returns the position of the credential in the
+//! match, or nothing if the value does not look like one.
 
 use std::ops::Range;
 
@@ -36,13 +39,13 @@ pub(super) const KEYWORD_PATTERNS: &[KeywordPattern] = &[
     KeywordPattern { keywords: &["&sig="], expression: r"&sig=[A-Za-z0-9%+/]{43,}=?", check: signature },
 ];
 
-/// The endings of the names of what people choose.
+/// The endings of names for passwords, which people choose.
 #[rustfmt::skip]
 const PASSWORD_NAMES: [&str; 12] = [
     "password", "passwd", "passwort", "passphrase", "pass", "motdepasse", "pwd", "secret", "identifiedby", "kennwort", "senha",
     "contraseña",
 ];
-/// The endings of the names of what is generated.
+/// The endings of names for tokens and keys, which are generated.
 #[rustfmt::skip]
 const TOKEN_NAMES: [&str; 27] = [
     "token", "credential", "credentials", "auth", "authorization", "bearer", "basic",
@@ -50,13 +53,14 @@ const TOKEN_NAMES: [&str; 27] = [
     "encryptionkey", "clientkey", "appkey", "applicationkey", "accountkey", "servicekey", "subscriptionkey", "adminkey",
     "writekey", "dbkey", "functionskey",
 ];
-/// The endings that these lists match by accident.
+/// The endings of names that are not credentials, although the two lists above would match them.
 #[rustfmt::skip]
 const OTHER_NAMES: [&str; 15] = [
     "bypass", "compass", "oldpwd", "publickey", "pubkey", "publishablekey", "idempotencykey", "cachekey", "nexttoken",
     "pagetoken", "continuationtoken", "clienttoken", "requesttoken", "synctoken", "publickeytoken",
 ];
 
+/// Accepts the value of `name = value` if the name and the value both suggest a credential.
 fn assigned(candidate: Candidate<'_>) -> Vec<Range<usize>> {
     let may_be_value = |value: &str| is_password(value) || is_passphrase(value);
     let Some(assignment) = Assignment::read(candidate, may_be_value) else { return Vec::new() };
@@ -79,8 +83,13 @@ fn is_credential(Assignment { name, style, is_variable, .. }: &Assignment, value
             Style::Literal => is_password(value) || (*is_variable && is_passphrase(value)),
             Style::Bare => is_password(value) && !is_code(value),
             Style::Loose => {
-                let is_word = value.starts_with('-') || name.ends_with("pass") || name.ends_with("secret");
-                is_password(value) && !is_code(value) && value.len() >= 10 && (is_random(value) || !is_word)
+                // After the common words `pass` and `secret`, or if it may be an option, the value must look random.
+                let is_doubtful =
+                    value.starts_with('-') || name.ends_with("pass") || name.ends_with("secret");
+                is_password(value)
+                    && !is_code(value)
+                    && value.len() >= 10
+                    && (is_random(value) || !is_doubtful)
             }
         }
     } else {
@@ -138,7 +147,7 @@ fn parameter_value(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     text.split_once(':').map_or_else(Vec::new, |(_, rest)| password_starting(text, rest))
 }
 
-/// Accepts the password with which `rest`, the end of `text`, starts after spaces and quotes.
+/// Accepts the password at the start of `rest`, after any spaces and quotes. `rest` is a suffix of `text`.
 fn password_starting(text: &str, rest: &str) -> Vec<Range<usize>> {
     password_at(text, text.len() - rest.trim_start_matches([' ', '"', '\'', '`']).len())
 }
