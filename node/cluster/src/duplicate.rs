@@ -15,7 +15,7 @@ use crate::transport::{CallError, Lane, Method, Peers, Refusal, Target};
 
 /// Asks for the address under which the caller is registered.
 pub(crate) const ADDRESS_QUERY: &[u8] = br#""caller-address""#;
-/// Begins the response. It tells the address from the error with which an older version responds.
+/// The prefix of the response to [`ADDRESS_QUERY`]. It distinguishes an address from an older version's error message.
 const ADDRESS_PREFIX: &str = "address:";
 /// Long enough for a running node to respond, and short enough not to delay a node that moved after a crash.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -75,6 +75,7 @@ async fn is_running_at(peers: &Peers, address: &str) -> bool {
     let local_id = peers.local_id();
     let target = Target { node: local_id, address: address.to_owned(), lane: Lane::Control };
     let response = peers.call(&target, Method::QueryPeer, Bytes::new(), PROBE_TIMEOUT).await;
+    // The connection was only for this probe.
     peers.forget(local_id);
     // A refusal also proves that the duplicate is running, because the peer presented this node's certificate. The
     // exception is a refusal that says that the peer is a different node.

@@ -1,5 +1,9 @@
 //! Compares this node's clock with those of a few peers: at the start, after a jump, and for as long as the clock is
 //! wrong. [`tollgate_ratelimit::clock_check`] decides which time to use.
+//!
+//! A [`Reading`] has two clocks: `wall` is the system clock, and `cluster` is the time that the node uses. It is
+//! *verified* once other nodes have confirmed `cluster`. A *correction* replaces a wrong system clock with the peers'
+//! time.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -17,9 +21,9 @@ use crate::raft::replica::Replica;
 use crate::raft::types::Member;
 use crate::transport::{Lane, Method, Peers, Target};
 
-/// Asks for a node's clocks. Versions before data format 4 do not respond with any.
+/// The `QueryPeer` request that asks for a node's clocks. Versions before data format 4 cannot answer it.
 pub(crate) const QUERY: &[u8] = br#""clock""#;
-/// Covers connecting to a distant node.
+/// The timeout of one query. It is long enough to connect to a distant node.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Max one-way latency. A longer call spent the rest of its time on connecting.
 const MAX_LATENCY_MS: u64 = 300;
@@ -128,12 +132,14 @@ fn decide(responses: &[PeerReading], asked: usize) {
     let current: Vec<Reading> = current.collect();
     clock::adopt(compare(own, &current, asked), now, responses.len());
 
-    match clock::correction_ms() {
-        0 if was_corrected => tracing::info!("this node's clock agrees with its peers' clocks again"),
-        correction_ms if correction_ms != 0 && !was_corrected => tracing::error!(
+    let correction_ms = clock::correction_ms();
+    let is_corrected = correction_ms != 0;
+    if was_corrected && !is_corrected {
+        tracing::info!("this node's clock agrees with its peers' clocks again");
+    } else if is_corrected && !was_corrected {
+        tracing::error!(
             correction_ms,
             "this node's clock differs from its peers' clocks: it uses the peers' time until it is set right"
-        ),
-        _ => {}
+        );
     }
 }

@@ -1,4 +1,5 @@
 //! Creates the storage of a Raft group that starts from an existing state: an empty log and one snapshot.
+//! Restoring a backup uses it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,6 +20,7 @@ use crate::state::nodes::FIRST_NODE;
 /// Makes `member` the only voter. The log continues after `index`, so that revisions in `state` keep increasing.
 pub(crate) fn create(data: &Path, state: State, index: u64, member: &Member) -> Result<(), ConsensusError> {
     let owner = Owner { cluster: u128::from_be_bytes(state.cluster_id()), node: FIRST_NODE };
+    // Only the log's files are needed here, so the engine is closed at once.
     drop(SledEngine::create(&data.join(LOG), owner).map_err(ConsensusError::Log)?);
     // The log has no vote, so the first leader has term 1.
     let last = Some(LogPosition::new(CommittedLeaderIdOf::<Types> { term: 0 }, index));

@@ -100,29 +100,30 @@ impl Log {
 
     /// Returns the current entries in `first..end`, in order and without gaps. The range is clamped to the log.
     pub async fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>> {
-        let (older, newer) = {
+        let (older_reply, newer) = {
             let mut state = self.queue.lock_if_open()?;
             let Some((lowest, highest)) = state.range else { return Ok(Vec::new()) };
             let first = first.max(lowest);
             let end = end.min(highest.saturating_add(1));
             let newer = state.tail.entries(first, end);
+            // The start of the cached part of the range, or `end` if none of it is cached.
             let tail_start = state.tail.first().map_or(end, |tail| tail.min(end));
             if first >= tail_start {
                 return Ok(newer);
             }
 
             // The older entries are not cached, so the writer reads them from the engine. This job takes no queue
-            // capacity. Until the lock is released, `older` is only the receiver for its reply.
-            let (reply, older) = oneshot::channel();
+            // capacity.
+            let (reply, older_reply) = oneshot::channel();
             state.jobs.push(Job {
                 operation: Operation::Read { first, end: tail_start, reply },
                 done: None,
                 units: 0,
             });
-            (older, newer)
+            (older_reply, newer)
         };
         self.queue.wakeup.notify_one();
-        let mut entries = older.await.unwrap_or_else(|_| Err(queue::closed_error()))?;
+        let mut entries = older_reply.await.unwrap_or_else(|_| Err(queue::closed_error()))?;
         entries.extend(newer);
         Ok(entries)
     }

@@ -30,8 +30,9 @@ struct DiskState {
     crashes: u64,
     /// Whether every sync fails.
     failing: bool,
-    /// Set by `acknowledge_before_durable`: the number of changes that are acknowledged but not durable yet.
-    late: Option<usize>,
+    /// With the planted fault of `acknowledge_before_durable`, the number of changes that the last sync acknowledged
+    /// without making them durable. `None` without that fault.
+    acknowledged_early: Option<usize>,
 }
 
 /// The contents of the disk as a reader sees them.
@@ -72,8 +73,8 @@ impl MemoryDisk {
         state.make_durable(kept);
         state.unsynced.clear();
         state.crashes += 1;
-        if state.late.is_some() {
-            state.late = Some(0);
+        if state.acknowledged_early.is_some() {
+            state.acknowledged_early = Some(0);
         }
     }
 
@@ -85,7 +86,7 @@ impl MemoryDisk {
     /// Plants a fault: a sync returns before its changes are durable. They become durable with the next sync. Has no
     /// effect unless the build has the feature `planted-faults`.
     pub fn acknowledge_before_durable(&self) {
-        lock(&self.state).late = crate::planted::COMPILED_IN.then_some(0);
+        lock(&self.state).acknowledged_early = crate::planted::COMPILED_IN.then_some(0);
     }
 }
 
@@ -99,10 +100,10 @@ impl DiskState {
     /// Makes all changes durable. With the planted fault, it does so only for those that the previous sync
     /// acknowledged.
     fn sync(&mut self) {
-        let count = self.late.unwrap_or(usize::MAX);
+        let count = self.acknowledged_early.unwrap_or(usize::MAX);
         self.make_durable(count);
-        if self.late.is_some() {
-            self.late = Some(self.unsynced.len());
+        if self.acknowledged_early.is_some() {
+            self.acknowledged_early = Some(self.unsynced.len());
         }
     }
 }

@@ -17,6 +17,7 @@ const SILENT_ROUNDS: u32 = 8;
 /// Decides which exchanges are started. Shared by the gossip task and the socket.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
+    /// One in this many exchanges is started. 0, the initial value, counts as 1.
     slowdown: AtomicU32,
     /// The number of upcoming exchanges that are exempt from throttling.
     urgent: AtomicU32,
@@ -38,6 +39,7 @@ impl Throttle {
         self.urgent.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Decides whether to start the next exchange. Uses up an exemption if there is one, and otherwise draws at random.
     pub(super) fn allows_exchange(&self) -> bool {
         if self.urgent.load(Ordering::Relaxed) > 0 {
             self.urgent.fetch_sub(1, Ordering::Relaxed); // Only the socket decrements, so this cannot underflow.
@@ -61,7 +63,8 @@ struct LastHeartbeat {
 }
 
 impl HeartbeatTracker {
-    /// Advances by one round. Returns the live nodes if gossip is throttled.
+    /// Advances by one gossip round. Returns the live nodes if gossip is throttled, and otherwise `None`, because
+    /// chitchat's own failure detector then decides.
     pub(super) fn round(&mut self, chitchat: &Chitchat, slowdown: u32) -> Option<View> {
         let states = chitchat.node_states();
         self.nodes.retain(|id, _| states.contains_key(id));

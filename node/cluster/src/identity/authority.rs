@@ -1,4 +1,8 @@
 //! The cluster's certificate authority (CA), which issues node certificates.
+//!
+//! A rotation of the cluster secret also replaces the CA, so each CA belongs to one *version* of the secret. The old CA
+//! cross-signs the new one. That certificate is called a *link*: with it, a node that still trusts only the old CA can
+//! verify certificates from the new one.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -35,12 +39,11 @@ impl Authority {
         Self::with_version(cluster, 0, now)
     }
 
-    /// Creates the CA that replaces this one with `version` of the cluster secret. Also returns its *link*: its
-    /// certificate as signed by this CA.
+    /// Creates the next CA, for `version` of the cluster secret. Returns it with its link, which this CA signs.
     pub fn successor(&self, version: u32, now: SystemTime) -> (Self, CertificateDer<'static>) {
         let next = Self::with_version(self.cluster, version, now);
         let mut link = parameters(self.cluster, version, now);
-        // The links of later CAs may follow this one.
+        // No path length limit, because a chain may pass through the links of several later CAs.
         link.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let link = into_der(link.signed_by(next.issuer.key(), &self.issuer));
         (next, link)
@@ -70,7 +73,8 @@ impl Authority {
         if parsed.subject_public_key_info().as_ref() != key.subject_public_key_info() {
             return Err(AuthorityError::KeyMismatch);
         }
-        // A CA's key is encrypted once, with the version that is in its subject.
+        // The CA's subject contains its version. The key was encrypted with that version of the secret and is never
+        // encrypted again, so the ciphertext's header gives the version.
         let version = ClusterSecret::version_of(encrypted_key)
             .map_err(|error| AuthorityError::Key(error.to_string()))?;
         // A certificate identifies its issuer by subject and key, so the time in these parameters does not matter.
@@ -143,12 +147,14 @@ impl PublicKeyData for RawPublicKey<'_> {
     }
 }
 
+/// The parameters of the CA certificate for `version` of the cluster secret.
 fn parameters(cluster: ClusterId, version: u32, now: SystemTime) -> CertificateParams {
     let mut parameters = CertificateParams::default();
-    // With equal subjects, a verifier would have to try the links in every order.
+    // Each version has its own subject. With equal subjects, a verifier would have to try the links in every order.
     let suffix = if version == 0 { String::new() } else { format!(" CA {version}") };
     parameters.distinguished_name = common_name(&format!("Tollgate cluster {cluster}{suffix}"));
-    // webpki does not apply this to a trust anchor, so it does not rule out the link of the next CA.
+    // A path length of 0 forbids intermediate CAs. The link of the next CA still verifies, because webpki does not
+    // apply the limit to a trust anchor.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters.serial_number = Some(serial_number());
@@ -173,7 +179,7 @@ fn serial_number() -> SerialNumber {
 fn set_validity(parameters: &mut CertificateParams, now: SystemTime, lifetime: Duration) {
     let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    // The issuer's clock may be ahead and the verifier's behind, by any amount. Nothing is gained by a later start.
+    // The certificate is valid from 1970, because the issuer's clock may be ahead of the verifier's by any amount.
     parameters.not_before = epoch;
     parameters.not_after = epoch + since_epoch + lifetime;
 }

@@ -16,7 +16,7 @@ pub struct ClusterId([u8; 16]);
 const LETTER_BITS: u8 = 0xc0;
 
 impl ClusterId {
-    /// Takes the place of the ID in the derivation of a key that is needed to read the ID.
+    /// A stand-in for key derivation, where the real ID is not known yet because it is in the file to be decrypted.
     pub(super) const UNKNOWN: Self = Self([0; 16]);
 
     /// Generates a new ID.

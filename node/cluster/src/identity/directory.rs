@@ -1,5 +1,8 @@
 //! The data directory. One process uses it at a time, and its files are replaced atomically and readable only by their
 //! owner.
+//!
+//! If the operator supplies a *wrapping key*, the files that hold secrets are *wrapped*: encrypted with that key. See
+//! [`super::wrapping`].
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
@@ -96,7 +99,8 @@ impl Directory {
     pub(super) fn read_secret(&self, name: &str) -> Result<Option<Vec<u8>>, DirectoryError> {
         let Some(stored) = self.read(name)? else { return Ok(None) };
         let unwrapped = self.wrapping.unwrap(stored);
-        Ok(Some(unwrapped.map_err(|cause| DirectoryError::unwrap(self.path.join(name), cause))?.content))
+        let unwrapped = unwrapped.map_err(|cause| DirectoryError::unwrap(self.path.join(name), cause))?;
+        Ok(Some(unwrapped.content))
     }
 
     /// Replaces a file with secrets. With a wrapping key, the old content is overwritten too.
@@ -165,7 +169,7 @@ impl Directory {
     }
 }
 
-/// Overwrites a file that was unlinked. One that still has another name belongs to somebody's copy, and is left alone.
+/// Overwrites a file that was unlinked. A file that still has a hard link is part of a copy, and is left alone.
 fn fill_with_zeros(mut file: File) -> io::Result<()> {
     let metadata = file.metadata()?;
     if metadata.nlink() == 0 {
@@ -240,6 +244,7 @@ pub enum DirectoryError {
 }
 
 impl DirectoryError {
+    /// The error for a wrapped file that could not be decrypted.
     pub(super) fn unwrap(path: PathBuf, cause: UnwrapError) -> Self {
         match cause {
             UnwrapError::Corrupt => Self::Corrupt { path, reason: cause.to_string() },

@@ -1,7 +1,8 @@
-//! Encrypts a new version of the cluster secret for one node, as in the base mode of HPKE (RFC 9180).
+//! Delivers a new version of the cluster secret to one node, encrypted as in the base mode of HPKE (RFC 9180).
 //!
-//! An envelope is an ephemeral X25519 public key, followed by the encrypted version. The encryption key is derived from
-//! the shared secret and both public keys.
+//! A key rotation is replicated with one *envelope* per node, which only that node can open. An envelope is an
+//! ephemeral X25519 public key, followed by the encrypted secret. The encryption key is derived from the X25519 shared
+//! secret and both public keys.
 
 use curve25519_dalek::MontgomeryPoint;
 use ring::agreement::{self, EphemeralPrivateKey, UnparsedPublicKey, X25519};
@@ -25,18 +26,22 @@ impl EnvelopeKey {
         MontgomeryPoint::mul_base_clamped(self.0).to_bytes()
     }
 
-    /// Returns all versions up to that of `rotation`, or `None` if it has no envelope that this key opens.
+    /// Opens the envelope for `node`, and returns the cluster secret with all versions up to that of `rotation`.
+    /// Returns `None` if `rotation` has no envelope that this key opens.
     pub(crate) fn open(&self, cluster: ClusterId, node: u64, rotation: &Rotation) -> Option<ClusterSecret> {
-        let (ephemeral, encrypted) = rotation.envelopes.get(&node)?.0.split_first_chunk()?;
+        let envelope = rotation.envelopes.get(&node)?;
+        let (ephemeral, encrypted) = envelope.0.split_first_chunk()?;
         let shared = MontgomeryPoint(*ephemeral).mul_clamped(self.0);
         let key = encryption_key(shared.as_bytes(), ephemeral, &self.public());
         let newest = key.decrypt(cluster, Purpose::Envelope, encrypted).ok()?.try_into().ok()?;
+
+        // The envelope has only the newest version, which decrypts the earlier ones.
         let secret = ClusterSecret::from_newest(cluster, newest, &rotation.earlier.0).ok()?;
         (secret.version() == rotation.version).then_some(secret)
     }
 }
 
-/// Encrypts the newest version of `secret`. Returns `None` if `recipient` is not a valid public key.
+/// Creates an envelope with the newest version of `secret`. Returns `None` if `recipient` is not a valid public key.
 pub(crate) fn seal(cluster: ClusterId, secret: &ClusterSecret, recipient: &[u8; 32]) -> Option<Vec<u8>> {
     let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).ok()?;
     let public = private.compute_public_key().ok()?;
@@ -46,6 +51,7 @@ pub(crate) fn seal(cluster: ClusterId, secret: &ClusterSecret, recipient: &[u8; 
     Some([public.as_ref(), &key.encrypt(cluster, Purpose::Envelope, &secret.newest())].concat())
 }
 
+/// Derives an envelope's key. It is a `ClusterSecret` only in order to use that type's `encrypt` and `decrypt`.
 fn encryption_key(shared: &[u8], ephemeral: &[u8], recipient: &[u8]) -> ClusterSecret {
     ClusterSecret::derive(&[ephemeral, recipient].concat(), shared, Purpose::Envelope)
 }

@@ -254,10 +254,10 @@ impl SledEngine {
         }
 
         // The last entry that stays, if any does.
-        let kept = last.filter(|last| *last >= first);
+        let last_kept = last.filter(|last| *last >= first);
         let purged = self.summary.anchor.map(|anchor| anchor.index);
         // The last index after the removal, stored or purged. `None` is less than any index.
-        let new_last = kept.max(purged);
+        let new_last = last_kept.max(purged);
 
         // Lower the marker first. Otherwise a crash between the two steps would look like data loss.
         self.finish_marking()?;
@@ -270,20 +270,20 @@ impl SledEngine {
             self.tip.set_durably(new_tip)?;
         }
 
-        let lowest = kept.map_or(first, |kept| kept + 1);
+        let first_removed = last_kept.map_or(first, |index| index + 1);
         // Remove from the end, so that a crash between two batches leaves no gap.
         loop {
-            let from = lowest.max((end + 1).saturating_sub(REMOVE_BATCH_SIZE));
+            let from = first_removed.max((end + 1).saturating_sub(REMOVE_BATCH_SIZE));
             self.remove(from..=end, None)?;
-            if from == lowest {
+            if from == first_removed {
                 break;
             }
             end = from - 1;
         }
-        match kept {
-            Some(kept) => {
-                self.summary.chain = self.chain_of(kept)?;
-                self.summary.range = Some((first, kept));
+        match last_kept {
+            Some(index) => {
+                self.summary.chain = self.chain_of(index)?;
+                self.summary.range = Some((first, index));
             }
             None => self.summary.set_empty(),
         }
@@ -299,16 +299,16 @@ impl SledEngine {
         };
 
         while first <= last.min(end) {
-            let upto = last.min(end).min(first + (REMOVE_BATCH_SIZE - 1));
-            let anchor = Anchor { index: upto, chain: self.chain_of(upto)? };
-            self.remove(first..=upto, Some(anchor))?;
+            let batch_last = last.min(end).min(first + (REMOVE_BATCH_SIZE - 1));
+            let anchor = Anchor { index: batch_last, chain: self.chain_of(batch_last)? };
+            self.remove(first..=batch_last, Some(anchor))?;
             self.summary.anchor = Some(anchor);
-            if upto == end {
+            if batch_last == end {
                 self.summary.set_empty();
                 // The log is empty now. If the purge reaches beyond its end, move the anchor there.
                 return if last > end { self.anchor_at(last) } else { Ok(()) };
             }
-            first = upto + 1;
+            first = batch_last + 1;
             self.summary.range = Some((first, end));
         }
         Ok(())

@@ -1,6 +1,9 @@
-//! The tip: a 12-byte file with the last acknowledged index. It is overwritten after each sync but not synced itself,
-//! so it costs about a microsecond. After a power loss it may be too low, but never too high. It detects the loss of
-//! the last second of entries, which the marker can miss.
+//! The tip: a 12-byte file beside the Raft log, with the index of the last synced entry. A log that ends before this
+//! index has lost entries.
+//!
+//! The marker file (see `marker`) serves the same purpose, but is updated only about once per second. The tip covers
+//! that last second. It is overwritten after each sync but not synced itself, so it costs about a microsecond. After a
+//! power loss it may be too low, but never too high.
 
 use std::fs::File;
 use std::io;
