@@ -105,7 +105,7 @@ impl Compilation {
     ) -> (Self, Vec<Problem>) {
         let mut pending = Pending::default();
         let mut problems = Vec::new();
-        let mut by_name = BTreeMap::new();
+        let mut by_name: BTreeMap<_, Arc<Loaded>> = BTreeMap::new();
         let mut compilation = Self::empty(settings, &mut pending);
         for loaded in resources {
             if !["Secret", "Consumer", "Budget"].contains(&loaded.kind) {
@@ -113,13 +113,12 @@ impl Compilation {
                 continue;
             }
 
-            // Of the resources with one name, the first valid one applies. `ptr_eq` is true if this one was just
-            // inserted.
-            let first =
-                by_name.entry((loaded.kind, loaded.name.clone())).or_insert_with(|| Arc::clone(&loaded));
-            if first.is_rejected() {
-                *first = loaded;
-            } else if !loaded.is_rejected() && !Arc::ptr_eq(first, &loaded) {
+            // If several resources have the same name, the first valid one applies.
+            let key = (loaded.kind, loaded.name.clone());
+            let has_valid_predecessor = by_name.get(&key).is_some_and(|earlier| !earlier.is_rejected());
+            if !has_valid_predecessor {
+                by_name.insert(key, loaded);
+            } else if !loaded.is_rejected() {
                 problems.push(duplicate(&loaded));
             }
         }

@@ -1,6 +1,8 @@
-//! Indexes all resources by kind and name. The first resource with a name is used, and duplicates are reported.
+//! Indexes all resources by kind and name, so that the rest of the compiler can resolve references. The first resource
+//! with a name is used, and duplicates are reported.
 //!
-//! `Loaded` is a parsed resource with its source location. A *rejected* resource is one that failed validation. An
+//! `Loaded` is a parsed resource with its source location. A *rejected* resource is one that failed validation. The
+//! index also remembers the targets of rejected policies, which must not be served without their protection. An
 //! `expected` text completes a problem's message, as in "expected an existing Secret".
 
 use std::cell::RefCell;
@@ -315,9 +317,9 @@ impl<'a> Index<'a> {
 
     /// Whether an access policy that cannot be enforced targets `name` as one of `kinds`, or its whole namespace.
     pub(super) fn has_unenforceable_policy(&self, kinds: &[&str], name: &ResourceName) -> bool {
-        let everything = (String::new(), ResourceName::new(&*name.namespace, ""));
+        let whole_namespace = (String::new(), ResourceName::new(&*name.namespace, ""));
         let named = |kind: &&str| self.without_access.contains(&((*kind).to_owned(), name.clone()));
-        self.without_access.contains(&everything) || kinds.iter().any(named)
+        self.without_access.contains(&whole_namespace) || kinds.iter().any(named)
     }
 
     /// Disables the targets of a policy that cannot be enforced, so that they are never served without its protection.

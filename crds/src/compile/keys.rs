@@ -7,7 +7,7 @@ use super::certificates;
 use super::index::Entry;
 use crate::problem::{Problem, report_once};
 use crate::resources::SecretContent;
-use crate::snapshot::ApiKey;
+use crate::snapshot::{ApiKey, Sensitive};
 
 /// The Secret key that holds the first API key.
 const FIRST_KEY: &str = "apiKey";
@@ -19,6 +19,21 @@ pub(super) fn read(
     secret: Entry<'_, SecretContent>,
     problems: &mut Vec<Problem>,
 ) -> Result<Vec<ApiKey>, String> {
+    let names = numbered_names(secret, problems);
+    let mut keys: Vec<ApiKey> = Vec::with_capacity(names.len());
+    for (number, name) in names {
+        let key = certificates::text(secret, name, problems)?;
+        if let Err(expected) = validate(&key, &keys) {
+            let field = secret.spec.field_path(name);
+            return Err(certificates::report_invalid(secret.loaded, &field, expected, problems));
+        }
+        keys.push(ApiKey { number, secret: key });
+    }
+    Ok(keys)
+}
+
+/// The Secret keys that should hold API keys, sorted by number: `(1, "apiKey")`, `(2, "apiKey-2")` and so on.
+fn numbered_names<'a>(secret: Entry<'a, SecretContent>, problems: &mut Vec<Problem>) -> Vec<(u32, &'a str)> {
     let mut names = vec![(1, FIRST_KEY)];
     for name in secret.spec.keys() {
         let Some(rest) = name.strip_prefix(EXTRA_KEY_PREFIX) else { continue };
@@ -32,21 +47,19 @@ pub(super) fn read(
         names.push((number, name));
     }
     names.sort_unstable();
-    let mut keys: Vec<ApiKey> = Vec::with_capacity(names.len());
-    for (number, name) in names {
-        let key = certificates::text(secret, name, problems)?;
-        let expected = if key.expose().contains('\n') {
-            "a single key (put additional keys in apiKey-2, apiKey-3 and so on)"
-        } else if HeaderValue::from_str(key.expose()).is_err() {
-            "a key that is a valid HTTP header value"
-        } else if keys.iter().any(|known| known.secret == key) {
-            "a unique key (repeating a key does not raise its rate limit)"
-        } else {
-            keys.push(ApiKey { number, secret: key });
-            continue;
-        };
-        let field = secret.spec.field_path(name);
-        return Err(certificates::report_invalid(secret.loaded, &field, expected, problems));
+    names
+}
+
+/// Checks that `key` can be sent in a header and is not one of the `earlier` keys. An error says what was expected.
+fn validate(key: &Sensitive, earlier: &[ApiKey]) -> Result<(), &'static str> {
+    if key.expose().contains('\n') {
+        return Err("a single key (put additional keys in apiKey-2, apiKey-3 and so on)");
     }
-    Ok(keys)
+    if HeaderValue::from_str(key.expose()).is_err() {
+        return Err("a key that is a valid HTTP header value");
+    }
+    if earlier.iter().any(|known| known.secret == *key) {
+        return Err("a unique key (repeating a key does not raise its rate limit)");
+    }
+    Ok(())
 }

@@ -1,9 +1,10 @@
 //! Detects conflicts between the listeners of all Gateways. The earlier listener wins.
 //!
-//! The node derives Gateway status conditions from the first and last words of these problem texts.
+//! A listener conflicts if its port is reserved for the nodes, if its port already has another protocol, or if it would
+//! take clients away from an earlier listener. The rules are stricter for a *tenant*, which is a namespace that
+//! `platformNamespaces` does not list.
 //!
-//! A tenant is a namespace that is not one of the platform's. The node's listen address is its main port for clients,
-//! `client_port`, which exists in addition to the listeners' own ports.
+//! The node derives Gateway status conditions from the first and last words of the problem texts in this file.
 
 use std::collections::BTreeMap;
 
@@ -35,11 +36,7 @@ impl PortClaims {
         problems: &mut Vec<Problem>,
     ) -> bool {
         let Listener { port, protocol, hostname, name, .. } = listener;
-        // The nodes keep some ports for themselves, and a range for Gateways with a Service of their own. A listener of
-        // such a Gateway is not `Shared`: it is opened on an assigned port, so its own number does no harm.
-        let is_reserved = (loaded.is_from_api_server() && index.settings.reserved_ports.contains(port))
-            || index.settings.gateway_ports.as_ref().is_some_and(|own| own.range.contains(port));
-        if is_reserved && listener.address == ListenerAddress::Shared {
+        if uses_reserved_port(index, loaded, listener) {
             let expected = format!(
                 "a port that the nodes do not use for their admin API, cluster traffic or other Gateways' Services in listener {name}"
             );
@@ -57,7 +54,7 @@ impl PortClaims {
             ));
             return false;
         }
-        if let Some((other, reason)) = self.owner(index, loaded, listener) {
+        if let Some((other, reason)) = self.displaced_gateway(index, loaded, listener) {
             let owner = if *other == loaded.name { String::new() } else { format!(" of Gateway {other}") };
             let expected = format!(
                 "another port or hostname because an earlier listener{owner} {reason} listener {name}"
@@ -72,7 +69,7 @@ impl PortClaims {
     }
 
     /// The Gateway whose clients the listener would take, and the reason as a phrase for the problem's text.
-    fn owner(
+    fn displaced_gateway(
         &self,
         index: &Index<'_>,
         loaded: &Loaded,
@@ -87,22 +84,49 @@ impl PortClaims {
             return Some((&earlier.gateway, "already serves the port and hostname of"));
         }
 
-        // The node's listen address serves the listeners of all ports, as long as no listener has the port of that
-        // address. The first listener with that port would therefore take the clients of the others.
+        let earlier = self.displaced_from_node_address(index, loaded, listener)?;
+        Some((&earlier.gateway, "gets its clients through the nodes' listen address, which has the port of"))
+    }
+
+    /// An earlier listener that would lose the clients which reach it through the node's listen address.
+    ///
+    /// The listen address (`client_port`) is the node's main port for clients, in addition to the listeners' own ports.
+    /// It serves the listeners of all ports, but only as long as no listener has `client_port` itself. The first
+    /// listener with that port therefore takes the clients of the others.
+    fn displaced_from_node_address(
+        &self,
+        index: &Index<'_>,
+        loaded: &Loaded,
+        listener: &Listener,
+    ) -> Option<&Listener> {
         let takes_node_address = loaded.is_from_api_server()
             && index.settings.client_port == Some(listener.port)
             && !self.protocols.contains_key(&listener.port);
         if !takes_node_address {
             return None;
         }
+
         // This is a conflict only with an earlier listener of the same protocol in another namespace. If the new
-        // listener is a tenant's, any such listener counts. If it is the platform's, only one on `SERVICE_PORTS` does.
-        let loses_clients = |earlier: &&Listener| {
+        // listener is a tenant's, any such listener counts. Otherwise only one on `SERVICE_PORTS` does.
+        let is_tenant = index.is_tenant(loaded);
+        self.all.iter().find(|earlier| {
             earlier.protocol == listener.protocol
                 && earlier.gateway.namespace != listener.gateway.namespace
                 && (is_tenant || SERVICE_PORTS.contains(&earlier.port))
-        };
-        let earlier = self.all.iter().find(loses_clients)?;
-        Some((&earlier.gateway, "gets its clients through the nodes' listen address, which has the port of"))
+        })
     }
+}
+
+/// Whether the listener would open a port that the nodes keep for themselves, or for the Gateways that have a
+/// Kubernetes Service of their own.
+fn uses_reserved_port(index: &Index<'_>, loaded: &Loaded, listener: &Listener) -> bool {
+    if listener.address != ListenerAddress::Shared {
+        // The Gateway has its own Service. The listener opens a port that is assigned to it, and not `listener.port`.
+        return false;
+    }
+    let settings = &index.settings;
+    let is_used_by_nodes = loaded.is_from_api_server() && settings.reserved_ports.contains(&listener.port);
+    let is_assignable =
+        settings.gateway_ports.as_ref().is_some_and(|ports| ports.range.contains(&listener.port));
+    is_used_by_nodes || is_assignable
 }

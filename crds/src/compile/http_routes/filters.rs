@@ -26,8 +26,17 @@ pub(super) struct Filters {
     pub(super) redirect: Option<Redirect>,
 }
 
+/// Why a filter is invalid.
+struct FilterError {
+    /// The path of the invalid field within the filter, such as `.type`. It is empty for the filter itself.
+    field: &'static str,
+    /// The text that follows "expected" in the problem's message.
+    expected: String,
+}
+
 impl Filters {
-    /// Returns `None` if a filter is invalid or unsupported. Requests must not be proxied without it.
+    /// Compiles the `filters` below `parent_field`. Returns `None` if one is invalid or unsupported, because requests
+    /// must not be proxied without that filter.
     pub(super) fn read(
         loaded: &Loaded,
         parent_field: &str,
@@ -37,7 +46,7 @@ impl Filters {
         let mut compiled = Self::default();
         let mut all_valid = true;
         for (i, filter) in filters.iter().enumerate() {
-            if let Err((field, expected)) = compiled.add(filter) {
+            if let Err(FilterError { field, expected }) = compiled.add(filter) {
                 problems.push(loaded.problem(&format!("{parent_field}.filters[{i}]{field}"), "", expected));
                 all_valid = false;
             }
@@ -45,8 +54,7 @@ impl Filters {
         all_valid.then_some(compiled)
     }
 
-    /// Adds one filter. An error has the invalid field, relative to the filter, and what was expected there.
-    fn add(&mut self, filter: &HttpRouteFilter) -> Result<(), (&'static str, String)> {
+    fn add(&mut self, filter: &HttpRouteFilter) -> Result<(), FilterError> {
         let HttpRouteFilter {
             filter_type,
             request_header_modifier,
@@ -58,18 +66,18 @@ impl Filters {
         match filter_type.as_str() {
             "RequestHeaderModifier" => {
                 read_headers(request_header_modifier.as_ref(), &mut self.changes.request)
-                    .map_err(|expected| (".requestHeaderModifier", expected))
+                    .map_err(|expected| FilterError { field: ".requestHeaderModifier", expected })
             }
             "ResponseHeaderModifier" => {
                 read_headers(response_header_modifier.as_ref(), &mut self.changes.response)
-                    .map_err(|expected| (".responseHeaderModifier", expected))
+                    .map_err(|expected| FilterError { field: ".responseHeaderModifier", expected })
             }
             "URLRewrite" => {
                 let UrlRewrite { hostname, path } =
                     url_rewrite.as_ref().ok_or_else(|| missing("urlRewrite"))?;
                 self.host = hostname.as_ref().and_then(|host| HeaderValue::from_str(host).ok());
                 let path = path.as_ref().map(read_path).transpose();
-                self.path = path.map_err(|expected| (".urlRewrite.path", expected))?;
+                self.path = path.map_err(|expected| FilterError { field: ".urlRewrite.path", expected })?;
                 Ok(())
             }
             "RequestRedirect" => {
@@ -82,15 +90,15 @@ impl Filters {
                     "RequestHeaderModifier, ResponseHeaderModifier, URLRewrite or RequestRedirect";
                 let expected =
                     format!("{supported} ({other} is not supported, so the affected requests fail)");
-                Err((".type", expected))
+                Err(FilterError { field: ".type", expected })
             }
         }
     }
 }
 
-/// The error for a filter that lacks the settings of its type. The empty path means the filter itself.
-fn missing(field: &str) -> (&'static str, String) {
-    ("", format!("the field {field}, which this filter type requires"))
+/// The error for a filter that lacks the settings of its type.
+fn missing(field: &str) -> FilterError {
+    FilterError { field: "", expected: format!("the field {field}, which this filter type requires") }
 }
 
 /// Appends a header modifier's changes to `into`. An error describes what was expected.
@@ -126,17 +134,20 @@ fn read_path(spec: &PathModifier) -> Result<PathChange, String> {
     }
 }
 
-fn read_redirect(spec: &RequestRedirect) -> Result<Redirect, (&'static str, String)> {
+fn read_redirect(spec: &RequestRedirect) -> Result<Redirect, FilterError> {
     let RequestRedirect { scheme, hostname, path, port, status_code } = spec;
     if scheme.as_deref().is_some_and(|scheme| scheme != "http" && scheme != "https") {
-        return Err((".requestRedirect.scheme", "http or https".to_owned()));
+        return Err(FilterError { field: ".requestRedirect.scheme", expected: "http or https".to_owned() });
     }
     let status = status_code.unwrap_or(DEFAULT_REDIRECT_STATUS);
     if !REDIRECT_STATUSES.contains(&status) {
-        return Err((".requestRedirect.statusCode", "301, 302, 303, 307 or 308".to_owned()));
+        return Err(FilterError {
+            field: ".requestRedirect.statusCode",
+            expected: "301, 302, 303, 307 or 308".to_owned(),
+        });
     }
     let path = path.as_ref().map(read_path).transpose();
-    let path = path.map_err(|expected| (".requestRedirect.path", expected))?;
+    let path = path.map_err(|expected| FilterError { field: ".requestRedirect.path", expected })?;
     let host = hostname.as_ref().map(|host| host.to_string());
     Ok(Redirect { scheme: scheme.clone(), host, port: *port, path, status })
 }

@@ -8,7 +8,8 @@ use crate::compile::index::Index;
 use crate::load::Loaded;
 use crate::snapshot::{MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, McpTransport, ResourceName};
 
-/// The server's transport. A Kubernetes object cannot select a node's child processes.
+/// The server's transport. `stdio` reaches a child process of the node, so a Backend from the Kubernetes API may not
+/// use it. An error says what was expected.
 pub(super) fn transport(backend: Option<&Loaded>) -> Result<McpTransport, String> {
     let Some(backend) = backend else { return Ok(McpTransport::Http) };
     match backend.metadata().annotations.get(MCP_TRANSPORT_ANNOTATION).map(String::as_str) {
@@ -19,7 +20,7 @@ pub(super) fn transport(backend: Option<&Loaded>) -> Result<McpTransport, String
     }
 }
 
-/// The headers in the Secret that the Backend names.
+/// The headers to send to the server. The annotation names a Secret, and each of its keys is a header name.
 pub(super) fn headers(
     index: &Index<'_>,
     backend: Option<&Loaded>,

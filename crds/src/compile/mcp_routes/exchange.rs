@@ -15,6 +15,8 @@ use crate::resources::{
 use crate::snapshot::{Actor, Aws, Endpoint, Sensitive, TokenExchange};
 
 const ACCESS_TOKEN_TYPE: &str = "urn:ietf:params:oauth:token-type:access_token";
+/// The path of the token exchange settings within a server's entry, for errors.
+const EXCHANGE_PATH: &str = ".securityPolicy.tokenExchange";
 /// The default lifetime of an actor JWT that the gateway signs.
 const DEFAULT_LIFETIME_S: u32 = 300;
 
@@ -25,10 +27,9 @@ pub(super) fn read(
     spec: &McpRouteSpec,
     exchange: &McpTokenExchange,
 ) -> Result<TokenExchange, FieldError> {
-    let path = ".securityPolicy.tokenExchange";
     if spec.security_policy.as_ref().is_none_or(|policy| policy.oauth.is_none()) {
         let expected = "securityPolicy.oauth on the route (it provides the user token to exchange)";
-        return Err(FieldError::new(path, "", expected));
+        return Err(FieldError::new(EXCHANGE_PATH, "", expected));
     }
     let McpTokenExchange {
         sts_endpoint,
@@ -41,48 +42,22 @@ pub(super) fn read(
         client_auth,
         cache,
     } = exchange;
-    // Reads one key of a Secret. The problems of the Secret itself are discarded, and the error is reported on the
-    // route.
-    let secret = |field: &str, reference: &SecretReference, key: &str| -> Result<Sensitive, FieldError> {
-        let from = Referrer::new(AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
-        let found = certificates::secret(index, from, reference);
-        let text = found.and_then(|found| certificates::text(found, key, &mut Vec::new()));
-        text.map_err(|expected| {
-            FieldError::new(format!("{path}.{field}"), excerpt(&reference.name), expected)
-        })
+    let client = match client_auth {
+        Some(McpClientAuth { client_id, client_secret_ref }) => {
+            let secret =
+                read_secret(index, loaded, "clientAuth.clientSecretRef", client_secret_ref, "clientSecret");
+            secret.map(|secret| Some((client_id.clone(), secret)))
+        }
+        None => Ok(None),
     };
-    let client = client_auth.as_ref().map(|McpClientAuth { client_id, client_secret_ref }| {
-        let secret = secret("clientAuth.clientSecretRef", client_secret_ref, "clientSecret")?;
-        Ok::<_, FieldError>((client_id.clone(), secret))
-    });
-    // The actor token identifies the gateway, which acts for the user. It is a stored token, or a JWT that the gateway
-    // signs.
-    let actor = actor_token.as_ref().map(|McpActorToken { secret_ref, client_assertion_jwt }| {
-        if let Some(reference) = secret_ref {
-            return secret("actorToken.secretRef", reference, "token").map(Actor::Token);
-        }
-        let field = "actorToken.clientAssertionJWT";
-        let jwt = client_assertion_jwt.as_ref();
-        let jwt = jwt.ok_or_else(|| FieldError::new(format!("{path}.{field}"), "", "a token"))?;
-        let McpActorJwt { issuer, subject, private_key_ref, signing_algorithm, lifetime } = jwt;
-        let algorithm = signing_algorithm.unwrap_or(SigningAlgorithm::RS256);
-        if algorithm == SigningAlgorithm::ES512 {
-            let expected = "another algorithm (ES512 is not supported)".to_owned();
-            return Err(FieldError::new(format!("{path}.{field}.signingAlgorithm"), "ES512", expected));
-        }
-        Ok(Actor::Signed {
-            issuer: issuer.clone(),
-            subject: subject.clone(),
-            key: secret(&format!("{field}.privateKeyRef"), private_key_ref, "privateKey")?,
-            algorithm: format!("{algorithm:?}"),
-            lifetime: Duration::from_secs(lifetime.unwrap_or(DEFAULT_LIFETIME_S).into()),
-        })
-    });
-    let kind = |value: &Option<String>| value.clone().unwrap_or_else(|| ACCESS_TOKEN_TYPE.to_owned());
+    // Both are read before an error is returned, so that the index records all Secrets that the route refers to.
+    let actor = actor_token.as_ref().map(|token| read_actor(index, loaded, token)).transpose();
+
+    let token_type = |value: &Option<String>| value.clone().unwrap_or_else(|| ACCESS_TOKEN_TYPE.to_owned());
     // The form fields of the exchange request that are the same for all users.
     let mut fields = vec![
-        ("subject_token_type", kind(subject_token_type)),
-        ("requested_token_type", kind(requested_token_type)),
+        ("subject_token_type", token_type(subject_token_type)),
+        ("requested_token_type", token_type(requested_token_type)),
     ];
     if let Some(audience) = audience {
         fields.push(("audience", audience.clone()));
@@ -96,10 +71,54 @@ pub(super) fn read(
 
     Ok(TokenExchange {
         endpoint: sts_endpoint.clone(),
-        client: client.transpose()?,
+        client: client?,
         fields,
-        actor: actor.transpose()?,
+        actor: actor?,
         cache_ttl: cache.as_ref().map(|cache| cache.ttl.to_duration()),
+    })
+}
+
+/// Compiles the actor token, which identifies the gateway as it acts for the user. It is a stored token, or a JWT that
+/// the gateway signs.
+fn read_actor(index: &Index<'_>, loaded: &Loaded, token: &McpActorToken) -> Result<Actor, FieldError> {
+    let McpActorToken { secret_ref, client_assertion_jwt } = token;
+    if let Some(reference) = secret_ref {
+        return read_secret(index, loaded, "actorToken.secretRef", reference, "token").map(Actor::Token);
+    }
+
+    let field = "actorToken.clientAssertionJWT";
+    let Some(jwt) = client_assertion_jwt else {
+        return Err(FieldError::new(format!("{EXCHANGE_PATH}.{field}"), "", "a token"));
+    };
+    let McpActorJwt { issuer, subject, private_key_ref, signing_algorithm, lifetime } = jwt;
+    let algorithm = signing_algorithm.unwrap_or(SigningAlgorithm::RS256);
+    if algorithm == SigningAlgorithm::ES512 {
+        let expected = "another algorithm (ES512 is not supported)".to_owned();
+        return Err(FieldError::new(format!("{EXCHANGE_PATH}.{field}.signingAlgorithm"), "ES512", expected));
+    }
+    Ok(Actor::Signed {
+        issuer: issuer.clone(),
+        subject: subject.clone(),
+        key: read_secret(index, loaded, &format!("{field}.privateKeyRef"), private_key_ref, "privateKey")?,
+        algorithm: format!("{algorithm:?}"),
+        lifetime: Duration::from_secs(lifetime.unwrap_or(DEFAULT_LIFETIME_S).into()),
+    })
+}
+
+/// Reads `key` of the Secret that the exchange's `field` refers to. The problems of the Secret itself are discarded,
+/// and the error is reported on the route.
+fn read_secret(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    field: &str,
+    reference: &SecretReference,
+    key: &str,
+) -> Result<Sensitive, FieldError> {
+    let from = Referrer::new(AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
+    let secret = certificates::secret(index, from, reference);
+    let text = secret.and_then(|secret| certificates::text(secret, key, &mut Vec::new()));
+    text.map_err(|expected| {
+        FieldError::new(format!("{EXCHANGE_PATH}.{field}"), excerpt(&reference.name), expected)
     })
 }
 

@@ -1,5 +1,8 @@
-//! Compiles MCPRoutes, which serve several MCP servers at one path. Each server gets its own rule for budgets, prices
-//! and the ledger.
+//! Compiles MCPRoutes, which serve several MCP servers at one URL path.
+//!
+//! A route is added to two tables. `TableBuilder` gets one rule per server, so that budgets, prices and the ledger can
+//! tell the servers apart. `HttpTableBuilder` gets the URL paths: the MCP endpoint and, if the route uses OAuth, the
+//! discovery documents.
 
 mod annotations;
 mod exchange;
@@ -48,6 +51,13 @@ struct ListenerGroup<'a> {
     access: Option<Arc<Access>>,
     /// The listeners, each with the hosts that the route serves there.
     attachments: Arc<[Attachment]>,
+}
+
+/// A URL path that a route serves.
+struct PathEntry {
+    path: String,
+    rule: Arc<Rule>,
+    endpoint: McpEndpoint,
 }
 
 /// Compiles a route. The route is not served if one of its access checks cannot be enforced.
@@ -117,7 +127,8 @@ fn read<'a>(
             }
         }
     }
-    // Errors are checked only here, so that the problems of all these settings have been reported.
+    // `selector`, `authorization` and `access` are each `None` if unset, and `Some(Err(_))` if invalid. Their errors
+    // are checked only here, so that the problems of all three have been reported.
     Some(RouteSettings {
         path: spec.path.clone().unwrap_or_else(|| DEFAULT_PATH.to_owned()),
         conditions,
@@ -188,26 +199,37 @@ fn add_entries(
         audience_is_url: oauth.is_some_and(|oauth| security::oauth::audiences(oauth).is_empty()),
         scopes: scopes.unwrap_or_default(),
     }));
-    // Each entry is a URL path with its rule and endpoint. The MCP endpoint's rule has the backends of all servers.
-    let mut entries = vec![(path.clone(), add_rule(all_candidates, None, access), served)];
+
+    // The MCP endpoint's rule has the backends of all servers.
+    let endpoint_rule = add_rule(all_candidates, None, access);
+    let mut entries = vec![PathEntry { path: path.clone(), rule: endpoint_rule, endpoint: served }];
     if let Some(oauth) = oauth {
         // The discovery documents need no authentication: clients read them to learn how to get a token.
-        let public = add_rule(Vec::new(), None, None);
-        let resource = security::oauth::resource_metadata(oauth, path);
-        for at in [format!("{RESOURCE_METADATA}{path}"), RESOURCE_METADATA.to_owned()] {
-            entries.push((at, Arc::clone(&public), McpEndpoint::ResourceMetadata(resource.clone())));
-        }
-        for at in [format!("{ISSUER_METADATA}{path}"), ISSUER_METADATA.to_owned()] {
-            let jwks = security::oauth::discovered_jwks(oauth);
-            entries.push((at, Arc::clone(&public), McpEndpoint::IssuerMetadata(jwks)));
-        }
+        let public_rule = add_rule(Vec::new(), None, None);
+        entries.extend(discovery_entries(oauth, path, &public_rule));
     }
-    for (path, rule, target) in entries {
-        let headers = if matches!(target, McpEndpoint::Servers(_)) { conditions.clone() } else { Vec::new() };
+    for PathEntry { path, rule, endpoint } in entries {
+        let headers =
+            if matches!(endpoint, McpEndpoint::Servers(_)) { conditions.clone() } else { Vec::new() };
         let matches =
             HttpMatch { path: PathCondition::Exact(path), method: None, headers, query: Vec::new() };
-        http.add((matches, http_rule(rule, target), Arc::clone(&attachments)));
+        http.add((matches, http_rule(rule, endpoint), Arc::clone(&attachments)));
     }
+}
+
+/// The OAuth discovery documents of the route at `route_path`. Each is served with and without that path as a suffix.
+fn discovery_entries(oauth: &McpOauth, route_path: &str, rule: &Arc<Rule>) -> Vec<PathEntry> {
+    let mut entries = Vec::new();
+    let resource = security::oauth::resource_metadata(oauth, route_path);
+    for path in [format!("{RESOURCE_METADATA}{route_path}"), RESOURCE_METADATA.to_owned()] {
+        let endpoint = McpEndpoint::ResourceMetadata(resource.clone());
+        entries.push(PathEntry { path, rule: Arc::clone(rule), endpoint });
+    }
+    for path in [format!("{ISSUER_METADATA}{route_path}"), ISSUER_METADATA.to_owned()] {
+        let endpoint = McpEndpoint::IssuerMetadata(security::oauth::discovered_jwks(oauth));
+        entries.push(PathEntry { path, rule: Arc::clone(rule), endpoint });
+    }
+    entries
 }
 
 /// Wraps a rule for the table of URL paths, without any of an HTTPRoute's filters.
