@@ -50,8 +50,8 @@ pub struct Peek {
     pub has_modalities: bool,
     /// The body has `web_search_options`, with which a chat request asks for a search.
     pub has_search_options: bool,
-    /// A checksum of the reasoning settings, or 0 without any. Requests that differ in it differ in how long the model
-    /// is silent.
+    /// A checksum of the reasoning settings, or 0 without any. The settings affect how long a model takes to send its
+    /// first output, so only requests with the same checksum have comparable latencies.
     pub reasoning: u32,
     /// The client wants the stream as one JSON array, in Google's format.
     pub as_list: bool,
@@ -170,17 +170,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     let background =
         endpoint == Endpoint::Responses && fields.read("background", "a boolean")?.unwrap_or(false);
     let wants_usage = fields.wants_usage(endpoint)?;
-    let has_model_field = fields.value("model").is_some();
-    let model = match fields.model() {
-        Err(invalid) if has_model_field => return Err(invalid),
-        Err(_) if endpoint == Endpoint::Moderations => DEFAULT_MODERATION_MODEL.to_owned(),
-        Err(missing) => stored_prompt(endpoint, body).ok_or(missing)?,
-        // Google's caches name the model as a resource, such as `models/gemini-2.5-pro`.
-        Ok(model) if endpoint == Endpoint::CreateCache => {
-            model.rsplit_once("models/").map_or(&*model, |(_, name)| name).to_owned()
-        }
-        Ok(model) => model,
-    };
+    let model = requested_model(&fields, endpoint, body)?;
     let mut terms = fields.terms(endpoint);
     // A background request may accept a slow completion, such as within `2h`, in return for a discount. That completion
     // window is priced like a service tier, and is used as the tier if the request names none.
@@ -205,6 +195,26 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         index,
         ..Peek::default()
     })
+}
+
+/// The model by which a request is routed and priced. Some endpoints accept a request without a `model` field.
+fn requested_model(fields: &Fields<'_>, endpoint: Endpoint, body: &[u8]) -> Result<String, Malformed> {
+    if fields.value("model").is_none() {
+        if endpoint == Endpoint::Moderations {
+            return Ok(DEFAULT_MODERATION_MODEL.to_owned());
+        }
+        if let Some(prompt_id) = stored_prompt(endpoint, body) {
+            return Ok(prompt_id);
+        }
+    }
+    let model = fields.model()?;
+    // Google's caches name the model as a resource, such as `models/gemini-2.5-pro`.
+    if endpoint == Endpoint::CreateCache
+        && let Some((_, name)) = model.rsplit_once("models/")
+    {
+        return Ok(name.to_owned());
+    }
+    Ok(model)
 }
 
 /// The ID of a prompt stored at OpenAI. A request that has one does not need a model.
@@ -367,18 +377,13 @@ impl<'a> Fields<'a> {
         self.reasoning ^= reasoning::checksum(key, value);
         let Some(index) = FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field)) else { return };
         let field = FIELDS[index];
-        let problem = if key != field {
-            Some(format!("`{key}` differs from the field `{field}` in letter case only"))
+        if key != field {
+            let problem = format!("`{key}` differs from the field `{field}` in letter case only");
+            self.ambiguous.get_or_insert((field, problem));
         } else if self.values[index].is_some() {
-            Some(format!("`{field}` is given twice"))
+            self.ambiguous.get_or_insert((field, format!("`{field}` is given twice")));
         } else {
-            None
-        };
-        match problem {
-            Some(problem) => {
-                self.ambiguous.get_or_insert((field, problem));
-            }
-            None => self.values[index] = Some(value),
+            self.values[index] = Some(value);
         }
     }
 }

@@ -69,11 +69,15 @@ impl OpenAiTokens {
             first([input_details.cached_tokens, self.prompt_cache_hit_tokens, self.cached_tokens]);
         let sum = input.saturating_add(reported_output.unwrap_or(0));
         let total = self.total_tokens.value.unwrap_or(sum);
-        // Some servers count reasoning tokens or cached input tokens only in the total. `unlisted` is that surplus.
-        let unlisted = if input > 0 && reported_output.is_some() { total.saturating_sub(sum) } else { 0 };
-        let reasoning = first([output_details.reasoning_tokens]);
-        // The surplus is input if it equals the cached count and not the reasoning count. Otherwise it is reasoning.
-        let unlisted_input = if unlisted == cached_input && unlisted != reasoning { unlisted } else { 0 };
+        let reasoning = output_details.reasoning_tokens.or_zero();
+
+        // Some servers count reasoning tokens or cached input tokens only in the total. With input 10, output 5 and
+        // total 45, 30 tokens are unlisted. They are input if the cached count is 30 and the reasoning count is not.
+        // Otherwise they are reasoning, which is part of the output.
+        let has_both_counts = input > 0 && reported_output.is_some();
+        let unlisted = if has_both_counts { total.saturating_sub(sum) } else { 0 };
+        let is_unlisted_cached = unlisted == cached_input && unlisted != reasoning;
+        let unlisted_input = if is_unlisted_cached { unlisted } else { 0 };
         let unlisted_reasoning = unlisted - unlisted_input;
         Usage {
             input: input + unlisted_input,
@@ -84,10 +88,11 @@ impl OpenAiTokens {
             ]),
             // `hour_cache_input` counts the writes to any cache that lasts an hour or more, so it includes this 12-hour
             // cache.
-            hour_cache_input: first([input_details
+            hour_cache_input: input_details
                 .cache_write_tokens_details
                 .unwrap_or_default()
-                .ttl_12h_tokens]),
+                .ttl_12h_tokens
+                .or_zero(),
             output: reported_output.unwrap_or(0) + unlisted_reasoning,
             reasoning: reasoning.max(unlisted_reasoning),
             total,
@@ -153,17 +158,17 @@ impl AnthropicTokens {
     }
 
     pub(crate) fn usage(&self) -> Usage {
-        let cached_input = first([self.cache_read_input_tokens]);
-        let cache_creation_input = first([self.cache_creation_input_tokens]);
+        let cached_input = self.cache_read_input_tokens.or_zero();
+        let cache_creation_input = self.cache_creation_input_tokens.or_zero();
         let input =
-            first([self.input_tokens]).saturating_add(cached_input).saturating_add(cache_creation_input);
-        let output = first([self.output_tokens]);
-        let reasoning = first([self.output_tokens_details.unwrap_or_default().thinking_tokens]);
+            self.input_tokens.or_zero().saturating_add(cached_input).saturating_add(cache_creation_input);
+        let output = self.output_tokens.or_zero();
+        let reasoning = self.output_tokens_details.unwrap_or_default().thinking_tokens.or_zero();
         Usage {
             input,
             cached_input,
             cache_creation_input,
-            hour_cache_input: first([self.cache_creation.unwrap_or_default().ephemeral_1h_input_tokens]),
+            hour_cache_input: self.cache_creation.unwrap_or_default().ephemeral_1h_input_tokens.or_zero(),
             output,
             reasoning,
             total: input.saturating_add(output),

@@ -182,8 +182,8 @@ impl Response<'_> {
     pub(super) fn record(&self, json: &[u8], stats: &mut ResponseStats) {
         stats.record_model(&self.model);
         stats.in_background = matches!(&*self.status, "queued" | "in_progress");
-        // Other endpoints, such as moderations, are read with this type too. Only an ID of the Responses API can be
-        // continued from.
+        // A later request can name the ID as its `previous_response_id`. Other endpoints, such as moderations, are read
+        // with this type too, and their IDs cannot be used that way.
         if stats.response_id.is_none() && self.id.starts_with("resp") {
             stats.response_id = Some(self.id.to_string());
         }
@@ -191,9 +191,9 @@ impl Response<'_> {
         if self.error.is_set {
             stats.fail(|| ApiError::from_event(json));
         }
-        // `record_stop` records only failures. The `None` is the reason why a response is incomplete, which is not
-        // needed for that.
-        stats.record_stop(stop_reason(&self.status, None));
+        // `record_stop` records only failures, so it does not matter why a response is incomplete.
+        let incomplete_reason = None;
+        stats.record_stop(stop_reason(&self.status, incomplete_reason));
         if let Some(usage) = &self.usage {
             stats.usage = Some(usage.usage());
         }

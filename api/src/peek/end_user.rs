@@ -51,7 +51,8 @@ fn without_session(id: Cow<'_, str>) -> Cow<'_, str> {
         let user = id.split_once("_session_").map(|(user, _)| user);
         user.filter(|user| user.starts_with("user_") && user.contains("_account_")).map(Cow::Borrowed)
     };
-    stable.map(Cow::into_owned).map_or(id, Cow::Owned)
+    let Some(stable) = stable.map(Cow::into_owned) else { return id };
+    Cow::Owned(stable)
 }
 
 impl Fields<'_> {
@@ -59,8 +60,7 @@ impl Fields<'_> {
     pub(super) fn end_user(&self, endpoint: Endpoint, body: &[u8]) -> Option<Range<usize>> {
         let fields: &[&str] =
             if endpoint == Endpoint::Messages { &["metadata"] } else { &["safety_identifier", "user"] };
-        let values = fields.iter().filter_map(|field| self.value(field));
-        let value = values.into_iter().find(|value| *value != "null")?;
+        let value = fields.iter().filter_map(|field| self.value(field)).find(|value| *value != "null")?;
         Some(scan::range(body, value.as_bytes()))
     }
 }

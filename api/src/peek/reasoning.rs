@@ -1,8 +1,11 @@
-//! Tells requests apart by their reasoning settings, without interpreting them.
+//! Computes `Peek::reasoning`, a checksum of a request's reasoning settings, such as its effort or thinking budget.
+//!
+//! The settings affect how long a model takes to send its first output. The checksum groups requests with the same
+//! settings, so the gateway does not have to interpret each API's format.
 
 use crate::scan;
 
-/// Longer values are no settings, and are not read.
+/// Reasoning settings are short. A longer value is ignored instead of hashed.
 const MAX_BYTES: usize = 256;
 
 /// The checksum of the reasoning settings in a top-level field, or 0 if it has none.
@@ -14,7 +17,7 @@ pub(super) fn checksum(field: &str, value: &str) -> u32 {
     let settings = match field {
         // OpenAI's Chat Completions and Responses, Anthropic's Messages, and the templates of self-hosted servers.
         "reasoning_effort" | "reasoning" | "thinking" | "chat_template_kwargs" => Some(value.as_bytes()),
-        // These two can also hold an output schema.
+        // These two can also hold an output schema, so only their reasoning member is hashed.
         "output_config" => nested(&["effort"]),
         "generationConfig" => nested(&["thinkingConfig", "thinking_config"]),
         _ => None,

@@ -1,4 +1,4 @@
-//! Anthropic's own API.
+//! The `Provider` for Anthropic's own API: which formats it serves, and the path and headers of a request to it.
 
 use std::iter;
 
@@ -26,7 +26,7 @@ const BETA_FIELDS: [(&str, &str); 5] = [
     ("skills-", "container"),
 ];
 
-/// Removes the body field that requires `beta`.
+/// Removes the body field that requires `beta`, for a request that is sent without that beta feature.
 pub(crate) fn remove_beta_field(draft: &mut Draft, beta: &str) {
     if beta.starts_with("prompt-caching-scope-") {
         super::cache_control::remove_scopes(draft);

@@ -35,8 +35,7 @@ pub(super) const PROVIDER: Provider = Provider {
 /// The `anthropic_version` to use if the backend's schema sets none.
 const VERSION: &str = "bedrock-2023-05-31";
 
-/// The betas that Bedrock supports. It rejects requests with any other beta. Dropping the others is safe: they only
-/// enable request fields, and Bedrock rejects an unsupported field by name.
+/// The betas that Bedrock supports. It rejects requests with any other beta, so the others are dropped.
 const BETAS: [&str; 17] = [
     "computer-use-2024-10-22",
     "computer-use-2025-01-24",
