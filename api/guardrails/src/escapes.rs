@@ -1,5 +1,7 @@
-//! Escapes in text that is not decoded, such as `\n` in a quoted log line. They end in a letter or digit, but a word
-//! starts after them.
+//! Finds escape sequences that remain in a text, such as `\n` in a quoted log line or `%20` in a URL.
+//!
+//! An escape ends in a letter or digit, so a regex sees no word boundary after it. In `\nsk-abc…`, it would miss the
+//! key. The scanner uses this module to treat the end of an escape as the start of a word.
 
 use std::ops::Range;
 

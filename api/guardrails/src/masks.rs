@@ -19,10 +19,10 @@ use crate::scanner::Finding;
 const MAX_KEPT_BYTES: usize = 4 << 20;
 /// About what a kept value takes besides its text.
 const VALUE_BYTES: usize = 24;
-/// The max number of placeholders without a value that are remembered.
-const MAX_FINAL: usize = 100_000;
+/// The max size of each of the sets `unrestorable` and `sent`.
+const MAX_REMEMBERED_HASHES: usize = 100_000;
 
-/// Who may get a masked value back.
+/// Who may get a masked value back. Each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
     /// Nobody.
@@ -56,7 +56,7 @@ pub struct Masks {
     new: Vec<Hash>,
     /// The placeholders of values that nobody gets back.
     unrestorable: BTreeSet<Hash>,
-    /// What the client itself has sent in the form of a placeholder.
+    /// The placeholders that were already in the client's own text.
     sent: BTreeSet<Hash>,
 }
 
@@ -88,9 +88,12 @@ impl Masks {
             let hash = self.hash(value);
             if reach == Reach::Nobody {
                 insert_bounded(&mut self.unrestorable, hash);
-            } else if self.add(hash, MaskedValue { label: label.to_string(), text: value.to_owned(), reach })
-            {
-                self.new.push(hash);
+            } else {
+                let masked = MaskedValue { label: label.to_string(), text: value.to_owned(), reach };
+                let is_new = self.add(hash, masked);
+                if is_new {
+                    self.new.push(hash);
+                }
             }
             Replacement { range, text: placeholder(&label, hash) }
         };
@@ -181,12 +184,12 @@ fn placeholder(label: &str, hash: Hash) -> String {
 }
 
 fn insert_bounded(hashes: &mut BTreeSet<Hash>, hash: Hash) {
-    if hashes.len() < MAX_FINAL {
+    if hashes.len() < MAX_REMEMBERED_HASHES {
         hashes.insert(hash);
     }
 }
 
-/// Sorts findings, and merges those that overlap. A merged value reaches only whom all its parts do.
+/// Sorts findings, and merges those that overlap. A merged finding gets the narrowest reach of its parts.
 fn merge_overlaps(findings: &mut Vec<(Finding, Reach)>) {
     findings.sort_by(|(one, _), (other, _)| one.sort_key().cmp(&other.sort_key()));
     // Returning true removes `next`, which has then been merged into the finding before it.

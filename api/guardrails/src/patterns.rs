@@ -60,11 +60,10 @@ pub(crate) struct Pattern {
 /// Where a pattern is tried, and how its candidates are checked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Search {
+    /// Near a hint, which is a cheap sign of a value, such as an `@`. See `detect::hints`.
     NearHints(Check),
-    AtKeywords {
-        keywords: &'static [&'static str],
-        check: fn(Candidate<'_>) -> Vec<Range<usize>>,
-    },
+    /// Where one of `keywords` starts.
+    AtKeywords { keywords: &'static [&'static str], check: fn(Candidate<'_>) -> Vec<Range<usize>> },
     /// The operator wrote the pattern. Each match is a value.
     Everywhere,
 }

@@ -1,5 +1,7 @@
-//! Detects the credentials that can be told by their form. Most vendors give theirs a prefix so that scanners can find
+//! Detects credentials that have a recognizable format. Most vendors give theirs a prefix so that scanners can find
 //! them.
+//!
+//! Each regex is paired with a check, which rejects examples and returns the position of the credential in the match.
 
 use std::ops::Range;
 
@@ -30,7 +32,8 @@ pub(super) const PATTERNS: &[(&str, Check)] = &[
     (PREFIXED, prefixed_token),
     // Twilio, Mailgun, Databricks, Airtable, Alibaba Cloud, crates.io and NuGet
     (r"\b(?:(?:SK|key-|dapi)[0-9a-f]{32}|pat[A-Za-z0-9]+\.[0-9a-f]{64}|LTAI[A-Za-z0-9]{16,20}|cio[A-Za-z0-9]{32}|oy2[a-z0-9]{43})\b", prefixed_token),
-    // These have their sign in the middle. The lengths before it are not counted, because that is slow.
+    // The next two patterns have their marker in the middle. They do not bound the length before it, because that
+    // is slow.
     // Mailchimp, Telegram, and Discord's bots and webhooks
     (r"\b(?:[0-9a-f]+-us[0-9]{1,2}\b|(?:bot)?[0-9]+:[A-Za-z0-9_-]{35}|[MNO][A-Za-z0-9]+\.[A-Za-z0-9_-]{6}\.[A-Za-z0-9_-]{27,38}|discord(?:app)?\.com/api/webhooks/[0-9]+/[A-Za-z0-9_-]{60,})", long_token),
     // Microsoft Entra's client secrets, the keys of Azure's AI services and DevOps, and Terraform's tokens
@@ -100,6 +103,7 @@ fn prefixed_token(candidate: Candidate<'_>) -> Option<Range<usize>> {
     candidate.whole_if(is_random && !is_within_base64)
 }
 
+/// Like [`prefixed_token`], with a min length, which the pattern does not enforce.
 fn long_token(candidate: Candidate<'_>) -> Option<Range<usize>> {
     // The number of a Telegram bot has at least eight digits, and a line number has fewer.
     let follows_line_number = candidate.text.find(':').is_some_and(|colon| colon < 8);
@@ -109,6 +113,7 @@ fn long_token(candidate: Candidate<'_>) -> Option<Range<usize>> {
     prefixed_token(candidate)
 }
 
+/// Accepts a base64 value that is assigned to one of [`CLOUD_KEY_NAMES`].
 fn cloud_key(candidate: Candidate<'_>) -> Vec<Range<usize>> {
     if candidate.text.len() < MIN_CLOUD_KEY_BYTES {
         return Vec::new();
@@ -124,6 +129,7 @@ fn cloud_key(candidate: Candidate<'_>) -> Vec<Range<usize>> {
     Vec::from_iter(is_key.then_some(value.start..value.start + length + padding))
 }
 
+/// Accepts the password in `://user:password@host`.
 fn url_password(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     // The match may reach into a second URL.
     let after_scheme = "://".len();
@@ -134,6 +140,7 @@ fn url_password(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
 
     let password = &text[start..end];
     let after_digits = password.trim_start_matches(|c: char| c.is_ascii_digit());
+    // In `://host:8080/path@name`, what looks like a password is a port and a path.
     let is_port = after_digits.len() < password.len() && after_digits.starts_with(['/', '?', '#', ',']);
     Vec::from_iter((!is_port && is_password(password)).then_some(start..end))
 }

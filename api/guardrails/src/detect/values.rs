@@ -1,4 +1,6 @@
-//! Tells real passwords and tokens from what else follows their names: code, templates, and examples.
+//! Heuristics that tell a real password or token from code, a template variable or an example.
+//!
+//! The detectors apply them to the value in `password = …`, where the name alone would give many false positives.
 
 /// Parts of the values that documentation and tests use.
 #[rustfmt::skip]
@@ -39,6 +41,7 @@ pub(super) fn is_token(text: &str) -> bool {
 
 /// Whether lowercase letters, capitals and digits alternate more often than they do in names.
 pub(super) fn is_random(text: &str) -> bool {
+    // A step is a pair of adjacent letters or digits.
     let mut steps = 0;
     let mut digit_changes = 0;
     let mut case_changes = 0;
@@ -53,12 +56,15 @@ pub(super) fn is_random(text: &str) -> bool {
             case_changes += 1;
         }
     }
-    // Random letters change their case at every second step, and words in camel case at about every third.
+    // Random letters change their case at every second step, and words in camel case at about every third. The
+    // threshold between them is two steps in five.
+    let changes_often = (digit_changes + case_changes) * 5 >= steps.max(8) * 2;
+    // At least every eighth step is between a digit and a letter. Five such steps are enough for any length.
     let has_many_digits = digit_changes >= 3 && digit_changes * 8 >= steps.min(40);
-    has_many_digits || ((digit_changes + case_changes) * 5 >= steps.max(8) * 2 && !is_camel_case(text))
+    has_many_digits || (changes_often && !is_camel_case(text))
 }
 
-/// Whether `text` consists mostly of capitalized words.
+/// Whether `text` reads as words: at least three fifths of it are runs of lowercase letters that contain a vowel.
 fn is_camel_case(text: &str) -> bool {
     let words = text.split(|c: char| !c.is_ascii_lowercase());
     let is_word = |word: &&str| word.len() >= 2 && word.contains(['a', 'e', 'i', 'o', 'u', 'y']);
@@ -92,13 +98,13 @@ pub(super) fn is_code(text: &str) -> bool {
     // People end their passwords with a year or a symbol, and programs end their names with a number of bits.
     let word = name.trim_end_matches(|c: char| c.is_ascii_digit());
     let number = &name[word.len()..];
-    let is_chosen = number.len() >= 2
+    let ends_like_password = number.len() >= 2
         && !["16", "32", "64", "128", "256", "384", "512"].contains(&number)
         && !word.contains('_');
-    let ends_with_symbols = rest.bytes().all(|byte| PASSWORD_SYMBOLS.contains(&byte));
+    let has_only_symbols_after_name = rest.bytes().all(|byte| PASSWORD_SYMBOLS.contains(&byte));
     let continues_expression = rest.starts_with(['.', '(', '[', '<', ':', '?', '/', '-', ')', ']', '=', '|'])
         || ["!(", "![", "!."].iter().any(|start| rest.starts_with(start));
-    continues_expression || (ends_with_symbols && !is_chosen)
+    continues_expression || (has_only_symbols_after_name && !ends_like_password)
 }
 
 fn is_name(text: &str) -> bool {
