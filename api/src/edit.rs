@@ -8,6 +8,8 @@
 //!
 //! Unedited fields keep their order, whitespace and number formatting. A body without edits is returned as the same
 //! `Bytes`. Field names are compared after unescaping.
+//!
+//! A [`Draft`] collects the edits, and [`Draft::finish`] returns the edited body as a list of slices, [`Segments`].
 
 mod splice;
 
@@ -208,13 +210,13 @@ impl Draft {
     fn appended(&self) -> Option<Segments> {
         let (field, number) = self.addition?;
         let members = self.body.trim_ascii_end().strip_suffix(b"}")?.trim_ascii_end();
-        // `members` is the body up to the end of its last member, and `end` is the closing brace with its whitespace.
-        let (members, end) = self.body.split_at(members.len());
+        // `members` is the body up to the end of its last member, and `closing` is the final brace and whitespace.
+        let (members, closing) = self.body.split_at(members.len());
         if members.ends_with(b"{") {
             return None; // An empty object must not get a comma.
         }
         let mut digits = itoa::Buffer::new();
-        let new = [&b",\""[..], field.as_bytes(), b"\":", digits.format(number).as_bytes(), end].concat();
+        let new = [&b",\""[..], field.as_bytes(), b"\":", digits.format(number).as_bytes(), closing].concat();
         Some(Segments(vec![self.body.slice(..members.len()), Bytes::from(new)]))
     }
 

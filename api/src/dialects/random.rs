@@ -390,21 +390,20 @@ fn file(rng: &mut SeededRng, wire_format: WireFormat) -> Part {
     };
     let content = match rng.below(kinds) {
         0 => Content::Image(data("image/png")),
-        // Kind 2, the document, is handled by the last two arms.
-        3 => Content::Audio(Audio { media_type: "audio/wav".to_owned(), data: "AAECAw==".to_owned() }),
         1 if wire_format == WireFormat::Converse => Content::Image(data("image/jpeg")),
         1 => Content::Image(Source::Url("https://example.com/a.png?b=c,d".to_owned())),
         // Converse requires unique names from a restricted character set.
-        _ if wire_format == WireFormat::Converse => {
+        2 if wire_format == WireFormat::Converse => {
             let title = Some(format!("file-{}", rng.below(u64::MAX)));
             let source = if rng.coin() { data("application/pdf") } else { Source::Text(rng.text()) };
             Content::Document(Document { source, title })
         }
-        _ => {
+        2 => {
             let name = rng.identifier("file");
             let title = if wire_format == WireFormat::Gemini { None } else { Some(name) };
             Content::Document(Document { source: data("application/pdf"), title })
         }
+        _ => Content::Audio(Audio { media_type: "audio/wav".to_owned(), data: "AAECAw==".to_owned() }),
     };
     part(content, cache(rng, wire_format))
 }

@@ -33,7 +33,7 @@ pub(super) fn refuse_unsupported(request: &Request, wire: Wire) -> Result<(), Un
         let reason = "the model's API can constrain the output only by a JSON Schema.";
         return Err(Untranslatable::unsupported(&constraint.path, reason));
     }
-    request.turns.iter().try_for_each(|turn| refuse_buckets(&turn.parts))
+    request.turns.iter().try_for_each(|turn| refuse_cloud_storage_images(&turn.parts))
 }
 
 pub(super) fn unsupported_tier(name: &str) -> Untranslatable {
@@ -42,10 +42,10 @@ pub(super) fn unsupported_tier(name: &str) -> Untranslatable {
 }
 
 /// Fails if an image, also one in a tool result, is in Google Cloud Storage.
-fn refuse_buckets(parts: &[Part]) -> Result<(), Untranslatable> {
+fn refuse_cloud_storage_images(parts: &[Part]) -> Result<(), Untranslatable> {
     for part in parts {
         if let Content::ToolResult { parts, .. } = &part.content {
-            refuse_buckets(parts)?;
+            refuse_cloud_storage_images(parts)?;
         }
         if let Content::Image(Source::Url(url)) = &part.content
             && url.starts_with(BUCKET_SCHEME)

@@ -57,8 +57,8 @@ pub(crate) fn is_closed(schema: &Json) -> bool {
 fn all_closed(schema: &Value) -> bool {
     match schema {
         Value::Object(members) => {
-            let open = describes_object(schema) && !requires_all(schema);
-            !open && members.iter().all(|(keyword, value)| keyword_is_closed(keyword, value))
+            let is_open = describes_object(schema) && !is_closed_object(schema);
+            !is_open && members.iter().all(|(keyword, value)| keyword_is_closed(keyword, value))
         }
         Value::Array(schemas) => schemas.iter().all(all_closed),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => true,
@@ -81,7 +81,7 @@ fn describes_object(schema: &Value) -> bool {
 }
 
 /// Whether an object schema requires all its properties and also forbids others.
-fn requires_all(schema: &Value) -> bool {
+fn is_closed_object(schema: &Value) -> bool {
     let required = schema["required"].as_array().into_iter().flatten();
     let required: BTreeSet<&str> = required.filter_map(Value::as_str).collect();
     let mut names = schema["properties"].as_object().into_iter().flat_map(serde_json::Map::keys);

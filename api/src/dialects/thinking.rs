@@ -41,15 +41,16 @@ pub(super) fn content(kind: &str, fields: &mut Fields<'_>) -> Result<Option<Cont
     if !matches!(kind, "thinking" | "redacted_thinking") {
         return Ok(None);
     }
-    // The second names are those of Envoy AI Gateway's content parts.
-    let name = |first, second| if fields.has(first) || !fields.has(second) { first } else { second };
-    let text = name("thinking", "text");
-    let data = name("data", "redactedContent");
+    // Envoy AI Gateway's content parts have other field names, which are read if Anthropic's are absent.
+    let field_name =
+        |anthropic, envoy| if fields.has(anthropic) || !fields.has(envoy) { anthropic } else { envoy };
+    let text_field = field_name("thinking", "text");
+    let data_field = field_name("data", "redactedContent");
     if kind == "redacted_thinking" {
-        return Ok(Some(Content::RedactedThinking { data: fields.required(data)? }));
+        return Ok(Some(Content::RedactedThinking { data: fields.required(data_field)? }));
     }
     let signature = fields.optional::<String>("signature")?.filter(|signature| !signature.is_empty());
-    Ok(Some(Content::Thinking { text: fields.required(text)?, signature }))
+    Ok(Some(Content::Thinking { text: fields.required(text_field)?, signature }))
 }
 
 /// Decodes one element of a chat message's `thinking_blocks`. Elements from a stream have an `index`.
@@ -60,7 +61,7 @@ pub(super) fn block(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
     let content = if is_only_signature {
         // Envoy AI Gateway gives Gemini's signature to its clients in this form.
         let signature: String = fields.required("signature")?;
-        // A signature of this gateway already has its vendor's prefix.
+        // A signature that Tollgate returned already has a vendor prefix, such as `google:`.
         let signature = if signature.contains(':') { signature } else { from_google(&signature) };
         Content::Thinking { text: String::new(), signature: Some(signature) }
     } else if let Some(content) = content(&kind, &mut fields)? {

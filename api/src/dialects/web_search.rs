@@ -1,4 +1,8 @@
-//! What the dialects share in translating web search.
+//! The parts of translating web search that all dialects share.
+//!
+//! For requests, this module checks that the model can search, and decodes common options. For responses, it locates
+//! *citations*, which link a passage of the text to a web page. Some APIs give the passage in bytes and others in
+//! characters, so [`CitedText`] computes both.
 //!
 //! | API | tool | searches | citations |
 //! | --- | --- | --- | --- |
@@ -23,7 +27,7 @@ const MAX_CITATIONS: usize = 256;
 /// A citation repeats at most this much of its passage.
 const MAX_PASSAGE_BYTES: usize = 4_096;
 
-/// Applies the rules of the model to a request's search.
+/// Keeps, drops or refuses a request's web search, according to the model's `webSearch` rule.
 pub(crate) fn apply_rules(request: &mut Request, rules: &ModelRules) -> Result<(), Untranslatable> {
     let Some(search) = &request.search else { return Ok(()) };
     match rules.web_search {
@@ -50,7 +54,7 @@ pub(super) fn unsupported(search: &WebSearch, reason: &str) -> Untranslatable {
     Untranslatable::unsupported(&search.path, &format!("{reason}. {advice}"))
 }
 
-/// Fails if a search has `domains`, a filter that the provider lacks.
+/// Refuses a domain filter that the provider lacks, unless `domains` is empty. `kind` names the filter in the error.
 pub(super) fn refuse_filter(
     search: &WebSearch,
     domains: &[String],
@@ -62,7 +66,9 @@ pub(super) fn refuse_filter(
     Err(Untranslatable::unsupported(&search.path, &format!("its web search has no list of {kind} domains.")))
 }
 
-/// Moves to the search what the tool choice says about it, so that the choice concerns only functions.
+/// Separates web search from `tool_choice`, which afterwards applies only to functions.
+///
+/// A choice that forces the search is replaced by `search.is_forced`. The choice `none` removes the search.
 pub(super) fn settle_choice(request: &mut Request) {
     let Some(search) = &mut request.search else { return };
     search.is_forced = match &request.tool_choice {
@@ -92,7 +98,7 @@ pub(super) fn location(mut fields: Fields<'_>) -> Result<Option<Location>, Untra
     Ok(is_known.then_some(location))
 }
 
-/// A page. Some providers have no title for it, and every API requires one.
+/// Builds a page, or `None` without a URL. Every API requires a title, so the URL stands in for a missing one.
 pub(super) fn page(url: &str, title: &str) -> Option<Page> {
     let title = if title.is_empty() { url } else { title };
     (!url.is_empty()).then(|| Page { url: url.to_owned(), title: title.to_owned() })
@@ -102,7 +108,8 @@ pub(super) fn page(url: &str, title: &str) -> Option<Page> {
 #[derive(Default)]
 pub(super) struct CitedText {
     text: String,
-    citations: usize,
+    /// How many citations were counted towards `MAX_CITATIONS`.
+    citation_count: usize,
 }
 
 impl CitedText {
@@ -117,7 +124,8 @@ impl CitedText {
 
     /// Cites the passage at `bytes`. An offset that is out of range moves to the nearest valid one.
     pub(super) fn cite_bytes(&mut self, page: Page, bytes: Range<usize>) -> Option<Citation> {
-        if !self.take_turn() {
+        self.citation_count += 1;
+        if self.citation_count > MAX_CITATIONS {
             return None;
         }
         let end = self.text.floor_char_boundary(bytes.end);
@@ -134,7 +142,7 @@ impl CitedText {
 
     /// Cites the passage at `chars`, which count from the byte offset `base`.
     pub(super) fn cite_chars(&mut self, page: Page, base: usize, chars: Range<usize>) -> Option<Citation> {
-        if self.citations >= MAX_CITATIONS {
+        if self.citation_count >= MAX_CITATIONS {
             return None;
         }
         let rest = self.text.get(base..)?;
@@ -149,21 +157,17 @@ impl CitedText {
         passage: &str,
         bytes: Range<usize>,
     ) -> Option<Citation> {
-        let is_elsewhere = self.citations < MAX_CITATIONS
+        let is_elsewhere = self.citation_count < MAX_CITATIONS
             && !passage.is_empty()
             && self.text.get(bytes.clone()) != Some(passage);
         let found = if is_elsewhere { self.text.find(passage) } else { None };
         self.cite_bytes(page, found.map_or(bytes, |start| start..start + passage.len()))
     }
-
-    const fn take_turn(&mut self) -> bool {
-        self.citations += 1;
-        self.citations <= MAX_CITATIONS
-    }
 }
 
-/// The citations that start in each of `texts`, which are all texts of a response. Their `chars` then count from the
-/// start of that text.
+/// Groups citations by the text block in which they start. `texts` are all text blocks of a response, in order.
+///
+/// In the input, `chars` count from the start of the response, and in the result from the start of the block.
 pub(super) fn by_text<'a>(
     texts: impl Iterator<Item = &'a str>,
     citations: &[Citation],
@@ -172,22 +176,23 @@ pub(super) fn by_text<'a>(
         return Vec::new();
     }
     let mut start = 0;
-    let within = |text: &str| {
-        let chars = start..start + text.chars().count();
-        start = chars.end;
-        let own = citations.iter().filter(|citation| chars.contains(&citation.chars.start));
-        own.map(|citation| relative_to(citation, &chars)).collect()
+    let citations_in_next_block = |text: &str| {
+        let block_chars = start..start + text.chars().count();
+        start = block_chars.end;
+        let in_block = citations.iter().filter(|citation| block_chars.contains(&citation.chars.start));
+        in_block.map(|citation| relative_to(citation, &block_chars)).collect()
     };
-    texts.map(within).collect()
+    texts.map(citations_in_next_block).collect()
 }
 
-/// A citation whose `chars` count from the start of the text at `text_chars`, and end with it at the latest.
+/// Makes a citation's `chars` relative to the text block at `text_chars`, and clips them to that block. For the block
+/// `10..20`, the range `15..30` becomes `5..10`.
 pub(super) fn relative_to(citation: &Citation, text_chars: &Range<usize>) -> Citation {
     let offset = |index: usize| index.min(text_chars.end).saturating_sub(text_chars.start);
     Citation { chars: offset(citation.chars.start)..offset(citation.chars.end), ..citation.clone() }
 }
 
-/// An offset that an upstream has reported.
+/// Converts an offset from an upstream to `usize`, saturating.
 pub(super) fn offset(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }

@@ -19,8 +19,8 @@ pub(crate) fn to_json(body: &impl Serialize) -> Vec<u8> {
     text
 }
 
-/// Serializes a request into `capacity` bytes. A longer one is measured and serialized again, because a buffer that
-/// doubles needs up to three times its content.
+/// Serializes a request into a buffer of `capacity` bytes. If it does not fit, it is serialized again into a buffer of
+/// the exact size. Growing the buffer by doubling would need up to three times the memory of its content.
 pub(super) fn to_sized_json(body: &impl Serialize, mut capacity: usize) -> Vec<u8> {
     loop {
         let mut buffer = FixedBuffer { text: Vec::with_capacity(capacity), length: 0 };

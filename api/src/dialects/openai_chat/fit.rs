@@ -1,4 +1,8 @@
-//! Fits an untranslated Chat Completions or Responses request to the rules of its model.
+//! Edits a Chat Completions or Responses request that is forwarded without translation, so that its model accepts it.
+//!
+//! Models differ in the reasoning efforts that they support, in whether they take sampling parameters, and in the field
+//! for the output cap. [`ModelRules`] describes those differences. A [`Fitting`] is the JSON body with pending edits,
+//! and addresses a field by its path, such as `["reasoning", "effort"]`.
 
 use super::encode_request::{self, EffortNeeds};
 use super::{MaxTokensField, models};

@@ -28,6 +28,7 @@ pub(super) fn decode(fields: &mut Fields<'_>, request: &mut Request) -> Result<(
 fn decode_named(fields: &mut Fields<'_>, names: Names, request: &mut Request) -> Result<(), Untranslatable> {
     let Names { json, choice, regex } = names;
     let is_constrained = request.format.is_some() || request.constraint.is_some();
+    // At most one of the three fields may be set, and none if the request already has a constraint.
     let allowed_count = usize::from(!is_constrained);
     let first_excess = [json, choice, regex].into_iter().filter(|name| fields.has(name)).nth(allowed_count);
     if let Some(name) = first_excess {

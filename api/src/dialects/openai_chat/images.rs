@@ -31,12 +31,21 @@ pub(super) fn read(images: &Value) -> impl Iterator<Item = Image> {
     })
 }
 
-/// Appends `images` to an assistant turn. Gemini signs the first part and each later image, but a chat message has all
-/// signatures in one list. So the last signatures in that list are moved, each in front of the image that it signs.
+/// Appends `images` to the `parts` of an assistant turn, each after its signature.
+///
+/// A signature is opaque data that the provider expects back with the part that it signs. Gemini signs the first part
+/// and each later image, but a chat message has all signatures in one list, which is at the start of `parts`. The last
+/// signatures of that list are therefore moved, one for each image:
+///
+/// ```text
+/// before: signature 1, signature 2, text
+/// after:  signature 1, text, signature 2, image
+/// ```
 pub(super) fn append(parts: &mut Vec<Part>, images: Vec<Part>) {
     let is_signed = |part: &&Part| matches!(part.content, Content::Thinking { signature: Some(_), .. });
-    let signed = parts.iter().take_while(is_signed).count();
-    let signatures: Vec<Part> = parts.drain(signed.saturating_sub(images.len())..signed).collect();
+    let signature_count = parts.iter().take_while(is_signed).count();
+    let first_image_signature = signature_count.saturating_sub(images.len());
+    let signatures: Vec<Part> = parts.drain(first_image_signature..signature_count).collect();
     let mut signatures = signatures.into_iter();
     for image in images {
         parts.extend(signatures.next());

@@ -5,6 +5,10 @@
 //! | --- | --- | --- |
 //! | Gemini (its guide "Thought signatures") | `tool_calls[].extra_content.google.thought_signature` | `google:<signature>` |
 //! | OpenRouter (its guide "Reasoning tokens"), MiniMax | `reasoning_details` of the message | `details:<base64 of the list>` |
+//!
+//! The decoders collect signatures from a response with [`of_extra_content`] and [`ReasoningDetails`]. The request
+//! encoder sends them back as [`SignatureReplay`] prescribes. A request that is not translated is only edited, by
+//! [`add_placeholders`].
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -57,16 +61,7 @@ impl SignatureReplay {
         if !self.blocks {
             return Vec::new();
         }
-        let block = |part: &Part| {
-            if let Content::RedactedThinking { data } = &part.content {
-                return Some(json!({"type": "redacted_thinking", "data": data}));
-            }
-            let Content::Thinking { text, signature } = &part.content else { return None };
-            let signature = signature.as_deref().filter(|signature| gemini::as_google(signature).is_none());
-            (signature.is_some() || !text.is_empty())
-                .then(|| json!({"type": "thinking", "thinking": text, "signature": signature}))
-        };
-        turn.iter().filter_map(block).collect()
+        turn.iter().filter_map(thinking_block).collect()
     }
 
     /// The `reasoning_details` of an assistant turn.
@@ -114,6 +109,19 @@ impl SignatureReplay {
     }
 }
 
+/// Encodes a part as an element of `thinking_blocks`. Returns `None` if it is not thinking, or has nothing to send.
+fn thinking_block(part: &Part) -> Option<Value> {
+    if let Content::RedactedThinking { data } = &part.content {
+        return Some(json!({"type": "redacted_thinking", "data": data}));
+    }
+    let Content::Thinking { text, signature } = &part.content else { return None };
+    let signature = signature.as_deref().filter(|signature| gemini::as_google(signature).is_none());
+    if signature.is_none() && text.is_empty() {
+        return None;
+    }
+    Some(json!({"type": "thinking", "thinking": text, "signature": signature}))
+}
+
 /// The JSON list in a `details:` signature. Returns `None` for other signatures, and for an empty list.
 fn decode_details(signature: &str) -> Option<Box<RawValue>> {
     let json = BASE64_STANDARD.decode(signature.strip_prefix(DETAILS_PREFIX)?).ok()?;
@@ -135,15 +143,14 @@ pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], rules: &ModelRule
     // longer than two placeholders, so only a request full of empty calls reaches this limit.
     let max_calls = Splice::room(&messages) / (placeholder.len() + r#","extra_content":"#.len());
     for call in scan::elements(&messages).filter_map(unsigned_call).take(max_calls) {
-        // An existing `extra_content` has no signature, and is removed first. `retain` returns `None` if no member is
-        // left, and then no comma is needed.
-        let has_members =
-            splice.retain(scan::members(call), |_, member| !member.is("extra_content")).is_some();
-        let key = if has_members { r#","extra_content":"# } else { r#""extra_content":"# };
+        // An existing `extra_content` has no signature, so it is removed first.
+        let last_member_end = splice.retain(scan::members(call), |_, member| !member.is("extra_content"));
+        let key = if last_member_end.is_some() { r#","extra_content":"# } else { r#""extra_content":"# };
         // Replacing an empty slice inserts at its position.
-        let before_closing_brace = &call[call.len() - 1..][..0];
-        splice.replace(before_closing_brace, key.into());
-        splice.replace(before_closing_brace, placeholder.clone());
+        let closing_brace = call.len() - 1;
+        let insertion_point = &call[closing_brace..closing_brace];
+        splice.replace(insertion_point, key.into());
+        splice.replace(insertion_point, placeholder.clone());
     }
 
     let Some(messages) = splice.changed() else { return false };

@@ -19,7 +19,7 @@ use crate::failure::is_error_type;
 pub(super) struct Decoder {
     phase: Phase,
     /// Whether unsigned thinking has arrived as plain text since the last signature.
-    thinking: bool,
+    has_unsigned_thinking: bool,
     /// OpenRouter's `reasoning_details` so far. They are emitted together, as one signature.
     details: ReasoningDetails,
     calls: Vec<StartedCall>,
@@ -75,11 +75,11 @@ impl EventDecoder for Decoder {
         let chunk: ResponseRead<'_> = parse(data, "Chat Completions stream event")?;
         let choices = chunk.choices.unwrap_or_default();
         // Groq and Moonshot report usage in fields of their own.
-        let of_choice = || choices.first()?.usage.as_deref().copied();
+        let choice_usage = || choices.first()?.usage.as_deref().copied();
         let usage = chunk
             .usage
             .or_else(|| chunk.x_groq?.usage)
-            .or_else(of_choice)
+            .or_else(choice_usage)
             .map(|usage| Event::Usage(usage.usage()));
         let has_error = chunk.error.is_set
             || is_error_type(&chunk.object)
@@ -142,21 +142,26 @@ impl Decoder {
         if let Some(finish) = non_empty(choice.finish_reason)
             && self.phase != Phase::Stopped
         {
-            let mut reason = stop_reason(&finish)?;
-            if reason == StopReason::EndTurn && self.phase == Phase::Refused {
-                reason = StopReason::Refusal;
-            } else if !self.calls.is_empty() {
-                reason = reason.or_tool_use(ToolsCalled::Some);
-            }
-            // `reasoning_details` may still be waiting to be emitted. After tool calls, the next request needs them.
-            // Otherwise they are dropped, because clients expect an answer to end with its text, not with a signature.
-            if !self.calls.is_empty() {
-                self.sign(out);
-            }
-            self.phase = Phase::Stopped;
-            out.push(Event::Stopped(Stop { reason, sequence: None }));
+            self.stop(stop_reason(&finish)?, out);
         }
         Ok(())
+    }
+
+    /// Handles the finish reason. A plain `stop` after a refusal or a tool call is replaced with the specific reason.
+    fn stop(&mut self, mut reason: StopReason, out: &mut Vec<Event>) {
+        let has_calls = !self.calls.is_empty();
+        if reason == StopReason::EndTurn && self.phase == Phase::Refused {
+            reason = StopReason::Refusal;
+        } else if has_calls {
+            reason = reason.or_tool_use(ToolsCalled::Some);
+        }
+        // `reasoning_details` may still be waiting to be emitted. After tool calls, the next request needs them.
+        // Otherwise they are dropped, because clients expect an answer to end with its text, not with a signature.
+        if has_calls {
+            self.emit_signature(out);
+        }
+        self.phase = Phase::Stopped;
+        out.push(Event::Stopped(Stop { reason, sequence: None }));
     }
 
     /// Emits a delta's thinking, text, images and tool calls. Servers put thinking in `reasoning_content`, `reasoning`
@@ -167,7 +172,7 @@ impl Decoder {
             .or(non_empty(delta.reasoning))
             .or(non_empty(Some(inline_thinking)));
         if let Some(text) = thinking {
-            self.thinking = true;
+            self.has_unsigned_thinking = true;
             out.push(Event::Thinking(text));
         }
         for block in delta.thinking_blocks.into_iter().flatten() {
@@ -176,11 +181,11 @@ impl Decoder {
         self.details.extend(delta.reasoning_details);
 
         if let Some(text) = non_empty(Some(text)) {
-            if self.thinking {
-                self.sign(out);
+            if self.has_unsigned_thinking {
+                self.emit_signature(out);
             }
             // Once text starts, the preceding thinking will not get a signature.
-            self.thinking = false;
+            self.has_unsigned_thinking = false;
             out.push(Event::Text(text));
         }
         out.extend(images::read(&delta.images).map(Event::Image));
@@ -194,9 +199,9 @@ impl Decoder {
     }
 
     /// Ends the thinking by emitting the `reasoning_details` that have arrived, if any, as its signature.
-    fn sign(&mut self, out: &mut Vec<Event>) {
+    fn emit_signature(&mut self, out: &mut Vec<Event>) {
         if let Some(signature) = self.details.take_signature() {
-            self.thinking = false;
+            self.has_unsigned_thinking = false;
             out.push(Event::Signature(signature));
         }
     }
@@ -204,11 +209,11 @@ impl Decoder {
     /// If the block repeats text that already arrived as `reasoning_content`, only its signature is emitted.
     fn thinking_block(&mut self, block: ThinkingRead<'_>, out: &mut Vec<Event>) {
         out.extend(non_empty(block.data).map(|data| Event::RedactedThinking { data }));
-        if !self.thinking {
+        if !self.has_unsigned_thinking {
             out.extend(non_empty(block.thinking).map(Event::Thinking));
         }
         if let Some(signature) = non_empty(block.signature) {
-            self.thinking = false;
+            self.has_unsigned_thinking = false;
             out.push(Event::Signature(signature));
         }
     }
@@ -222,14 +227,15 @@ impl Decoder {
         let text = non_empty(function.arguments).unwrap_or_default();
 
         // A delta continues the last call that has its index, and also its ID if the delta has one.
-        let known = self.calls.iter().rposition(|call| {
-            let same = id.is_none() || id == call.upstream_id;
-            call.upstream_index == upstream_index && same
+        let candidate = self.calls.iter().rposition(|call| {
+            let id_matches = id.is_none() || id == call.upstream_id;
+            call.upstream_index == upstream_index && id_matches
         });
-        let known = known.filter(|index| !self.calls[*index].is_superseded_by(id.as_ref(), &name, &text));
-        let index = known.unwrap_or(self.calls.len());
-        if known.is_none() {
-            self.sign(out);
+        let continued =
+            candidate.filter(|index| !self.calls[*index].is_superseded_by(id.as_ref(), &name, &text));
+        let index = continued.unwrap_or(self.calls.len());
+        if continued.is_none() {
+            self.emit_signature(out);
             // Gemini attaches the signature to the tool call.
             out.extend(signatures::of_extra_content(&read.extra_content).map(Event::Signature));
             out.push(Event::ToolCallStarted { index, id: self.ids.next(id.clone()), name: name.clone() });

@@ -30,7 +30,8 @@ pub(super) struct Encoder {
     blocks: usize,
     /// How many images were sent.
     images: usize,
-    /// They are sent together before the finish reason, because SDKs cannot merge lists without an index.
+    /// The citations so far. They are sent together before the finish reason, because SDKs cannot merge lists without
+    /// an index.
     citations: Vec<Citation>,
 }
 

@@ -1,7 +1,9 @@
-//! Compacts a conversation with a model whose provider cannot: the model writes a summary, which the client gets as a
-//! `compaction` item. [`crate::summary`] turns that item back into a message.
+//! Emulates OpenAI's compaction, which replaces a long conversation with a short opaque item, for other providers.
 //!
-//! A client asks with a final `compaction_trigger` item, or at `/responses/compact`.
+//! The gateway asks the model to write a summary, and returns it to the client as a `compaction` item. When the client
+//! sends that item in a later request, [`crate::summary`] turns it back into a message.
+//!
+//! A client requests compaction with a final `compaction_trigger` item, or by calling `/responses/compact`.
 
 use serde_json::json;
 
@@ -30,7 +32,7 @@ pub(super) fn ask_for_summary(request: &mut Request) {
     request.retained.is_compaction = true;
 }
 
-/// Leaves the summary as a response's only block, or no block if the summary is not whole.
+/// Leaves the summary as a response's only block, or no block if the summary is empty or cut off.
 pub(crate) fn keep_summary(reply: &mut Reply) {
     let texts = std::mem::take(&mut reply.blocks).into_iter().filter_map(|block| {
         let Block::Text(text) = block else { return None };
@@ -59,6 +61,7 @@ fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         request.search = None;
     }
     // The client replaces its whole input with the output, which must therefore repeat the system messages.
+    // `instructions` is not part of the input, so it is not repeated.
     let system = request.turns.iter().filter(|turn| turn.role == Role::System).flat_map(|turn| &turn.parts);
     for part in system.filter(|part| part.path.to_string() != "instructions") {
         if let Content::Text(text) = &part.content {
@@ -70,13 +73,13 @@ fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
 
 /// Encodes a `CompactedResponse`, as OpenAI's SDK calls it.
 fn encode(reply: &Reply, retained: &Retained) -> Vec<u8> {
-    let stem: String = reply.id.chars().filter(char::is_ascii_alphanumeric).collect();
+    let id_suffix: String = reply.id.chars().filter(char::is_ascii_alphanumeric).collect();
     let messages = retained.system_texts.iter().map(|text| {
         json!({"type": "message", "role": "developer", "status": "completed", "content": [{"type": "input_text", "text": text}]})
     });
     let summaries = reply.blocks.iter().filter_map(|block| {
         let Block::Text(text) = block else { return None };
-        Some(json!({"type": "compaction", "id": format!("cmp_{stem}"), "encrypted_content": summary::wrap(text)}))
+        Some(json!({"type": "compaction", "id": format!("cmp_{id_suffix}"), "encrypted_content": summary::wrap(text)}))
     });
     writer::to_json(&json!({
         "id": reply.id,

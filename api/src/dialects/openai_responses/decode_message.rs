@@ -30,10 +30,13 @@ pub(super) fn turns(items: Objects<'_>, tools: &mut ToolSet) -> Result<Vec<Turn>
     let mut turns: Vec<Turn> = Vec::new();
     for item in items {
         let (role, mut parts) = decode_item(item?, tools)?;
-        match turns.last_mut() {
-            Some(last) if role == Role::Assistant && last.role == role => last.parts.append(&mut parts),
-            Some(_) | None if parts.is_empty() => {}
-            Some(_) | None => turns.push(Turn { role, parts }),
+        if role == Role::Assistant
+            && let Some(last) = turns.last_mut()
+            && last.role == Role::Assistant
+        {
+            last.parts.append(&mut parts);
+        } else if !parts.is_empty() {
+            turns.push(Turn { role, parts });
         }
     }
     Ok(turns)
@@ -92,7 +95,7 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
             tools.add(item.objects("tools")?)?;
             (Role::System, Vec::new())
         }
-        // `decode_request` has seen this item.
+        // This item asks for a summary of the conversation, which `decode_request` handles.
         Some("compaction_trigger") => (Role::User, Vec::new()),
         Some("item_reference") => {
             return Err(item.refuse("type", "this backend does not store the item; send the item itself."));

@@ -38,6 +38,7 @@ pub(super) fn read(data: String, format: Option<&str>) -> Image {
     let subtype = match format {
         Some("svg") => "svg+xml",
         Some(format) => format,
+        // These prefixes are the base64 of JPEG's `FF D8 FF` and of WebP's `RIFF`.
         None if data.starts_with("/9j/") => "jpeg",
         None if data.starts_with("UklGR") => "webp",
         None => "png",

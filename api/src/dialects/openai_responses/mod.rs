@@ -3,9 +3,10 @@
 //! A response is a list of items: messages, reasoning and tool calls, each with an ID. It echoes the request's settings
 //! and uses the client's tool names, so that data is retained from the request.
 //!
-//! The codec stores nothing. The node keeps turns for `previous_response_id` (see [`crate::objects::turns`]), so a
-//! reference that is left names a provider's response, and is refused. The `encrypted_content` of reasoning items
-//! holds other vendors' signatures.
+//! The codec stores nothing. The node resolves `previous_response_id` from its own stored turns before decoding (see
+//! [`crate::objects::turns`]). An ID that reaches the codec therefore names a provider's response, and is refused.
+//!
+//! The `encrypted_content` of reasoning items also carries other vendors' signatures (see `signature.rs`).
 
 mod compaction;
 mod decode_message;

@@ -30,7 +30,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let citations = citations(&output);
     let parts = output.iter_mut().flat_map(|item| item.content.iter_mut().flatten());
     // The generated tokens with their log probabilities, from all parts.
-    let chosen =
+    let logprobs =
         parts.flat_map(|part| part.logprobs.take().unwrap_or_default()).map(ChosenToken::from).collect();
     let blocks: Vec<Block> = output.into_iter().flat_map(|item| blocks(item, &mut ids)).collect();
     let reason = effective_stop_reason(response.stop_reason()?, refused, ToolsCalled::of(&blocks));
@@ -41,7 +41,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         blocks,
         stop: Stop { reason, sequence: None },
         usage: response.usage.map(|tokens| tokens.usage()),
-        logprobs: chosen,
+        logprobs,
         citations,
         ..Reply::default()
     })
@@ -108,20 +108,21 @@ pub(super) fn encode(reply: &Reply, retained: &Retained) -> Vec<u8> {
     let blocks = reply.blocks.iter().enumerate();
     let ids: Vec<String> = blocks.map(|(index, block)| item_id(block, &reply.id, retained, index)).collect();
 
-    let last = ids.len().saturating_sub(1);
+    let last_index = ids.len().saturating_sub(1);
     // Upstreams that return logprobs produce a single text block.
-    let text = reply.blocks.iter().position(|block| matches!(block, Block::Text(_)));
+    let first_text_index = reply.blocks.iter().position(|block| matches!(block, Block::Text(_)));
+    // There is one list of citations for each text block, in order.
     let citations_by_text = web_search::by_text(reply.texts(), &reply.citations);
     let mut citations_by_text = citations_by_text.iter();
     let items = ids.iter().zip(&reply.blocks).enumerate().map(|(index, (id, block))| {
         let citations = if let Block::Text(_) = block { citations_by_text.next() } else { None };
         let details = TextDetails {
-            logprobs: if text == Some(index) { &reply.logprobs } else { &[] },
+            logprobs: if first_text_index == Some(index) { &reply.logprobs } else { &[] },
             citations: citations.map_or(&[], Vec::as_slice),
         };
         // Only the last item can be truncated.
-        let status = if index == last { status.name() } else { "completed" };
-        ItemWritten::of(id, status, block, details, retained)
+        let item_status = if index == last_index { status.name() } else { "completed" };
+        ItemWritten::of(id, item_status, block, details, retained)
     });
 
     let response = ResponseWritten {

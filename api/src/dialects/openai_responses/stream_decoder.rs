@@ -32,7 +32,7 @@ pub(super) struct Decoder {
     calls: Vec<u64>,
     /// How many images were delivered.
     images: usize,
-    /// The text of the finished messages, if searches are read.
+    /// The text of the finished messages, in which citations are located. `None` unless `read_searches` was called.
     text: Option<CitedText>,
 }
 
@@ -85,8 +85,8 @@ impl EventDecoder for Decoder {
                     out.push(Event::ToolCallArguments { index, text });
                 }
             }
-            "response.output_item.added" => self.added(output_index, read.item, out),
-            "response.output_item.done" => self.done(output_index, read.item, out),
+            "response.output_item.added" => self.item_added(output_index, read.item, out),
+            "response.output_item.done" => self.item_done(output_index, read.item, out),
             "response.failed" | "error" => fail(read.response, ApiError::from_event(data), out),
             "response.completed" | "response.incomplete" => match &read.response {
                 Some(response) if response.error.is_set => {
@@ -129,7 +129,7 @@ impl Decoder {
     }
 
     /// Starts a tool call, if the item is one that has not started yet.
-    fn added(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
+    fn item_added(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
         if let Some(item) = item
             && &*item.r#type == "function_call"
             && !self.calls.contains(&output_index)
@@ -142,7 +142,7 @@ impl Decoder {
     }
 
     /// Emits the parts of a finished item that no delta has delivered.
-    fn done(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
+    fn item_done(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
         let Some(mut item) = item else { return };
         let was_streamed = self.streamed.contains(&output_index);
         let search_events = self.search_events(&item);
@@ -176,7 +176,7 @@ impl Decoder {
             "function_call" => {
                 let arguments = non_empty(item.arguments.take()).unwrap_or_else(|| "{}".to_owned());
                 // This starts the call if the server sent no `added` event for it.
-                self.added(output_index, Some(item), out);
+                self.item_added(output_index, Some(item), out);
                 let index = self.calls.iter().position(|call| *call == output_index);
                 if !was_streamed && let Some(index) = index {
                     out.push(Event::ToolCallArguments { index, text: arguments });
@@ -187,7 +187,7 @@ impl Decoder {
         out.extend(search_events);
     }
 
-    /// The search that a finished item is, or the citations that it has.
+    /// The web search events of a finished item: the search of a `web_search_call`, or the citations of a message.
     fn search_events(&mut self, item: &ItemRead<'_>) -> Vec<Event> {
         let mut events = Vec::new();
         let Some(text) = &mut self.text else { return events };

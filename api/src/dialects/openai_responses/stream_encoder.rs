@@ -37,7 +37,8 @@ pub(super) struct Encoder {
     open: Option<usize>,
     /// The index in `items` of each tool call.
     calls: Vec<usize>,
-    /// The text so far, if the response is a compaction. The client gets it whole, at the end.
+    /// The text so far, if the client asked for a summary of the conversation (see `compaction.rs`). The client gets it
+    /// as one item, at the end.
     summary: String,
     stop: Stop,
     usage: Option<Usage>,
@@ -214,7 +215,8 @@ impl Encoder {
             let Block::Text(text) = &item.block else { continue };
             let chars = start..start + text.chars().count();
             if chars.contains(&citation.chars.start) {
-                return item.add_citation(web_search::relative_to(citation, &chars), &mut sink);
+                item.add_citation(web_search::relative_to(citation, &chars), &mut sink);
+                return;
             }
             start = chars.end;
         }

@@ -1,4 +1,7 @@
-//! One output item of a streamed response, and the events that report its progress.
+//! One output item of a streamed Responses API response, and the events that report its progress.
+//!
+//! `stream_encoder` calls [`Item::begin`], then [`Item::append`] for each fragment, and then [`Item::finish`]. The text
+//! of a message or a reasoning item is nested in one *part*, which has its own `added` and `done` events.
 //!
 //! `Retained` is what the gateway kept from the request in order to build the response, such as the client's tools.
 
@@ -115,15 +118,13 @@ impl Item {
         sink: &mut EventSink<'_>,
     ) -> Self {
         let id = item_id(&block, response_id, sink.retained, output_index);
-        let chosen = Vec::new();
-        let arguments_depth = JsonDepth::default();
         let item = Self {
             id,
             output_index,
             block,
-            logprobs: chosen,
+            logprobs: Vec::new(),
             citations: Vec::new(),
-            arguments_depth,
+            arguments_depth: JsonDepth::default(),
             status: "in_progress",
         };
         item.write_item_event("response.output_item.added", sink);
@@ -148,43 +149,47 @@ impl Item {
         if self.status != "in_progress" {
             return;
         }
-        // Whether this is the first fragment of a message's or a reasoning item's text.
-        let is_first = match &mut self.block {
-            Block::Text(text) | Block::Thinking { text, .. } => {
+        match &mut self.block {
+            Block::Text(text) => {
+                let is_first = text.is_empty();
                 text.push_str(fragment);
-                text.len() == fragment.len()
+                if is_first {
+                    self.write_part_added("response.content_part.added", sink);
+                }
+                self.write_delta("response.output_text.delta", fragment, sink);
             }
-            Block::ToolCall { arguments, .. } => {
+            Block::Thinking { text, .. } => {
+                let is_first = text.is_empty();
+                text.push_str(fragment);
+                if is_first {
+                    self.write_part_added("response.reasoning_summary_part.added", sink);
+                }
+                self.write_delta("response.reasoning_summary_text.delta", fragment, sink);
+            }
+            Block::ToolCall { name, arguments, .. } => {
                 arguments.push_str(fragment);
                 self.arguments_depth.feed(fragment);
-                false
+                match kind(name, sink.retained) {
+                    ToolKind::Function => {
+                        self.write_delta("response.function_call_arguments.delta", fragment, sink);
+                    }
+                    // The model calls the client's custom (free text) and search tools as functions. Their input can be
+                    // extracted only from the complete arguments, so no delta is written.
+                    ToolKind::Custom | ToolKind::Search => {}
+                }
             }
-            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } => return,
-        };
-        // The names of the event that adds the item's part before its first text, and of the delta event. A tool call
-        // has no part, so its empty name is never written.
-        let (part, delta) = match &self.block {
-            Block::Text(_) => ("response.content_part.added", "response.output_text.delta"),
-            Block::Thinking { .. } => {
-                ("response.reasoning_summary_part.added", "response.reasoning_summary_text.delta")
-            }
-            Block::ToolCall { name, .. } => match kind(name, sink.retained) {
-                ToolKind::Function => ("", "response.function_call_arguments.delta"),
-                // The model calls the client's custom (free text) and search tools as functions. Their input can be
-                // extracted only from the complete arguments, so no delta is written.
-                ToolKind::Custom | ToolKind::Search => return,
-            },
-            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } => return,
-        };
-        if is_first {
-            let added = ContentEvent {
-                logprobs: None,
-                part: self.part("", TextDetails::default()),
-                ..self.content_event()
-            };
-            sink.write(part, &added);
+            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } => {}
         }
-        sink.write(delta, &ContentEvent { delta: Some(fragment), ..self.content_event() });
+    }
+
+    /// Announces the item's part, which is still empty.
+    fn write_part_added(&self, name: &'static str, sink: &mut EventSink<'_>) {
+        let part = self.part("", TextDetails::default());
+        sink.write(name, &ContentEvent { logprobs: None, part, ..self.content_event() });
+    }
+
+    fn write_delta(&self, name: &'static str, fragment: &str, sink: &mut EventSink<'_>) {
+        sink.write(name, &ContentEvent { delta: Some(fragment), ..self.content_event() });
     }
 
     /// Adds logprobs for text that was already sent, in a delta with empty text.
@@ -226,31 +231,36 @@ impl Item {
     }
 
     fn write_content_done(&self, sink: &mut EventSink<'_>) {
-        // The names of the events that finish the text and the part that holds it.
-        let (text_done, part) = match &self.block {
-            Block::Text(text) | Block::Thinking { text, .. } if text.is_empty() => return,
-            Block::Text(_) if sink.retained.is_compaction => return,
-            Block::Search(_) => {
-                return sink.write("response.web_search_call.completed", &self.content_event());
+        match &self.block {
+            Block::Text(text) => {
+                // The text of a compaction is a summary of the conversation, which is sent only inside its item.
+                if text.is_empty() || sink.retained.is_compaction {
+                    return;
+                }
+                let logprobs = Some(self.logprobs.iter().map(TokenWritten::from).collect());
+                let done = ContentEvent { logprobs, text: Some(text.as_str()), ..self.content_event() };
+                sink.write("response.output_text.done", &done);
+                self.write_part_done("response.content_part.done", text, sink);
             }
-            Block::Text(_) => ("response.output_text.done", "response.content_part.done"),
-            Block::Thinking { .. } => {
-                ("response.reasoning_summary_text.done", "response.reasoning_summary_part.done")
+            Block::Thinking { text, .. } => {
+                if text.is_empty() {
+                    return;
+                }
+                let done = ContentEvent { text: Some(text.as_str()), ..self.content_event() };
+                sink.write("response.reasoning_summary_text.done", &done);
+                self.write_part_done("response.reasoning_summary_part.done", text, sink);
             }
-            Block::Image(_) => {
-                return sink.write("response.image_generation_call.completed", &self.content_event());
-            }
-            Block::RedactedThinking { .. } => return,
-            Block::ToolCall { name, arguments, .. } => return self.write_call_done(name, arguments, sink),
-        };
-        let text = self.text();
-        // `content_event` sets `logprobs` to an empty list for a message, and to `None` for reasoning. Here the empty
-        // list is replaced by all the message's logprobs.
-        let logprobs =
-            self.content_event().logprobs.map(|_| self.logprobs.iter().map(TokenWritten::from).collect());
-        sink.write(text_done, &ContentEvent { logprobs, text, ..self.content_event() });
-        let full_part = self.part(text.unwrap_or_default(), self.details());
-        sink.write(part, &ContentEvent { logprobs: None, part: full_part, ..self.content_event() });
+            Block::Search(_) => sink.write("response.web_search_call.completed", &self.content_event()),
+            Block::Image(_) => sink.write("response.image_generation_call.completed", &self.content_event()),
+            Block::ToolCall { name, arguments, .. } => self.write_call_done(name, arguments, sink),
+            Block::RedactedThinking { .. } => {}
+        }
+    }
+
+    /// Repeats the item's part with its complete `text`.
+    fn write_part_done(&self, name: &'static str, text: &str, sink: &mut EventSink<'_>) {
+        let part = self.part(text, self.details());
+        sink.write(name, &ContentEvent { logprobs: None, part, ..self.content_event() });
     }
 
     fn write_call_done(&self, name: &str, arguments: &str, sink: &mut EventSink<'_>) {
@@ -258,9 +268,9 @@ impl Item {
             ToolKind::Function => {
                 // The client gets its own name for the tool, which can differ from the function name that the model
                 // saw.
-                let client_tool = sink.retained.tools.get(name).map_or(name, |client_tool| &client_tool.name);
+                let client_name = sink.retained.tools.get(name).map_or(name, |client_tool| &client_tool.name);
                 let done = ContentEvent {
-                    name: Some(client_tool),
+                    name: Some(client_name),
                     arguments: Some(arguments),
                     ..self.content_event()
                 };
@@ -280,15 +290,6 @@ impl Item {
     fn write_item_event(&self, name: &'static str, sink: &mut EventSink<'_>) {
         let event = ItemEvent { output_index: self.output_index, item: self.to_wire(sink.retained) };
         sink.write(name, &event);
-    }
-
-    fn text(&self) -> Option<&str> {
-        match &self.block {
-            Block::Text(text) | Block::Thinking { text, .. } => Some(text),
-            Block::Image(_) | Block::Search(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => {
-                None
-            }
-        }
     }
 
     /// The common fields of a content event. Messages and reasoning items have exactly one part.

@@ -181,24 +181,27 @@ impl ToolSet {
     ) -> Result<(), Untranslatable> {
         rest.drop_hints(TOOL_HINTS);
         rest.allow_only("async", &["false"], "asynchronous tools are not supported.")?;
-        let known = self.names.contains(&function.name);
         // A plain tool is a top-level function. It needs no entry in `client_tools`, because nothing is converted.
         let is_plain = client_tool.kind == ToolKind::Function && client_tool.namespace.is_none();
-        // Whether the earlier tool of this name, if there is one, is the same tool. An earlier tool without an entry in
-        // `client_tools` was plain, so it is the same if this one is plain too.
-        let same = self.client_tools.get(&function.name).map_or(is_plain, |before| *before == client_tool);
-        if known && !same {
+        let is_name_taken = self.names.contains(&function.name);
+        let is_same_tool = match self.client_tools.get(&function.name) {
+            Some(earlier) => *earlier == client_tool,
+            // An earlier tool without an entry was plain.
+            None => is_plain,
+        };
+        if is_name_taken && !is_same_tool {
             let reason = format!("the tool's translated name `{}` is used by another tool.", function.name);
             return Err(rest.refuse("name", &reason));
         }
         rest.finish()?;
-        if !known {
-            if !is_plain {
-                self.client_tools.insert(function.name.clone(), client_tool);
-            }
-            self.names.insert(function.name.clone());
-            self.tools.push(function);
+        if is_name_taken {
+            return Ok(());
         }
+        if !is_plain {
+            self.client_tools.insert(function.name.clone(), client_tool);
+        }
+        self.names.insert(function.name.clone());
+        self.tools.push(function);
         Ok(())
     }
 }
@@ -217,7 +220,7 @@ fn decode_client_tool(
     Ok(ClientTool { kind, namespace: namespace.map(str::to_owned), name: tool.required("name")? })
 }
 
-/// The function name that the model sees for a tool.
+/// The function name that the model sees for a tool: `namespace__name`, cut to its last `MAX_NAME_BYTES`.
 pub(super) fn function_name(namespace: Option<&str>, name: &str) -> String {
     let Some(namespace) = namespace.filter(|namespace| !namespace.is_empty()) else { return name.to_owned() };
     let mut full_name = format!("{namespace}__{name}");

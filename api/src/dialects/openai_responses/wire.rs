@@ -175,7 +175,7 @@ impl Serialize for ResponseWritten<'_> {
         map.serialize_entry("output", &self.output)?;
         map.serialize_entry("previous_response_id", &None::<&str>)?;
         map.serialize_entry("service_tier", "default")?;
-        // A node that keeps the turn changes this member, the ID and the previous ID.
+        // If the node stores the response, it rewrites `store`, `id` and `previous_response_id` afterwards.
         map.serialize_entry("store", &false)?;
         map.serialize_entry("usage", &self.usage.map(UsageWritten::from))?;
         // Echo the settings that the client sent, and then the API's defaults for all others.
@@ -295,7 +295,7 @@ pub(super) struct PartWritten<'a> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct TextDetails<'a> {
     pub(super) logprobs: &'a [ChosenToken],
-    /// Their offsets count from the start of the message.
+    /// The offsets of these citations count from the start of the message.
     pub(super) citations: &'a [Citation],
 }
 
