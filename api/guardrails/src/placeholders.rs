@@ -1,5 +1,7 @@
-//! Finds placeholders such as `[EMAIL_3fa9c0d1e27b]` in the forms in which models repeat them: without brackets, in
-//! another case, or escaped for Markdown or a URL. The *hash* alone identifies the value, and the *label* says its kind.
+//! Finds placeholders such as `[EMAIL_3fa9c0d1e27b]` in a model's output, so that the masked values can be restored.
+//!
+//! Models also repeat a placeholder without brackets, in another case, or escaped for Markdown or a URL. So the search
+//! is for the *hash*, which alone identifies the value. The *label* before it, here `EMAIL`, says the value's kind.
 
 use std::ops::Range;
 
@@ -61,7 +63,8 @@ impl Placeholder<'_> {
         self.label.ends_with('_') && (self.bracketed.is_some() || (ends_with_capitals && has_letter))
     }
 
-    /// The position of all that stands for the value, if its placeholder had this `label`.
+    /// The part of the text to replace with the value. `label` is the label that the value was masked with. Without
+    /// brackets, the range includes the word before the hash only if that is this label.
     pub(crate) fn range(&self, label: &str) -> Range<usize> {
         if let Some(bracketed) = &self.bracketed {
             return bracketed.clone();
@@ -78,7 +81,7 @@ impl Placeholder<'_> {
     }
 }
 
-/// Each run of exactly 12 hex digits, with what surrounds it.
+/// Finds each run of exactly 12 hex digits, with its label and brackets.
 pub fn find(text: &str) -> impl Iterator<Item = Placeholder<'_>> {
     let bytes = text.as_bytes();
     // Only every twelfth byte needs a look, because a run covers one of them.
@@ -88,7 +91,10 @@ pub fn find(text: &str) -> impl Iterator<Item = Placeholder<'_>> {
         let start = at + 1 - behind.count();
         let is_word_start = !bytes[..start].last().is_some_and(u8::is_ascii_alphanumeric);
         let is_covered = start <= at && at < start + HASH_DIGITS;
-        let hash = if is_word_start && is_covered { Hash::at(text, start)? } else { return None };
+        if !is_word_start || !is_covered {
+            return None;
+        }
+        let hash = Hash::at(text, start)?;
         Some(around(text, start..start + HASH_DIGITS, hash))
     })
 }
@@ -103,6 +109,7 @@ pub fn find_damaged(text: &str, label: &str) -> Option<usize> {
     })
 }
 
+/// Reads the label and the brackets around the hash at `hash_range`.
 fn around(text: &str, hash_range: Range<usize>, hash: Hash) -> Placeholder<'_> {
     let before =
         &text[text.ceil_char_boundary(hash_range.start.saturating_sub(MAX_START_BYTES))..hash_range.start];
@@ -136,6 +143,7 @@ pub(crate) fn unfinished<'l>(text: &str, mut labels: impl Iterator<Item = &'l st
     }
 
     let word = &tail[start..];
+    // An ordinary word can be the start of neither a hash nor a label, so a stream need not hold it back.
     let is_ordinary = word.bytes().all(|byte| byte.is_ascii_alphabetic())
         && word.contains(char::is_lowercase)
         && !word.bytes().all(|byte| byte.is_ascii_hexdigit())

@@ -1,4 +1,7 @@
-//! Finds the other occurrences of a value that was found once. Its detector may have needed a label that they lack.
+//! Finds the other occurrences of a sensitive value, so that all of them are masked.
+//!
+//! A detector may recognize a value only by its context, as in `password: hunter22`, and would miss a bare `hunter22`
+//! elsewhere. [`add`] handles the texts of a whole body, and `Streamed` a text that arrives in chunks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,12 +26,13 @@ pub struct Text<'a> {
 /// The first finding of a value by one rule.
 struct First {
     finding: Finding,
-    /// The index of the first text in which the value's occurrences count.
+    /// The index of the first text in which occurrences are added: the one after the last signed thinking so far.
     from: usize,
 }
 
-/// Adds the other occurrences of the findings that are `is_masked`. The texts before signed thinking stay as they are,
-/// because the provider has seen them already, and would reject the thinking after a change.
+/// Extends `findings`, which has one list for each of `texts`, with the other occurrences of the values that
+/// `is_masked` selects. No occurrence is added at or before signed thinking that precedes the value's first finding,
+/// because the provider would reject the thinking if the text before it changed.
 pub fn add(texts: &[Text<'_>], findings: &mut [Vec<Finding>], is_masked: impl Fn(&Finding) -> bool) {
     let mut by_value: BTreeMap<&str, Vec<First>> = BTreeMap::new();
     let mut from = 0;
@@ -91,7 +95,8 @@ impl Streamed {
         all
     }
 
-    /// If `text` ends with a value or its start, or within a word, returns the offset at which that begins.
+    /// The offset from which `text` must be held back, because its end may be the start of a followed value or is
+    /// within a word. Returns `None` if no value is followed.
     pub(crate) fn unfinished(&self, text: &str) -> Option<usize> {
         if self.findings.is_empty() {
             return None;
@@ -112,12 +117,13 @@ impl Streamed {
     }
 }
 
-/// A service's own replacement is valid only where the service has put it.
+/// Whether a finding applies to other occurrences too. An external service's rejection or own replacement does not.
 fn is_repeatable(finding: &Finding) -> bool {
     finding.replacement.is_none() && !finding.is_rejection()
 }
 
-/// Scripts without capitals, such as Chinese, have no spaces between their words.
+/// Whether no digit or cased letter adjoins `range`. Letters without case do not count, because scripts such as Chinese
+/// have no spaces between their words.
 pub(crate) fn is_whole_word(text: &str, range: Range<usize>) -> bool {
     let is_in_word = |c: char| c.is_ascii_digit() || c.is_lowercase() || c.is_uppercase();
     !text[..range.start].ends_with(is_in_word) && !text[range.end..].starts_with(is_in_word)

@@ -17,7 +17,8 @@ use crate::escapes;
 use crate::patterns::{self, InvalidRule, Keywords, Pattern, PatternSet, Rule, Search};
 use crate::tables::{self, Tables};
 
-/// A longer candidate of a pattern with keywords is not searched for further ones, so that the time stays linear.
+/// A keyword pattern is tried again at the keywords within its own candidate, unless that is longer than this. The
+/// limit keeps the scan linear.
 const MAX_NESTING_BYTES: usize = 512;
 /// How far an operator's pattern is tried after an escape. Without a bound, many escapes would take quadratic time.
 const CUSTOM_BYTES_AFTER_ESCAPE: usize = 1 << 10;
@@ -91,7 +92,8 @@ impl Scanner {
         findings
     }
 
-    /// Adds what the labelled cells of tables have. Only the paragraphs around `signs` are read, up to a table's end.
+    /// Scans the table cells whose column header is a label, such as `phone`. `signs` are the sorted offsets at which a
+    /// table may be. Each is read from the start of its paragraph up to the end of any table there.
     fn scan_tables(&self, text: &str, signs: &[usize], findings: &mut Vec<Finding>) {
         let mut tables = Tables::default();
         let mut start = 0;
@@ -140,7 +142,7 @@ impl Scanner {
         self.hinted.is_some() || !self.keywords.is_empty()
     }
 
-    /// Passes the next line to `tables`, and adds what its labelled cells have. `start` is the line's offset.
+    /// Passes the next line to `tables`, and scans its cells in labelled columns. `start` is the line's offset.
     pub(crate) fn scan_line(
         &self,
         tables: &mut Tables,
@@ -212,6 +214,17 @@ struct Scan<'a> {
     table_signs: Vec<usize>,
 }
 
+/// An occurrence of a keyword. Occurrences are ordered by their start.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct KeywordMatch {
+    start: usize,
+    /// The index in `Scanner::keywords`.
+    set: usize,
+    /// The keyword's index within that set.
+    keyword: usize,
+    end: usize,
+}
+
 impl Scan<'_> {
     /// Checks the candidates of `set` in one part of the text.
     fn search(&mut self, set: &PatternSet, part: Range<usize>) {
@@ -249,12 +262,19 @@ impl Scan<'_> {
         self.resume.resize(scanner.patterns.len(), 0);
         let find = |set: usize, at: usize| {
             let found = scanner.keywords.get(set)?.finder.find(aho_corasick::Input::new(text).range(at..))?;
-            (found.start() < starts_before).then_some((found.start(), set, found.pattern(), found.end()))
+            let keyword = found.pattern().as_usize();
+            (found.start() < starts_before).then_some(KeywordMatch {
+                start: found.start(),
+                set,
+                keyword,
+                end: found.end(),
+            })
         };
 
+        // Merge the sets' matches by always taking the earliest.
         let mut next_by_set: [_; Keywords::MAX_SETS] = std::array::from_fn(|set| find(set, from));
-        while let Some(&(start, set, keyword, end)) = next_by_set.iter().flatten().min() {
-            for &index in &scanner.keywords[set].indexes[keyword.as_usize()] {
+        while let Some(&KeywordMatch { start, set, keyword, end }) = next_by_set.iter().flatten().min() {
+            for &index in &scanner.keywords[set].indexes[keyword] {
                 self.check_at_keyword(index, start);
             }
             if tables::may_end_header_name(&text[end..]) {
@@ -264,7 +284,7 @@ impl Scan<'_> {
         }
     }
 
-    /// Reports the ends of private keys for each rule that detects secrets.
+    /// Reports the private keys whose `BEGIN` line is missing, once for each rule that detects secrets.
     fn search_key_tails(&mut self) {
         let Self { scanner, text, .. } = *self;
         if scanner.keywords.is_empty() {

@@ -99,12 +99,14 @@ impl StreamedText {
         &self.pending
     }
 
-    /// Writes `text` with the escapes that the stream has. It must have the length of a start of the pending text.
+    /// Encodes `text` as the stream does: with JSON escapes if the stream is JSON. `text` must line up, byte for byte,
+    /// with a prefix of the pending text.
     pub fn as_sent(&self, text: &str) -> String {
         self.json.as_ref().map_or_else(|| text.to_owned(), |json| json.escape_strings(text))
     }
 
-    /// Removes the findings that do not `count`. Then adds the other occurrences of those that are `is_masked`.
+    /// Keeps only the findings that `counts` accepts. Then adds the other occurrences of the values that `is_masked`
+    /// selects.
     pub fn review(&mut self, counts: impl Fn(&Finding) -> bool, is_masked: impl Fn(&Finding) -> bool) {
         self.findings.retain(counts);
         for finding in self.findings.iter().filter(|finding| is_masked(finding)) {

@@ -1,7 +1,8 @@
-//! Reads tables line by line, so that a column's header can label each of its cells.
+//! Recognizes tables in a text, line by line, so that a cell is scanned with its column's header as context.
 //!
-//! A table is CSV, TSV, Markdown, the aligned output of a program, or a list below a heading. Only a table with a
-//! *labelled* column is followed: one whose header names a kind of value, such as `phone`.
+//! A bare `5552671` is a finding only in a *labelled* column: one whose header names a kind of value, such as `phone`.
+//! Tables without such a column are ignored. A table is CSV, TSV, Markdown, the aligned output of a program, or a
+//! *list*: a single column below a heading.
 
 use std::ops::Range;
 
@@ -10,7 +11,7 @@ use crate::line_numbers;
 
 /// A longer line is neither a header nor a row.
 pub(crate) const MAX_LINE_BYTES: usize = 8 << 10;
-/// A table ends after more lines in a row that do not fit it. A quoted cell can have line breaks.
+/// How many consecutive lines with the wrong number of cells a table tolerates, since a quoted cell can span lines.
 const MAX_MISFITS: usize = 3;
 const MAX_HEADER_BYTES: usize = 1 << 10;
 const MAX_HEADER_WORDS: usize = 4;
@@ -18,10 +19,11 @@ const DELIMITERS: [&str; 5] = ["\t", "|", ";", ",", ALIGNED];
 /// The delimiter of columns that are aligned with spaces, and of a single column.
 const ALIGNED: &str = "  ";
 
-/// The table that the lines so far have begun, if any.
+/// The state between lines: the header of the current table, if there is one.
 #[derive(Default)]
 pub(crate) struct Tables {
     header: Option<Header>,
+    /// The number of consecutive lines that did not fit the header.
     misfits: usize,
 }
 
@@ -46,11 +48,7 @@ impl Tables {
             return;
         }
         let row = self.header.as_ref().map(|header| header.read_row(line, scan));
-        // What seemed to be a header may have been a sentence before the real one.
-        if row != Some(Row::WithValue)
-            && let Some(header) = Header::read(line)
-            && (row != Some(Row::Fits) || self.misfits > 0 || header.delimiter == ALIGNED)
-        {
+        if let Some(header) = self.new_header(line, row) {
             *self = Self { header: Some(header), misfits: 0 };
             return;
         }
@@ -62,17 +60,31 @@ impl Tables {
             Some(Row::Rule) | None => {}
         }
     }
+
+    /// Returns `line` as a header if it starts a new table. `row` is what it would be in the current table, if any.
+    fn new_header(&self, line: &str, row: Option<Row>) -> Option<Header> {
+        if row == Some(Row::WithValue) {
+            return None;
+        }
+        // What seemed to be the current header may have been a sentence before the real one.
+        let header = Header::read(line)?;
+        let is_ordinary_row = row == Some(Row::Fits) && self.misfits == 0 && header.delimiter != ALIGNED;
+        if is_ordinary_row { None } else { Some(header) }
+    }
 }
 
 /// What a line below a header is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Row {
+    /// A labelled cell has a finding.
     WithValue,
-    /// It has the right number of cells.
+    /// It has the right number of cells, but no finding.
     Fits,
+    /// It has the wrong number of cells.
     Misfit,
     /// A horizontal line.
     Rule,
+    /// An empty line, or a line of a list that has no finding.
     End,
 }
 
@@ -133,7 +145,8 @@ impl Header {
     }
 }
 
-/// Whether a keyword that `rest` follows may be in a header: its name soon ends, and the line has only names.
+/// Whether a keyword such as `pass` may be in a table's header. `rest` is the text after the keyword. Its word must end
+/// at a line break, or at a delimiter that only further names follow.
 pub(crate) fn may_end_header_name(rest: &str) -> bool {
     let after_word =
         rest[..rest.floor_char_boundary(MAX_HEADER_BYTES)].trim_start_matches(char::is_alphabetic);
@@ -166,11 +179,13 @@ fn cells(line: &str, delimiter: &str) -> Vec<Range<usize>> {
     let mut all = Vec::new();
     let mut start = 0;
     let mut is_quoted = false;
+    // The offset up to which quotes have been counted.
     let mut counted = 0;
     for (end, _) in line.match_indices(delimiter).chain([(line.len(), "")]) {
         is_quoted ^= line[counted..end].matches('"').count() % 2 == 1;
         counted = end;
         let starts_with_quote = line[start..end].trim_start_matches(' ').starts_with('"');
+        // A delimiter within quotes does not end the cell.
         if is_quoted && starts_with_quote && end < line.len() {
             continue;
         }

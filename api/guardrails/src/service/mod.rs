@@ -196,21 +196,22 @@ impl Protocol {
     /// Groups consecutive texts of one message, up to the max size of a document.
     fn documents<'a>(&self, texts: &'a [Text<'a>]) -> Vec<&'a [Text<'a>]> {
         let max_bytes = DOCUMENT_BYTES.min(self.piece_bytes());
-        // The size of the current document up to and including `last`. `chunk_by` visits the pairs of neighbours in
-        // order.
+        let mut documents = Vec::new();
+        // The index of the current document's first text, and the document's size up to and including `last`.
+        let mut start = 0;
         let mut document_bytes = 0;
-        let is_same_document = |last: &Text<'_>, next: &Text<'_>| {
+        for (index, last) in texts.iter().enumerate() {
             document_bytes += last.text.len() + SEPARATOR.len();
-            let is_alike = last.group == next.group
-                && last.is_instruction() == next.is_instruction()
-                && [last.form, next.form] == [Form::Prose; 2];
-            let is_joined = is_alike && document_bytes + next.text.len() <= max_bytes;
-            if !is_joined {
+            let continues = texts
+                .get(index + 1)
+                .is_some_and(|next| last.can_join(next) && document_bytes + next.text.len() <= max_bytes);
+            if !continues {
+                documents.push(&texts[start..=index]);
+                start = index + 1;
                 document_bytes = 0;
             }
-            is_joined
-        };
-        texts.chunk_by(is_same_document).collect()
+        }
+        documents
     }
 }
 
@@ -253,7 +254,7 @@ impl Check<'_> {
             }
             Protocol::Bedrock { .. } => {
                 // As input, an application's instructions would be taken for an attack ("Detect prompt attacks with
-                // Amazon Bedrock Guardrails"). Output passes all other filters.
+                // Amazon Bedrock Guardrails"). So they are sent as output, to which all other filters still apply.
                 let is_input = phase == Phase::Request && !self.texts().any(Text::is_instruction);
                 json!({
                     "source": if is_input { "INPUT" } else { "OUTPUT" },
@@ -294,6 +295,13 @@ impl Text<'_> {
     /// Whether the application has written it to instruct the model.
     pub const fn is_instruction(&self) -> bool {
         matches!(self.role, Role::System | Role::ToolDefinition)
+    }
+
+    /// Whether `next` may follow this text in one document.
+    fn can_join(&self, next: &Text<'_>) -> bool {
+        self.group == next.group
+            && self.is_instruction() == next.is_instruction()
+            && [self.form, next.form] == [Form::Prose; 2]
     }
 }
 

@@ -1,4 +1,7 @@
-//! Reads the responses of external guardrail services.
+//! Decodes the responses of external guardrail services into a [`Verdict`].
+//!
+//! A service either marks values that can be masked, which become findings, or *rejects* content as a whole. A
+//! rejection that can be traced to a document is stored as a special finding on each of that document's texts.
 
 use std::ops::Range;
 
@@ -16,8 +19,7 @@ const MAX_LABEL_CHARS: usize = 32;
 pub struct Verdict {
     /// The findings in each text of the call. Their rule index is 0.
     pub findings: Vec<Vec<Finding>>,
-    /// The service objects to something, and it is unknown in which document. Otherwise that document's texts have
-    /// [rejections](Finding::is_rejection) as findings.
+    /// Whether the service rejected the call without a way to tell which document caused it.
     pub is_rejected: bool,
 }
 
@@ -42,6 +44,7 @@ impl Check<'_> {
                 self.read_moderation(&response, categories, &mut verdict)?;
             }
         }
+        // With a single document, the cause of a rejection is known.
         if verdict.is_rejected && self.documents.len() == 1 {
             verdict = Verdict {
                 findings: self.texts().map(|text| vec![rejection(text)]).collect(),
@@ -51,15 +54,17 @@ impl Check<'_> {
         Some(verdict)
     }
 
+    /// The response has one result per document. A flagged document is rejected if one of its categories is in
+    /// `categories`, or if that list is empty.
     fn read_moderation(&self, response: &Value, categories: &[String], verdict: &mut Verdict) -> Option<()> {
         let results =
             response["results"].as_array().filter(|results| results.len() == self.documents.len())?;
         let mut findings = verdict.findings.iter_mut();
         for (result, document) in results.iter().zip(&self.documents) {
-            let mut set =
+            let mut flagged_categories =
                 result["categories"].as_object().into_iter().flatten().filter(|(_, is_set)| **is_set == true);
             let is_listed = |name: &str| categories.iter().any(|listed| names::is_same(listed, name));
-            let is_relevant = categories.is_empty() || set.any(|(name, _)| is_listed(name));
+            let is_relevant = categories.is_empty() || flagged_categories.any(|(name, _)| is_listed(name));
             let is_rejected = result["flagged"].as_bool()? && is_relevant;
             for (text, findings) in document.iter().zip(&mut findings) {
                 findings.extend(is_rejected.then(|| rejection(text)));
@@ -138,30 +143,39 @@ impl Check<'_> {
         }
 
         for item in bedrock_items(response).filter(|item| item["action"] != "NONE") {
-            let mut is_masked = false;
-            if item["action"] == "ANONYMIZED"
-                && let Some(value) = item["match"].as_str()
-                && !value.is_empty()
-            {
-                // "Ann" is no match within "Annual", unless it occurs only within words.
-                let has_word = self
-                    .texts()
-                    .any(|one| occurrences(one.text, value).any(|at| is_whole_word(one.text, at)));
-                for (Text { text, .. }, findings) in self.texts().zip(&mut verdict.findings) {
-                    for range in
-                        occurrences(text, value).filter(|at| !has_word || is_whole_word(text, at.clone()))
-                    {
-                        findings.push(finding(&item["type"], range));
-                        is_masked = true;
-                    }
-                }
-            }
+            let is_masked = if item["action"] == "ANONYMIZED" {
+                self.add_anonymized(item, &mut verdict.findings)
+            } else {
+                false
+            };
             // An item without an action is only informative.
             verdict.is_rejected |= !is_masked && item["action"].is_string();
         }
         // Bedrock intervened, so having nothing to mask is a rejection too.
         verdict.is_rejected |= verdict.findings.iter().all(Vec::is_empty);
         Some(())
+    }
+
+    /// Adds a finding for each occurrence of the value of a Bedrock item. Returns whether there was any.
+    fn add_anonymized(&self, item: &Value, findings_by_text: &mut [Vec<Finding>]) -> bool {
+        let value = item["match"].as_str().unwrap_or_default();
+        if value.is_empty() {
+            return false;
+        }
+        // "Ann" is not masked within "Annual", unless it occurs only within words.
+        let occurs_as_word =
+            self.texts().any(|one| occurrences(one.text, value).any(|at| is_whole_word(one.text, at)));
+
+        let mut has_added = false;
+        for (Text { text, .. }, findings) in self.texts().zip(findings_by_text) {
+            for range in occurrences(text, value) {
+                if !occurs_as_word || is_whole_word(text, range.clone()) {
+                    findings.push(finding(&item["type"], range));
+                    has_added = true;
+                }
+            }
+        }
+        has_added
     }
 }
 
