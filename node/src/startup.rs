@@ -1,7 +1,11 @@
-//! Starts this node's cluster membership: it creates a cluster, joins one, or resumes from its data directory.
+//! Starts this node's cluster membership: it founds a cluster, joins one, or resumes from its data directory.
 //!
-//! This is separate from [`tollgate_cluster::member`] because it needs the admin API and Kubernetes, which both depend on the
-//! member.
+//! A new node needs a join token and the addresses of members. They come from flags, from a Kubernetes Secret
+//! (`--join-secret`), or from a *join store* (`--join-store`), a shared location where members publish both. The Secret
+//! and the store also decide which of several new nodes founds the cluster.
+//!
+//! This is separate from [`tollgate_cluster::member`] because it needs the admin API and Kubernetes, which both depend
+//! on the member.
 
 use std::io;
 use std::net::SocketAddr;
@@ -56,6 +60,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<Started, Stri
     let runtime = runtime.map_err(|error| format!("cannot start the cluster runtime: {error}"))?;
 
     let data = run.data()?;
+    // Pods and nodes with `--leave-on-stop` are expected to be removed from the cluster and replaced.
     let is_disposable = run.in_kubernetes.pod.is_some() || run.leave_on_stop;
     // A machine whose node was removed from the cluster sets its old data aside, and starts as a new node.
     if is_disposable || run.join_store.is_some() {
@@ -99,8 +104,9 @@ async fn start_node(run: &Run, data: &Path, starting: &StartupServer) -> Result<
         // while it waits.
         let joining = joining(run, data, starting).await?;
         let has_store = joining.store.is_some();
-        // Nothing outside this node says that it may found a cluster. It may be a member that has lost its disk.
-        let founds_unasked = !NodeIdentity::exists_in(data)
+        // A new node without addresses founds a cluster. Without a Secret or a store, nothing confirms that it should:
+        // it may be a member that has lost its disk.
+        let is_unconfirmed_founder = !NodeIdentity::exists_in(data)
             && joining.addresses.is_empty()
             && joining.secret.is_none()
             && !has_store;
@@ -133,7 +139,8 @@ async fn start_node(run: &Run, data: &Path, starting: &StartupServer) -> Result<
             }
             Err(error) => return Err(error.to_string()),
         };
-        if founds_unasked {
+        if is_unconfirmed_founder {
+            // During probation, the new cluster stops serving if members of another cluster call this address.
             node.probation().begin().map_err(|error| format!("{}: {error}", data.display()))?;
         }
         return Ok((node, joining));
@@ -143,7 +150,7 @@ async fn start_node(run: &Run, data: &Path, starting: &StartupServer) -> Result<
 /// Combines the flags with what the Secret or the store says. An existing member does not depend on either.
 async fn joining(run: &Run, data: &Path, starting: &StartupServer) -> Result<Joining, String> {
     let is_new = !NodeIdentity::exists_in(data);
-    // A member needs no token, and a rotation or a wrapping key may have removed the file that it once joined with.
+    // Only a new node loads the token. A member does not need it, and its token file may no longer exist.
     let token = if is_new {
         JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?
     } else {
@@ -175,6 +182,7 @@ async fn joining(run: &Run, data: &Path, starting: &StartupServer) -> Result<Joi
     if is_new {
         let founding = if run.learner { Founding::Never } else { Founding::Allowed };
         match starting.during(WaitingFor::Cluster, store.first_start(data, founding)).await? {
+            // This node is the one that founds the cluster.
             FirstStart::Found => {
                 is_founder = true;
                 joining.addresses.clear();

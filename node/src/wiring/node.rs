@@ -37,11 +37,13 @@ const SEGMENT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A running node.
 pub(super) struct Node {
+    /// The listeners and client connections, which a drain waits for.
     tasks: Tasks,
     /// The request pipeline together with the MCP state. It dereferences to the pipeline's `Gateway`.
     gateway: Arc<McpGateway>,
     workers: Workers,
     telemetry: Arc<Telemetry>,
+    /// Set to true to tell the listeners and the admin API that the node is draining.
     drain: watch::Sender<bool>,
     /// Held only so that the configuration keeps being reloaded.
     _reloader: Reloader,
@@ -50,6 +52,8 @@ pub(super) struct Node {
 }
 
 impl Node {
+    /// Builds the configuration store, telemetry and the gateway. Then starts the admin API, loads the configuration
+    /// and accepts clients, in that order. `started` is when the process started.
     pub(super) fn start(
         settings: &Run,
         listeners: BoundListeners,
@@ -63,8 +67,8 @@ impl Node {
         let background = Tasks::default();
         let prometheus = metrics.handle();
         let gauges = metrics.gauges();
-        let count = settings.workers.map_or_else(workers::cores, usize::from);
-        let workers = Workers::start(count, &Handle::current())
+        let worker_count = settings.workers.map_or_else(workers::cores, usize::from);
+        let workers = Workers::start(worker_count, &Handle::current())
             .map_err(|error| format!("cannot start the worker threads: {error}"))?;
 
         let config = Config::open(&settings.data()?)?;
@@ -74,7 +78,7 @@ impl Node {
         // ones.
         let differences = DifferenceRequests::default();
         member.runtime().spawn(Arc::clone(&store).encrypt_old_entries());
-        let upstreams = upstreams(settings, count, &member);
+        let upstreams = upstreams(settings, worker_count, &member);
         let monitors = upstreams.monitors();
 
         let kubernetes = kubernetes::Setup {
@@ -84,7 +88,7 @@ impl Node {
             differences: differences.clone(),
         };
         let sources = start_sources(settings, kubernetes, &metrics, &background.spawner())?;
-        let setup = config::Setup {
+        let reloader_setup = config::Setup {
             sources,
             store: Arc::clone(&store),
             config: config.clone(),
@@ -99,7 +103,7 @@ impl Node {
         background.spawner().spawn("SIGHUP", reopen_on_hangup(Arc::clone(&telemetry))?);
         let limits = limits(settings)?;
         let mcp = McpState::new(&member, settings.files());
-        let parts = GatewaySetup {
+        let gateway_setup = GatewaySetup {
             config: config.clone(),
             member,
             history,
@@ -109,7 +113,7 @@ impl Node {
             reverse_proxy: settings.network.reverse_proxy(),
             started,
         };
-        let gateway = Arc::new(McpGateway { pipeline: Arc::new(Gateway::new(parts)), mcp });
+        let gateway = Arc::new(McpGateway { pipeline: Arc::new(Gateway::new(gateway_setup)), mcp });
 
         // How the node's ports can be reached, which the admin API and peers can ask for.
         let exposure = exposure(settings, &admin_port);
@@ -144,7 +148,7 @@ impl Node {
 
         // The admin API reports "not ready" until startup finishes.
         serve_admin(admin_listener, admin_state)?;
-        let reloader = setup.start()?;
+        let reloader = reloader_setup.start()?;
         require_usable_config(settings, &config)?;
         super::warnings::mention_ignored_file(settings);
         background

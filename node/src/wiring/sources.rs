@@ -12,7 +12,7 @@ use tollgate_telemetry::metrics::Metrics;
 use super::ports::bind;
 use crate::settings::Run;
 
-/// Starts the Kubernetes watcher, if there is one, and returns the other sources of resources.
+/// Starts the Kubernetes watcher if it is enabled, and returns the other sources: files and generated manifests.
 pub(super) fn start_sources(
     settings: &Run,
     kubernetes: kubernetes::Setup,
@@ -31,7 +31,8 @@ pub(super) fn start_sources(
     Ok(config_sources(settings, background)?)
 }
 
-/// Without routes in the files, starts the demo model and generates routes from the environment.
+/// Returns the sources outside Kubernetes. If no file defines routes, this starts the demo model (a local mock
+/// provider) and generates routes from the provider keys in the environment.
 fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources, String> {
     let files = settings.files();
     let data = settings.data()?;

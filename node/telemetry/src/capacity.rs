@@ -1,4 +1,5 @@
-//! Reports the waits for provider capacity.
+//! Metrics for the queue of a Capacity resource, in which requests wait until a provider's rate or concurrency limit
+//! has room. The labels are the Capacity's name and the request's priority class.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

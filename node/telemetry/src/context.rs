@@ -117,8 +117,8 @@ pub struct RequestContext {
     pub consumer: Option<Consumer>,
     /// The name of the client's API key, never the secret.
     pub api_key: Option<Arc<str>>,
-    /// Identifies the consumer and the session, such as an agent's run, that the request names. It is set only if a
-    /// feature such as a per-session budget needs it.
+    /// The request's session, such as an agent's run, as `consumer/id`. It is set only if a feature such as a
+    /// per-session budget needs it.
     pub session: Option<Arc<str>>,
     /// The session that the request's headers name, for the request log. It is set only if `session` is not.
     pub named_session: Option<Arc<str>>,

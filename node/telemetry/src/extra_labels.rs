@@ -1,5 +1,11 @@
-//! The labels that an operator adds to request metrics: the team, the consumer, and request headers. Their number of
-//! combinations is limited, because each has over 100 series and clients choose the values of headers.
+//! The labels that an operator adds to request metrics: the team, the consumer, and request headers.
+//!
+//! A *label set* is one combination of values for a metric's built-in and extra labels. Each creates over 100 series,
+//! and clients choose the values of headers, so the number of label sets is limited. Beyond the limit, values are
+//! replaced by `_other`.
+//!
+//! A request's values are passed around as one string, which is cheap to hash. For the labels `team` and `consumer`,
+//! it could be `"search\0alice\0"`.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash};
@@ -39,7 +45,7 @@ pub struct ExtraLabels {
     /// The name of each label, and where its value comes from.
     sources: Vec<(String, Source)>,
     /// The value `_other` for every label, which requests beyond the limit get.
-    others: String,
+    all_other: String,
     hasher: DefaultHashBuilder,
     admitted: Mutex<Admitted>,
 }
@@ -50,6 +56,36 @@ struct Admitted {
     hashes: HashSet<u64>,
     /// How many label sets each consumer has added.
     by_consumer: HashMap<String, usize>,
+}
+
+/// Who determines the values of a label set.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ChosenBy {
+    /// The values may come from request headers, so one client could create any number of label sets.
+    Client,
+    /// The values come only from the consumer's identity.
+    Operator,
+}
+
+impl Admitted {
+    /// Adds a label set if there is room for it. Returns whether the set is now admitted.
+    fn try_add(&mut self, hash: u64, consumer: &str, chosen_by: ChosenBy) -> bool {
+        if self.hashes.contains(&hash) {
+            return true;
+        }
+        if self.hashes.len() >= MAX_LABEL_SETS {
+            return false;
+        }
+        // A consumer's first label set needs only room. Further ones must leave enough for other consumers.
+        let held = self.by_consumer.get(consumer).copied().unwrap_or(0);
+        let free_afterwards = MAX_LABEL_SETS - self.hashes.len() - 1;
+        if chosen_by == ChosenBy::Client && held > 0 && !is_fair_share(held + 1, free_afterwards) {
+            return false;
+        }
+        self.by_consumer.insert(consumer.to_owned(), held + 1);
+        self.hashes.insert(hash);
+        true
+    }
 }
 
 impl ExtraLabels {
@@ -71,7 +107,7 @@ impl ExtraLabels {
                 sources.push((name, Source::Attribute(mapping.attribute.clone())));
             }
         }
-        Self { others: format!("_other{END}").repeat(sources.len()), sources, ..Self::default() }
+        Self { all_other: format!("_other{END}").repeat(sources.len()), sources, ..Self::default() }
     }
 
     /// The request's value for each extra label, each followed by `END`. The string is empty if there are no extra
@@ -98,56 +134,43 @@ impl ExtraLabels {
         values
     }
 
-    /// Returns the values to use for the extra labels, within the limit on label sets. `other` is the metric's built-in
-    /// labels, which are part of the set. It is unrelated to the value `_other`. If there is no room for `values`,
-    /// those from headers become `_other`. If there is no room for that either, all do.
+    /// Returns the values to use for the extra labels, within the limit on label sets. `built_in` is the metric's own
+    /// labels. If there is no room for `values`, those from headers become `_other`. If there is no room for that label
+    /// set either, all values do.
     pub(super) fn admit<'a>(
         &'a self,
-        other: &impl Hash,
+        built_in: &impl Hash,
         values: &'a str,
         context: &RequestContext,
     ) -> Cow<'a, str> {
-        // Each value adds one `END`, so this length means that there is nothing else.
-        if values.len() == self.sources.len() {
-            return values.into(); // All are empty.
-        }
-
-        let Admitted { hashes: sets, by_consumer } =
-            &mut *self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
-        let name = context.consumer.as_ref().map_or("", Consumer::name);
-        // Whether the label set is already known or can be added. If it can, this adds it.
-        let mut has_room = |values: &str, is_chosen_by_client: bool| {
-            let hash = self.hasher.hash_one((other, values));
-            if sets.contains(&hash) {
-                return true;
-            }
-            let held = by_consumer.get(name).copied().unwrap_or(0);
-            if sets.len() >= MAX_LABEL_SETS {
-                return false;
-            }
-            let free = MAX_LABEL_SETS - sets.len() - 1;
-            // A consumer's first label set needs only room. Further ones must leave enough for other consumers.
-            if is_chosen_by_client && held > 0 && !is_fair_share(held + 1, free) {
-                return false;
-            }
-            by_consumer.insert(name.to_owned(), held + 1);
-            sets.insert(hash)
-        };
-        if has_room(values, true) {
+        // An empty value is only its `END`, which is one byte.
+        let are_all_empty = values.len() == self.sources.len();
+        if are_all_empty {
             return values.into();
         }
 
-        // Try again with only the identity labels.
-        let mut identity = String::new();
+        let mut admitted = self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
+        let consumer = context.consumer.as_ref().map_or("", Consumer::name);
+        let hash = |values: &str| self.hasher.hash_one((built_in, values));
+        if admitted.try_add(hash(values), consumer, ChosenBy::Client) {
+            return values.into();
+        }
+
+        let identity_only = self.without_header_values(values);
+        if identity_only != values && admitted.try_add(hash(&identity_only), consumer, ChosenBy::Operator) {
+            return identity_only.into();
+        }
+        self.all_other.as_str().into()
+    }
+
+    /// Replaces each value that comes from a header with `_other`.
+    fn without_header_values(&self, values: &str) -> String {
+        let mut replaced = String::new();
         for ((_, source), value) in self.sources.iter().zip(values.split(END)) {
-            identity.push_str(if matches!(source, Source::Identity(_)) { value } else { "_other" });
-            identity.push(END);
+            replaced.push_str(if matches!(source, Source::Identity(_)) { value } else { "_other" });
+            replaced.push(END);
         }
-        if identity != values && has_room(&identity, false) {
-            identity.into()
-        } else {
-            (&*self.others).into()
-        }
+        replaced
     }
 
     /// The labels that have a value.

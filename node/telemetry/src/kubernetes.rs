@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use metrics::{Counter, Gauge};
 
-/// The controller's metrics. They change only on a watcher.
+/// The controller's metrics. They change only on the node that watches the API server.
 pub struct KubernetesMetrics {
     pub kinds: BTreeMap<&'static str, KindMetrics>,
     /// 1 while this node watches the API server.

@@ -41,7 +41,7 @@ struct Shared {
     mode: Mode,
     buffers: PerWorker<Mutex<Vec<u8>>>,
     dropped: Counter,
-    /// Those who wait until the lines so far are written.
+    /// One sender for each pending [`LineLog::flush`]. The writer signals it after writing the buffered lines.
     flushes: Mutex<Vec<SyncSender<()>>>,
     is_closed: AtomicBool,
 }
@@ -50,7 +50,7 @@ struct Shared {
 pub(crate) struct FlushTimeout;
 
 impl LineLog {
-    /// Starts the thread `name`. It calls `write` with whole lines, or with none after [`LineLog::wake`].
+    /// Starts the thread `name`. Each time it wakes, it calls `write` with each buffer: whole lines, or nothing.
     pub(crate) fn start(
         name: &str,
         mode: Mode,

@@ -15,7 +15,7 @@ pub struct McpMessageInfo {
     pub progress: u64,
     /// The server's error, for the request log.
     pub error: Option<String>,
-    /// The message, unless it is large. It tells whether the server's error quotes it.
+    /// The client's message, unless it is large. It is kept to check whether the server's error quotes it.
     pub request: Option<Vec<u8>>,
     /// The capabilities declared in `initialize`, each with its server, or `None` for the client.
     pub capabilities: Vec<(Option<String>, &'static str)>,

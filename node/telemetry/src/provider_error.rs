@@ -1,4 +1,8 @@
-//! A provider's error as the logs keep it. Its text may quote the prompt, and then needs the content permission.
+//! A provider's error message, prepared for the request log.
+//!
+//! An error may quote the prompt, and reading prompts needs the content permission. So each error is compared with its
+//! prompt. If they share an uncommon word, or that cannot be ruled out, the text is enclosed by [`quotes::mark`], so
+//! that it can be hidden from those without the permission.
 
 use std::collections::HashSet;
 
@@ -8,8 +12,9 @@ use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::spans::{self, Format, Role};
 use tollgate_logs::quotes;
 
-/// A longer text is truncated, so that its details fit into a message too.
+/// A longer text is truncated, so that a log message has room for the error's details too.
 const MAX_TEXT_BYTES: usize = 320;
+/// The max length of an error's type, code or parameter name.
 const MAX_DETAIL_BYTES: usize = 64;
 /// A larger prompt is not searched for an error's words.
 pub const MAX_PROMPT_BYTES: usize = 256 << 10;
@@ -30,7 +35,7 @@ const COMMON_WORDS: [&str; 90] = [
 pub struct ProviderError {
     /// The message, in one line.
     text: String,
-    /// What quotes nothing, such as `type invalid_request_error, parameter messages`.
+    /// The fields that cannot quote the prompt, such as `type invalid_request_error, parameter messages`.
     details: String,
     may_quote: bool,
 }
@@ -44,12 +49,12 @@ impl ProviderError {
         Self::with_type(&ApiError::from_response(status, body), kind, prompt)
     }
 
-    /// Takes an error that came within a response.
+    /// Converts an error that arrived inside a response, such as an error event of a stream.
     pub fn of(error: &ApiError, prompt: Option<&[u8]>) -> Self {
         Self::with_type(error, None, prompt)
     }
 
-    /// Takes the error of an MCP server, which ends with its code in parentheses if it has one.
+    /// Converts the error of an MCP server, which has the form `message (code)` or `message`.
     pub(crate) fn of_tool(error: &str, request: Option<&[u8]>) -> Self {
         let coded = error.strip_suffix(')').and_then(|rest| rest.rsplit_once(" ("));
         let (message, code) = coded.unwrap_or((error, ""));
@@ -60,17 +65,7 @@ impl ProviderError {
     }
 
     fn with_type(error: &ApiError, kind: Option<&str>, prompt: Option<&[u8]>) -> Self {
-        let is_name = |text: &&str| {
-            text.len() <= MAX_DETAIL_BYTES
-                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./[]".contains(&byte))
-        };
-        let details =
-            [("type", kind), ("code", error.code.as_deref()), ("parameter", error.param.as_deref())];
-        let details: Vec<_> = details
-            .iter()
-            .filter_map(|(name, value)| Some(format!("{name} {}", value.filter(is_name)?)))
-            .collect();
-
+        let details = describe_details(error, kind);
         let text = one_line(&error.message);
         // Without the prompt, only an error about the service itself is taken to quote nothing.
         let is_about_service = error.is_context_overflow()
@@ -83,7 +78,7 @@ impl ProviderError {
                     | ErrorKind::Timeout
             );
         let may_quote = quotes_prompt(&text, prompt).unwrap_or(!is_about_service);
-        Self { text, details: details.join(", "), may_quote }
+        Self { text, details, may_quote }
     }
 
     /// Whether the text may have a part of the prompt or the output.
@@ -91,7 +86,7 @@ impl ProviderError {
         self.may_quote
     }
 
-    /// Continues `summary` with the error. With a `reason_to_omit`, that takes the place of the text.
+    /// Returns `summary` followed by the error. A `reason_to_omit` replaces the error's text.
     pub(crate) fn describe(&self, summary: &str, reason_to_omit: Option<&str>) -> String {
         let text = match reason_to_omit {
             Some(reason) => format!(" (its error is not kept, because {reason})"),
@@ -106,13 +101,33 @@ impl ProviderError {
     }
 }
 
+/// Lists the error's type, code and parameter. A value that does not look like an identifier is left out.
+fn describe_details(error: &ApiError, kind: Option<&str>) -> String {
+    let fields = [("type", kind), ("code", error.code.as_deref()), ("parameter", error.param.as_deref())];
+    let mut details = Vec::new();
+    for (name, value) in fields {
+        if let Some(value) = value
+            && is_identifier(value)
+        {
+            details.push(format!("{name} {value}"));
+        }
+    }
+    details.join(", ")
+}
+
+fn is_identifier(text: &str) -> bool {
+    text.len() <= MAX_DETAIL_BYTES
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./[]".contains(&byte))
+}
+
 fn one_line(message: &str) -> String {
     message[..message.floor_char_boundary(MAX_TEXT_BYTES)].split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Whether an error has any uncommon word of the prompt. `None` if that takes a prompt which is not at hand.
+/// Whether an error may quote the prompt. `None` if the prompt is needed to decide, but is missing or too large.
 fn quotes_prompt(error: &str, prompt: Option<&[u8]>) -> Option<bool> {
-    // A dump of JSON may be from an earlier turn, and some scripts have no spaces between their words.
+    // Comparing words cannot clear these errors, so they count as quotes: dumped JSON may come from an earlier turn of
+    // the conversation, and some non-ASCII scripts have no spaces between words.
     if error.contains(['{', '\\']) || error.chars().any(|c| c.is_alphabetic() && !c.is_ascii()) {
         return Some(true);
     }
@@ -122,14 +137,22 @@ fn quotes_prompt(error: &str, prompt: Option<&[u8]>) -> Option<bool> {
         return Some(false);
     }
 
-    let mut is_shared = false;
-    spans::visit(prompt.filter(|body| body.len() <= MAX_PROMPT_BYTES)?, Format::API, &mut |span| {
-        is_shared = is_shared
-            || (span.origin.role != Role::Parameter && words(span.text).any(|word| uncommon.contains(word)));
-        Vec::new()
+    let prompt = prompt.filter(|body| body.len() <= MAX_PROMPT_BYTES)?;
+    // A very long word may be a quote that truncation has cut, so that it no longer matches.
+    let has_long_word = || words(error).any(|word| word.len() > MAX_DETAIL_BYTES);
+    Some(contains_any_word(prompt, &uncommon) || has_long_word())
+}
+
+/// Whether the content of a request body has one of the `wanted` words. Parameters, such as the model, are skipped.
+fn contains_any_word(prompt: &[u8], wanted: &HashSet<&str>) -> bool {
+    let mut is_found = false;
+    spans::visit(prompt, Format::API, &mut |span| {
+        if !is_found && span.origin.role != Role::Parameter {
+            is_found = words(span.text).any(|word| wanted.contains(word));
+        }
+        Vec::new() // The visitor replaces nothing.
     });
-    // Truncation may have cut a quoted word.
-    Some(is_shared || words(error).any(|word| word.len() > MAX_DETAIL_BYTES))
+    is_found
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

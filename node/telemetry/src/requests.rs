@@ -20,7 +20,7 @@ const MIN_WAIT: Duration = Duration::from_secs(1);
 /// The max number of failed attempts in a record. If there are more, the first ones and the last are kept.
 const MAX_ATTEMPTS: usize = 8;
 
-/// The kind of an incident, and what explains it first.
+/// Why a request counts as an incident: its kind, and the first sentence of its message.
 pub(super) struct Incident<'a> {
     kind: &'static str,
     summary: Cow<'a, str>,
@@ -79,7 +79,7 @@ fn record<'a>(
     let budget =
         context.budget.as_deref().or_else(|| attempts.iter().find_map(|attempt| attempt.budget.as_deref()));
     // Keep the first `MAX_ATTEMPTS - 1` attempts and the last one.
-    let kept = attempts
+    let logged_attempts = attempts
         .iter()
         .enumerate()
         .filter(|(index, _)| index + 1 < MAX_ATTEMPTS || index + 1 == attempts.len());
@@ -142,7 +142,7 @@ fn record<'a>(
         }),
         cost_nano_usd: context.cost_nano_usd,
         attempts: context.attempts,
-        failed_attempts: kept.map(|(_, attempt)| failed_attempt(context, attempt)).collect(),
+        failed_attempts: logged_attempts.map(|(_, attempt)| failed_attempt(context, attempt)).collect(),
         guardrails: results.collect(),
     }
 }

@@ -158,7 +158,11 @@ impl TraceExporter {
         let _guard = self.export_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let mut spans =
             std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner)).into_iter();
-        while let unsent @ 1.. = spans.len() {
+        loop {
+            let unsent = spans.len();
+            if unsent == 0 {
+                break;
+            }
             // A span with content is much larger, so its weight is that of many plain spans.
             let mut batch = Vec::new();
             let mut weight = 0;

@@ -9,9 +9,10 @@ pub struct CapacityWait {
     pub capacity: Arc<str>,
     pub class: Arc<str>,
     pub priority: i32,
-    /// What the queue was waiting for when the request joined it.
+    /// The name of the limit that held up the queue when the request joined it.
     pub limit: &'static str,
-    /// The class and the owner of the requests that went first or had used the most.
+    /// The class and owner of the requests that this one waited behind: those with a higher priority, or else those of
+    /// the heaviest user.
     pub behind: Option<(Arc<str>, Arc<str>)>,
     /// The total time of the waits that have ended.
     pub before: Duration,
@@ -24,7 +25,7 @@ impl CapacityWait {
         self.before + self.since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// A sentence for the caller's incidents, which must not name other callers.
+    /// Describes the wait for an incident. The caller can read its incidents, so the owner in `behind` is left out.
     pub(crate) fn describe(&self) -> String {
         let Self { capacity, class, priority, limit, behind, .. } = self;
         let behind = behind.as_ref().map(|(class, _)| format!(", behind class {class}")).unwrap_or_default();

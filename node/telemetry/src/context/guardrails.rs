@@ -1,4 +1,8 @@
-//! What the rules of Guardrails have done with a request and its response. The results never quote any content.
+//! The results of guardrail rules for one request and its response. The results never quote any content.
+//!
+//! A response may still be checked after its request is settled. The checker and the request's context then share a
+//! [`PendingCheck`]. The finished context is moved into it, and is recorded with the late results when the last
+//! reference to the check is dropped.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,11 +27,11 @@ pub enum Outcome {
     Unmasked,
     /// A tool's result was replaced by a notice.
     Withheld,
-    /// An MCP tool got the real values of a rule that restores.
+    /// The placeholders of masked values were replaced by the real values, for an MCP tool.
     Restored,
     /// A response has a placeholder whose value is no longer known.
     Unrestored,
-    /// The rule has found nothing, but lists something that its service does not look for.
+    /// The rule has found nothing, but its external service does not check everything that the rule lists.
     Incomplete,
     /// The rule's service gave no decision.
     Failed,

@@ -1,12 +1,16 @@
-//! Decides which model names become metric labels. Clients choose the names, and each label set has over 100 series.
+//! Decides which model names become metric labels.
+//!
+//! Clients choose the names, and each label set (a combination of label values) creates over 100 series. So the number
+//! of label sets is limited, and names that may not be real models have a much lower limit. No consumer may use up
+//! either limit. The caller reports a name that is not allowed as `_other`.
 
 use hashbrown::{HashMap, HashSet};
 use tollgate_identity::share::is_fair_share;
 
 /// The max number of label sets with a model's name.
 const MAX_LABEL_SETS: usize = 2_000;
-/// The max number of names that no route lists and no response has repeated. Names that were served have this limit, and
-/// so do names that failed, so that typos leave room for real models.
+/// The max number of unknown names, which no route lists and no response has repeated. It applies separately to names
+/// that were served and names that failed, so that typos leave room for real models.
 const MAX_UNKNOWN_MODELS: usize = 100;
 
 /// What shows that a model exists.
@@ -22,13 +26,12 @@ pub(crate) enum Evidence {
     None,
 }
 
-/// The names that are labels, and who brought them in.
+/// The names that are labels, and which consumers added them.
 #[derive(Default)]
 pub(crate) struct ModelNames {
     /// The names that a route lists or a response has repeated.
     known: HashSet<String>,
-    /// All other names, in two classes: those that failed, and those that were served.
-    unknown: [HashSet<String>; 2],
+    unknown: ByOutcome<HashSet<String>>,
     label_sets: usize,
     added_by: HashMap<String, Added>,
 }
@@ -37,7 +40,14 @@ pub(crate) struct ModelNames {
 #[derive(Clone, Copy, Default)]
 struct Added {
     label_sets: usize,
-    unknown: [usize; 2],
+    unknown: ByOutcome<usize>,
+}
+
+/// One value for the unknown names whose first request was served, and one for those whose first request failed.
+#[derive(Clone, Copy, Default)]
+struct ByOutcome<T> {
+    served: T,
+    failed: T,
 }
 
 impl ModelNames {
@@ -45,38 +55,45 @@ impl ModelNames {
     pub(crate) fn allow(&mut self, model: &str, evidence: Evidence, consumer: Option<&str>) -> bool {
         // A name that a route lists does not count against the consumer.
         let consumer = if evidence == Evidence::Route { None } else { consumer };
-        let is_known = matches!(evidence, Evidence::Route | Evidence::Response);
-        // The index into `unknown`: 0 for a name that failed, and 1 for one that was served.
-        let class = usize::from(evidence == Evidence::Success);
-        let is_new = !is_known
-            && !self.known.contains(model)
-            && !self.unknown.iter().any(|names| names.contains(model));
-
         let mut added = consumer.and_then(|name| self.added_by.get(name).copied()).unwrap_or_default();
-        // The consumer has added `held` of the `used` entries. Its first entry needs only room, and further ones must
-        // leave enough for other consumers.
-        let has_room = |held: usize, used: usize, limit: usize| {
-            used < limit && (held == 0 || is_fair_share(held + 1, limit - used - 1))
-        };
-        if !has_room(added.label_sets, self.label_sets, MAX_LABEL_SETS)
-            || (is_new && !has_room(added.unknown[class], self.unknown[class].len(), MAX_UNKNOWN_MODELS))
-        {
+        if !has_room(added.label_sets, self.label_sets, MAX_LABEL_SETS) {
             return false;
         }
 
-        self.label_sets += 1;
-        if is_new {
-            self.unknown[class].insert(model.to_owned());
-            added.unknown[class] += 1;
-        } else if is_known {
+        if matches!(evidence, Evidence::Route | Evidence::Response) {
             self.known.insert(model.to_owned());
+        } else if !self.contains(model) {
+            let (names, added_names) = if evidence == Evidence::Success {
+                (&mut self.unknown.served, &mut added.unknown.served)
+            } else {
+                (&mut self.unknown.failed, &mut added.unknown.failed)
+            };
+            if !has_room(*added_names, names.len(), MAX_UNKNOWN_MODELS) {
+                return false;
+            }
+            names.insert(model.to_owned());
+            *added_names += 1;
         }
+
+        self.label_sets += 1;
         added.label_sets += 1;
         if let Some(consumer) = consumer {
             self.added_by.insert(consumer.to_owned(), added);
         }
         true
     }
+
+    fn contains(&self, model: &str) -> bool {
+        self.known.contains(model)
+            || self.unknown.failed.contains(model)
+            || self.unknown.served.contains(model)
+    }
+}
+
+/// Whether a consumer that has added `held` of the `used` entries may add another. Its first entry needs only room, and
+/// further ones must leave enough for other consumers.
+const fn has_room(held: usize, used: usize, limit: usize) -> bool {
+    used < limit && (held == 0 || is_fair_share(held + 1, limit - used - 1))
 }
 
 #[cfg(test)]

@@ -129,13 +129,13 @@ impl ModelMetrics {
 
         // Bedrock's Converse API names no model, so Envoy AI Gateway reports the requested one.
         let is_converse = candidate.backend.schema == tollgate_api::endpoint::Schema::AwsBedrock;
-        let unnamed = if is_converse && !failed { context.request_model() } else { "" };
+        let default_response_model = if is_converse && !failed { context.request_model() } else { "" };
         let labels = Labels {
             operation: context.operation,
             provider: tollgate_api::providers::provider(candidate.backend.schema).name,
             original_model: context.original_model.as_str(),
             request_model: context.request_model(),
-            response_model: context.response_model.as_deref().unwrap_or(unnamed),
+            response_model: context.response_model.as_deref().unwrap_or(default_response_model),
             backend_namespace: candidate.backend.name.namespace.as_str(),
             backend_name: candidate.backend.name.name.as_str(),
             failed,
@@ -161,24 +161,16 @@ impl ModelMetrics {
     ) -> Arc<Instruments> {
         let mut guard = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
         let current = self.instruments.load_full();
-        // How sure it is that the model exists. Names with weak evidence have a lower limit.
-        let evidence = if rule.models.contains(&context.original_model) {
-            Evidence::Route
-        } else if labels.failed {
-            Evidence::None
-        } else if labels.response_model.starts_with(labels.request_model) {
-            Evidence::Response
-        } else {
-            Evidence::Success
-        };
+        let evidence = model_evidence(&labels, rule, context);
         let consumer =
             context.consumer.as_ref().and_then(Consumer::authenticated).map(|known| &*known.full_name);
 
         // Models and extra labels have separate limits, so that neither crowds out the other.
         let ModelLimits { names, allowed } = &mut *guard;
         let base = Labels { extra: "", ..labels };
-        let has_label = allowed.contains(&base) || names.allow(base.original_model, evidence, consumer);
-        let base = if has_label { base } else { base.with_other_model() };
+        let is_model_allowed =
+            allowed.contains(&base) || names.allow(base.original_model, evidence, consumer);
+        let base = if is_model_allowed { base } else { base.with_other_model() };
         allowed.get_or_insert_with(&base, |base| base.map(|text| (*text).to_owned()));
         let extra = extra_labels.admit(&base, labels.extra, context);
         let labels = Labels { extra: &*extra, ..base };
@@ -191,6 +183,19 @@ impl ModelMetrics {
         updated.insert(labels.map(|text| (*text).to_owned()), Arc::clone(&instruments));
         self.instruments.store(Arc::new(updated));
         instruments
+    }
+}
+
+/// What shows that the requested model exists. Names with weak evidence have a lower limit.
+fn model_evidence(labels: &Labels<&str>, rule: &Rule, context: &RequestContext) -> Evidence {
+    if rule.models.contains(&context.original_model) {
+        Evidence::Route
+    } else if labels.failed {
+        Evidence::None
+    } else if labels.response_model.starts_with(labels.request_model) {
+        Evidence::Response
+    } else {
+        Evidence::Success
     }
 }
 
@@ -208,7 +213,8 @@ impl Instruments {
         let cost = recorder.register_counter(&Key::from_parts(COST, common.clone()), &METADATA);
         let instruments =
             Self { labels: common, failed: labels.failed, histograms: Default::default(), cost };
-        // Extra labels multiply the series, so their empty histograms are left out.
+        // A label set without extra labels exports all its histograms at once, even empty ones. Extra labels multiply
+        // the series, so with them a histogram is exported only after its first value.
         if extra_labels.labels(labels.extra).next().is_none() {
             for index in 0..HISTOGRAMS.len() {
                 instruments.histogram(recorder, index);

@@ -89,34 +89,20 @@ impl Settings {
     /// Returns `None` if no collector is configured.
     pub(super) fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, SettingsError> {
         let is = |name, value| env(name).is_some_and(|actual| actual.eq_ignore_ascii_case(value));
-        let otlp = |name: &str| {
-            env(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}"))
-                .or_else(|| env(&format!("OTEL_EXPORTER_OTLP_{name}")))
-        };
+        let otlp = |name: &str| otlp_variable(env, name);
         if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
             return Ok(None);
         }
-        let Some(url) = otlp("ENDPOINT") else { return Ok(None) };
+        let Some(endpoint) = otlp("ENDPOINT") else { return Ok(None) };
 
-        let mut url = url.trim().to_owned();
         let protocol = match otlp("PROTOCOL").map(|name| name.to_ascii_lowercase()).as_deref() {
             None | Some("http/protobuf") => Protocol::HttpBinary,
             Some("grpc") => Protocol::Grpc,
-            // Releases that had only JSON accepted any name with this prefix.
+            // For compatibility, any other name with this prefix means `http/json`.
             Some(name) if name.starts_with("http/") => Protocol::HttpJson,
             Some(name) => return Err(SettingsError::Protocol { name: name.to_owned() }),
         };
-        // A gRPC endpoint may omit its scheme. For HTTP, the general variable is a base URL, while the variable for
-        // traces is the complete URL.
-        if protocol == Protocol::Grpc && !url.contains("://") {
-            let is_insecure = otlp("INSECURE").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-            url.insert_str(0, if is_insecure { "http://" } else { "https://" });
-        } else if protocol != Protocol::Grpc && env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").is_none() {
-            url = format!("{}/v1/traces", url.trim_end_matches('/'));
-        }
-        let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
-        let uri = uri.filter(|uri| uri.authority().is_some_and(|host| !host.as_str().contains('@')));
-        let uri = uri.ok_or(SettingsError::Endpoint)?;
+        let uri = collector_uri(env, &endpoint, protocol)?;
 
         let headers = parse_pairs(otlp("HEADERS"));
         if headers
@@ -141,6 +127,30 @@ impl Settings {
             resource,
         }))
     }
+}
+
+/// Reads an exporter variable. The variant for traces takes precedence over the general one.
+fn otlp_variable(env: EnvLookup<'_>, name: &str) -> Option<String> {
+    env(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}")).or_else(|| env(&format!("OTEL_EXPORTER_OTLP_{name}")))
+}
+
+/// Completes the configured endpoint to a URL, and validates it.
+fn collector_uri(env: EnvLookup<'_>, endpoint: &str, protocol: Protocol) -> Result<Uri, SettingsError> {
+    let mut url = endpoint.trim().to_owned();
+    // A gRPC endpoint may omit its scheme. For HTTP, the general variable is a base URL, while the variable for traces
+    // is the complete URL.
+    if protocol == Protocol::Grpc && !url.contains("://") {
+        let is_insecure =
+            otlp_variable(env, "INSECURE").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        url.insert_str(0, if is_insecure { "http://" } else { "https://" });
+    } else if protocol != Protocol::Grpc && env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").is_none() {
+        url = format!("{}/v1/traces", url.trim_end_matches('/'));
+    }
+
+    let uri = url.parse::<Uri>().map_err(|_| SettingsError::Endpoint)?;
+    let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
+    let has_host_without_user = uri.authority().is_some_and(|host| !host.as_str().contains('@'));
+    if is_http && has_host_without_user { Ok(uri) } else { Err(SettingsError::Endpoint) }
 }
 
 impl Collector {

@@ -91,6 +91,8 @@ impl CredentialChain {
     pub(super) async fn resolve(&self) -> Result<AwsCredentials, String> {
         let has_environment_keys = self.environment_keys()?.is_some();
         let files = self.shared_files();
+        // Keys in the environment take precedence over the profile's role, unless that role is assumed with them.
+        // `skipped` says why a configured profile is not used.
         let skipped = match self.profile_role(&files) {
             Ok(Some(role)) if !has_environment_keys || *role.first_caller() == AwsCaller::Environment => {
                 return self.assume(&role).await;
@@ -106,12 +108,22 @@ impl CredentialChain {
             (result, _) => result?,
         };
 
-        let is_profile = matches!(signer, Identity::Profile(_));
-        let unused = self.variable("AWS_PROFILE").filter(|_| !is_profile);
-        if let Some(reason) = skipped.or(unused.map(|name| format!("AWS_PROFILE={name} is not used"))) {
-            self.warn(format!("{reason}. Requests are signed by {signer} instead"));
-        }
+        self.warn_if_profile_unused(skipped, &signer);
         Ok(credentials)
+    }
+
+    /// Warns if a profile is configured, but another identity signs the requests.
+    fn warn_if_profile_unused(&self, skipped: Option<String>, signer: &Identity) {
+        let reason = if let Some(reason) = skipped {
+            reason
+        } else if let Some(name) = self.variable("AWS_PROFILE")
+            && !matches!(signer, Identity::Profile(_))
+        {
+            format!("AWS_PROFILE={name} is not used")
+        } else {
+            return;
+        };
+        self.warn(format!("{reason}. Requests are signed by {signer} instead"));
     }
 
     /// Whether the profile names a role.
@@ -143,7 +155,7 @@ impl CredentialChain {
         Ok((metadata::instance_credentials(self).await?, Identity::Instance))
     }
 
-    /// Obtains the keys of a role, and first those of its caller.
+    /// Assumes a role. Its *caller* is the identity that asks STS for the role's keys, and can be another role.
     pub(super) async fn assume(&self, role: &AwsRole) -> Result<AwsCredentials, String> {
         let assume = async {
             let caller = match &role.caller {

@@ -17,6 +17,7 @@ const REGION_PLACEHOLDER: &str = "{region}";
 
 /// Returns a serialized request for `url`, signed with this node's AWS credentials and bound to `audience`.
 pub async fn subject_token(url: &str, audience: &str, egress: &Egress) -> Result<String, String> {
+    // The region is not known yet. This chain is used only to find it.
     let chain = CredentialChain::from_env("", egress.clone());
     let configured = ["AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| chain.variable(name));
     let region = match configured {
@@ -24,6 +25,7 @@ pub async fn subject_token(url: &str, audience: &str, egress: &Egress) -> Result
         None => metadata::region(&chain).await?,
     };
     let keys = CredentialChain::from_env(&region, egress.clone()).resolve().await?.keys;
+
     let url = url.replace(REGION_PLACEHOLDER, &region);
     let at = clock::now();
     let uri: Uri = url.parse().map_err(|error| format!("invalid URL {url}: {error}"))?;
@@ -42,6 +44,7 @@ pub async fn subject_token(url: &str, audience: &str, egress: &Egress) -> Result
     let authorization =
         sigv4::authorization(&keys, &Scope { region: &region, service: "sts", at }, &signable);
     headers.push(("authorization", &authorization));
+
     let headers: Vec<_> = headers.iter().map(|(key, value)| json!({"key": key, "value": value})).collect();
     let request = json!({"url": url, "method": "POST", "headers": headers}).to_string();
     Ok(utf8_percent_encode(&request, NON_ALPHANUMERIC).to_string())

@@ -57,7 +57,8 @@ impl Keyring {
     }
 }
 
-/// Assumes a role that a Secret names. A resource must not make the node send any file that it can read.
+/// Assumes a role that a Secret names. Only the node's own web identity token file is accepted. Otherwise the author of
+/// a Secret could make the node send any readable file to STS.
 async fn assume_stored_role(chain: &CredentialChain, role: &AwsRole) -> Result<AwsCredentials, String> {
     if let AwsCaller::WebIdentity(file) = role.first_caller()
         && chain.variable("AWS_WEB_IDENTITY_TOKEN_FILE").as_ref() != Some(file)

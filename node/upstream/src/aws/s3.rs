@@ -11,7 +11,7 @@ use tollgate_runtime::clock;
 
 use super::credential_chain::{AwsCredentials, CredentialChain};
 
-/// The `store` of an error from the chain.
+/// The `store` field of the `object_store` error that reports a failure of the chain.
 pub(crate) const ERROR_SOURCE: &str = "AWS credentials";
 /// Keys are replaced this long before they expire, so that they last through a transfer.
 const REFRESH_AHEAD_S: u64 = 300;
@@ -41,8 +41,8 @@ impl S3Credentials {
         self.chain.environment_keys().map(drop)
     }
 
-    /// Whether the chain of `object_store`, which earlier releases used, may find another identity. It reads no
-    /// profiles, and has some variables of its own.
+    /// Whether the credential chain built into `object_store` may find a different identity than this one. That chain
+    /// ignores profiles, and reads some variables that this one does not, such as `AWS_TOKEN`.
     pub(crate) fn may_differ_from_library(&self) -> bool {
         let is_set = |name| self.chain.variable(name).is_some();
         if is_set("AWS_ACCESS_KEY_ID") {
