@@ -1,4 +1,6 @@
-//! Reads a route's settings for stored objects from its annotations. The route's schema has no fields for them.
+//! Reads a route's settings for stored objects, such as files and responses that a provider keeps: which IDs clients
+//! see, who shares the objects, and whether a session stays at one backend. The settings are annotations, because the
+//! route's schema has no fields for them.
 
 use super::annotations::choice;
 use crate::snapshot::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
@@ -10,6 +12,7 @@ const AFFINITY: &str = "tollgate.dev/session-affinity";
 
 /// Reads the settings. An invalid value is reported, and the route is served with the most restrictive one.
 pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> ObjectPolicy {
+    // An unknown annotation with a similar name is probably a typo.
     for name in route.metadata().annotations.keys() {
         let is_similar = name.starts_with("tollgate.dev/object") || name.starts_with("tollgate.dev/session");
         let is_known = [IDS, SHARING, AFFINITY].contains(&name.as_str());

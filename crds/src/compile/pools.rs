@@ -6,7 +6,7 @@
 use super::endpoints::{H2C, Upstream, UpstreamResolver};
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{EndpointPickerRef, FailureMode, InferencePoolSpec, PodSelector, PortNumber};
 use crate::snapshot::{Endpoint, LoadBalancing, Locality, Picker, PickerFailureMode, ResourceName};
 
@@ -45,7 +45,7 @@ pub(super) fn resolve(
         None => LoadBalancing::ByLoad,
         Some(reference) => match picker(upstreams, loaded, reference) {
             Ok(picker) => LoadBalancing::External(picker),
-            Err((field, value, expected)) => {
+            Err(FieldError { field, value, expected }) => {
                 let field = format!("spec.endpointPickerRef{field}");
                 problems.push(loaded.problem(&field, excerpt(&value), expected));
                 return None;
@@ -62,25 +62,23 @@ pub(super) fn resolve(
     })
 }
 
-/// An invalid `endpointPickerRef`: the field, its value, and what was expected.
-type PickerRefError = (&'static str, String, String);
-
-/// Resolves the picker's Service, which must be in the pool's namespace.
+/// Resolves the picker's Service, which must be in the pool's namespace. An error's field is relative to
+/// `endpointPickerRef`.
 fn picker(
     upstreams: &UpstreamResolver<'_, '_>,
     pool: &Loaded,
     reference: &EndpointPickerRef,
-) -> Result<Picker, PickerRefError> {
+) -> Result<Picker, FieldError> {
     let EndpointPickerRef { group, kind, name, port, failure_mode } = reference;
     if (&**group, &**kind) != ("", "Service") {
         let value = format!("{} of {:?}", &**kind, &**group);
-        return Err((".kind", value, "a Service of the core group".to_owned()));
+        return Err(FieldError::new(".kind", value, "a Service of the core group"));
     }
     let service = ResourceName::new(&*pool.name.namespace, &**name);
     let port = port.as_ref().map(|PortNumber { number }| *number);
     let upstream = upstreams
         .resolve_service(&service, port, pool)
-        .map_err(|expected| (".name", name.to_string(), expected))?;
+        .map_err(|expected| FieldError::new(".name", name.to_string(), expected))?;
     let failure_mode = match failure_mode {
         FailureMode::FailClose => PickerFailureMode::FailClose,
         FailureMode::FailOpen => PickerFailureMode::FailOpen,

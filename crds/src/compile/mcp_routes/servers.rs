@@ -89,31 +89,18 @@ fn read_server(
         .and_then(|()| context.upstreams.resolve_mcp(group, kind, &target, *port, loaded))
         .map_err(|expected| FieldError::new(".name", excerpt(name), expected))?;
 
-    // The backend's name is `kind/name`, followed by `:port` and `@region` if it has them.
-    let id = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
-    let id = match port {
-        Some(port) => format!("{id}:{port}"),
-        None => id,
-    };
     let aws = security_policy.as_ref().and_then(|policy| policy.aws_credentials.as_ref());
     let aws = aws.map(|aws| exchange::aws_signing(context.index, loaded, aws, &upstream)).transpose()?;
-    // A different signing region needs a separate backend.
-    let id = match &aws {
-        Some(aws) => format!("{id}@{}", aws.region),
-        None => id,
-    };
+    // The backend's name is `kind/name`, followed by `:port` and `@region` if it has them. The region is part of the
+    // name because each signing region needs a separate backend.
+    let port_suffix = port.map(|port| format!(":{port}")).unwrap_or_default();
+    let region_suffix = aws.as_ref().map(|aws| format!("@{}", aws.region)).unwrap_or_default();
+    let id = format!("{}/{}{port_suffix}{region_suffix}", kind.to_ascii_lowercase(), target.name);
     let id = ResourceName::new(&*target.namespace, id);
     // A candidate is a backend with its weight in a rule. The server's rule has only this one, so the weight is 1.
     let candidate = http.candidate(Backend { aws, ..upstream.into_backend(id) }, 1);
 
     let prefix_mode = prefix_mode.or(spec.prefix_mode).unwrap_or(PrefixMode::Always);
-    // Calls the function `filter` below, and prefixes its errors with `field`. Without a selector, all names pass.
-    let filter = |field: &str, selector: &Option<NameSelector>| {
-        selector.as_ref().map_or(Ok(NameFilter::default()), |selector| {
-            filter(selector)
-                .map_err(|error| FieldError { field: format!(".{field}.{}", error.field), ..error })
-        })
-    };
     let key = security_policy.as_ref().and_then(|McpBackendSecurity { api_key, .. }| api_key.as_ref());
     let key = key.map(|key| read_key(context.index, loaded, key));
     let exchange = security_policy.as_ref().and_then(|policy| policy.token_exchange.as_ref());
@@ -129,8 +116,8 @@ fn read_server(
         name: name.to_string(),
         path: path.clone().unwrap_or_else(|| DEFAULT_PATH.to_owned()),
         is_prefixed: prefix_mode == PrefixMode::Always,
-        tools: filter("toolSelector", tool_selector)?,
-        prompts: filter("promptSelector", prompt_selector)?,
+        tools: read_filter("toolSelector", tool_selector.as_ref())?,
+        prompts: read_filter("promptSelector", prompt_selector.as_ref())?,
         key: key.transpose()?,
         forward_headers: read_forwarded(forward_headers)?,
         exchange: exchange.transpose()?,
@@ -183,17 +170,21 @@ fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKe
     Ok(McpKey { value, location, only_if_absent: *injection_policy == Some(InjectionPolicy::IfNotPresent) })
 }
 
-/// Compiles a tool or prompt selector. If `include` is set, `includeRegex` is ignored. The same holds for `exclude` and
-/// `excludeRegex`.
-fn filter(selector: &NameSelector) -> Result<NameFilter, FieldError> {
-    let NameSelector { include, include_regex, exclude, exclude_regex } = selector;
+/// Compiles the tool or prompt selector at `parent`. Without a selector, all names pass. If `include` is set,
+/// `includeRegex` is ignored. The same holds for `exclude` and `excludeRegex`.
+fn read_filter(parent: &str, selector: Option<&NameSelector>) -> Result<NameFilter, FieldError> {
+    let Some(NameSelector { include, include_regex, exclude, exclude_regex }) = selector else {
+        return Ok(NameFilter::default());
+    };
     let names = |field: &str, exact: &Option<Vec<String>>, patterns: &Option<Vec<String>>| {
         if let Some(exact) = exact {
             return Ok(Some(NameList::Exact(exact.clone())));
         }
         let Some(patterns) = patterns else { return Ok(None) };
         let read = patterns.iter().map(|text| {
-            let expected = |_| FieldError::new(field, excerpt(text), "a regular expression (RE2)");
+            let expected = |_| {
+                FieldError::new(format!(".{parent}.{field}"), excerpt(text), "a regular expression (RE2)")
+            };
             Regex::new(text).map_err(expected)
         });
         read.collect::<Result<_, FieldError>>().map(|patterns| Some(NameList::Patterns(patterns)))

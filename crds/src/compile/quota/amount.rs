@@ -31,21 +31,30 @@ pub(crate) fn is_money(text: &str) -> bool {
 /// be a decimal comma.
 fn in_usd(text: &str) -> Result<String, String> {
     let upper = text.trim().to_ascii_uppercase();
-    // `after_sign` is the text after a leading dollar sign, if there is one. `number` also lacks a currency name at
-    // either end.
-    let after_sign = ["$", "US$"].iter().find_map(|sign| upper.strip_prefix(sign));
-    let rest = after_sign.unwrap_or(&upper);
-    let number = ["USD", "$"].iter().find_map(|name| rest.strip_suffix(name).or(rest.strip_prefix(name)));
-    let Some(number) = number.or(after_sign).map(str::trim) else { return Ok(text.to_owned()) };
+    let after_dollar_sign = ["$", "US$"].iter().find_map(|sign| upper.strip_prefix(sign));
+    let has_dollar_sign = after_dollar_sign.is_some();
+    let rest = after_dollar_sign.unwrap_or(&upper);
+    let number = match strip_currency(rest) {
+        Some(number) => number.trim(),
+        None if has_dollar_sign => rest.trim(),
+        None => return Ok(text.to_owned()),
+    };
+
     let (whole, fraction) = number.split_at(number.find('.').unwrap_or(number.len()));
     // `plain` is the whole part without its thousands separators.
     let Some(plain) = without_groups(whole, &[',', '_']) else { return Ok(format!("{number} USD")) };
     // In much of Europe, `1,500 USD` is one dollar and a half. A leading dollar sign, a decimal point or a second comma
     // rules that out.
-    if after_sign.is_none() && fraction.is_empty() && whole.matches(',').count() == 1 {
+    let is_ambiguous = !has_dollar_sign && fraction.is_empty() && whole.matches(',').count() == 1;
+    if is_ambiguous {
         return Err(format!("{plain} USD or {} USD: the comma could mean either", whole.replace(',', ".")));
     }
     Ok(format!("{plain}{fraction} USD"))
+}
+
+/// Removes `USD` or `$` from one end of `text`. Returns `None` if neither end has one.
+fn strip_currency(text: &str) -> Option<&str> {
+    ["USD", "$"].iter().find_map(|name| text.strip_suffix(name).or(text.strip_prefix(name)))
 }
 
 /// Removes the separators between groups of three digits. `None` if the text is not grouped like that.

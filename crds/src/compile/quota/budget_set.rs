@@ -1,7 +1,9 @@
-//! The compiled Budgets, and which of them a change of other resources affects.
+//! Holds the compiled Budgets, and tracks what each depends on, so that a change recompiles only the affected ones.
 //!
-//! To mark a Budget is to add it to `Changes`, the Budgets that must be compiled again. The base is the compiled
-//! configuration without Consumers and Budgets. A tenant is a namespace that is not one of the platform's.
+//! `incremental` first calls the `mark_*` methods, which add the affected Budgets to `Changes`, and then `update`,
+//! which compiles them. The *base* is the compiled configuration without Consumers and Budgets. A *tenant* is a
+//! namespace that `platformNamespaces` does not list. An *attribute* is a value that Consumers have, such as a team.
+//! A Budget gets a warning if no Consumer has an attribute that it matches, so it depends on which attributes exist.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -37,6 +39,7 @@ pub(in crate::compile) struct BudgetSet {
     problems: OrdMap<Position, Arc<[Problem]>>,
     /// The invalid Budgets that refuse all requests, because they have no readable `match`.
     blanket_refusals: OrdSet<Arc<str>>,
+    /// The model names that Budgets match, to warn about those that no route serves.
     model_names: NameIndex,
     /// The tenants that have a Budget. A tenant stays in the set after its last Budget is removed.
     tenants: OrdSet<String>,
@@ -128,7 +131,7 @@ impl BudgetSet {
         }
     }
 
-    /// Adds a Budget's current version to `changes`, unless they already have another.
+    /// Adds a Budget's current version to `changes`, unless `changes` already has a newer version or its removal.
     fn mark(&self, name: &Arc<str>, changes: &mut Changes) {
         changes.entry(Arc::clone(name)).or_insert_with(|| self.get(name).cloned());
     }
@@ -143,20 +146,23 @@ impl BudgetSet {
         // `loaded` is the Budget's new version, or `None` if it was deleted.
         for (name, loaded) in changes {
             let old = self.remove(&name, context.index);
-            let mut new = loaded.as_ref().and_then(|loaded| self.compile(&name, loaded, context));
             let is_same_resource =
                 old.as_ref().zip(loaded.as_ref()).is_some_and(|(old, new)| Arc::ptr_eq(&old.loaded, new));
-            let old = old.and_then(|old| old.budget);
+            let old_budget = old.and_then(|old| old.budget);
+            let new_budget = loaded.as_ref().and_then(|loaded| self.compile(&name, loaded, context));
+            let has_same_rules =
+                old_budget.as_ref().map(|old| &old.rules) == new_budget.as_ref().map(|new| &new.rules);
 
             // Other resources affect only a Budget's problems and the route rules that it applies to. If the rules are
             // the same, the table keeps the old value, so that the budget does not count as changed.
-            if is_same_resource && old.as_ref().map(|old| &old.rules) == new.as_ref().map(|new| &new.rules) {
-                new = old;
+            let budget = if is_same_resource && has_same_rules {
+                old_budget
             } else {
-                table.replace(old.as_slice(), new.as_slice());
-            }
+                table.replace(old_budget.as_slice(), new_budget.as_slice());
+                new_budget
+            };
             if let Some(loaded) = loaded {
-                self.by_name.insert(name, Compiled { loaded, budget: new });
+                self.by_name.insert(name, Compiled { loaded, budget });
             }
         }
     }
@@ -178,7 +184,10 @@ impl BudgetSet {
         if !problems.is_empty() {
             self.problems.insert(position, problems.into());
         }
-        if budget.as_ref().is_some_and(|one| one.is_invalid && one.budget.covers.matchers.is_empty()) {
+        if budget
+            .as_ref()
+            .is_some_and(|compiled| compiled.is_invalid && compiled.budget.covers.matchers.is_empty())
+        {
             self.blanket_refusals.insert(Arc::clone(name));
         }
         self.model_names.add(name, loaded);
@@ -197,7 +206,7 @@ impl BudgetSet {
         budget
     }
 
-    /// Removes everything about a Budget but its entry in the table.
+    /// Removes a Budget with its problems and dependencies. The caller updates the `BudgetTable`.
     fn remove(&mut self, name: &Arc<str>, index: &Index<'_>) -> Option<Compiled> {
         let old = self.by_name.remove(name)?;
         self.problems.remove(&Position(Arc::clone(&old.loaded)));

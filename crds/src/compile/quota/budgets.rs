@@ -173,7 +173,7 @@ pub(in crate::compile) fn add(
     budgets.add(compiled);
 }
 
-/// Compiles a Budget's spec. An error's field is below `spec`.
+/// Compiles a Budget's spec. An error's field path is relative to `spec`.
 fn read(
     context: &BudgetContext<'_>,
     entry: Entry<'_, BudgetSpec>,
@@ -424,20 +424,21 @@ fn only_field<'v>(value: &'v Value, name: &str) -> Option<&'v Value> {
 
 /// Returns a problem for each matched model that has no price. A cost budget refuses every request for them.
 fn unpriced(context: &BudgetContext<'_>, loaded: &Loaded, compiled: &CompiledBudget) -> Vec<Problem> {
-    let all = if compiled.budget.unit == Unit::Cost { context.base.unpriced() } else { &[] };
+    let models = if compiled.budget.unit == Unit::Cost { context.base.unpriced() } else { &[] };
     // A budget of one team needs no price for the models that its Team forbids.
-    let of_team = compiled.budget.covers.matchers.iter().find(|matcher| matcher.dimension == Dimension::Team);
-    let team = of_team.and_then(|matcher| match &matcher.patterns[..] {
+    let team_matcher =
+        compiled.budget.covers.matchers.iter().find(|matcher| matcher.dimension == Dimension::Team);
+    let team = team_matcher.and_then(|matcher| match &matcher.patterns[..] {
         [name] => context.base.snapshot.teams.get(name),
         _ => None,
     });
-    let covered = all.iter().filter(|one| one.is_covered_by(compiled));
-    let expected = covered.filter(|one| team.is_none_or(|team| one.is_allowed_by(team))).map(|one| {
+    let covered = models.iter().filter(|model| model.is_covered_by(compiled));
+    let expected = covered.filter(|model| team.is_none_or(|team| model.is_allowed_by(team))).map(|unpriced| {
         format!(
             "a price for the model {} at {}, because this budget counts its cost and refuses its requests without one \
              (add it to a PriceList, with 0 if it is free, or see `tollgate prices --help`)",
-            one.model,
-            one.backend()
+            unpriced.model,
+            unpriced.backend()
         )
     });
     distinct_problems(expected, || loaded.problem("spec.limit", "", ""))

@@ -112,8 +112,12 @@ pub(in crate::compile) fn on_full(
     rule: Option<&str>,
     problems: &mut Vec<Problem>,
 ) -> Option<OnFull> {
-    let mut names = rule.map(|rule| format!("{ON_FULL}.{rule}")).into_iter().chain([ON_FULL.to_owned()]);
-    let name = names.find(|name| route.metadata().annotations.contains_key(name))?;
+    let annotations = &route.metadata().annotations;
+    let name = match rule.map(|rule| format!("{ON_FULL}.{rule}")) {
+        Some(for_rule) if annotations.contains_key(&for_rule) => for_rule,
+        Some(_) | None if annotations.contains_key(ON_FULL) => ON_FULL.to_owned(),
+        Some(_) | None => return None,
+    };
     let mut new_problems = Vec::new();
     let value = choice(route, &name, &[("wait", OnFull::Wait), ("spill", OnFull::Spill)], &mut new_problems);
     // Every rule reads the route's annotation, so the same problem can arise several times.
@@ -123,7 +127,7 @@ pub(in crate::compile) fn on_full(
     Some(value)
 }
 
-/// Reports the annotations for rules that the route lacks.
+/// Reports each `on-capacity-full` annotation that names a rule which the route does not have.
 pub(in crate::compile) fn check_rule_names(route: &Loaded, rules: &[RouteRule], problems: &mut Vec<Problem>) {
     let has_rule = |name: &str| rules.iter().any(|rule| rule.name.as_deref() == Some(name));
     for name in route.metadata().annotations.keys() {
@@ -162,12 +166,12 @@ fn read(
     let mut settings = Settings {
         per_minute,
         concurrency,
-        burst_ms: 0, // Set at the end of this function.
+        burst_ms: 0, // Its default needs the finished `Capacity`, so it is set below.
         max_bytes: usize::try_from(max_bytes).unwrap_or(usize::MAX),
         classes: read_classes(context.index, loaded, classes)?,
     };
 
-    let selector = |class: &CapacityClass| {
+    let class_selector = |class: &CapacityClass| {
         let matchers = covers::matchers(context.index, loaded, &class.covers);
         ClassSelector {
             requests: BudgetSelector { matchers },
@@ -190,7 +194,7 @@ fn read(
             .as_ref()
             .and_then(|DimensionSpec(text)| covers::parse_dimension(text))
             .unwrap_or(Dimension::Consumer),
-        selectors: classes.iter().map(selector).collect(),
+        selectors: classes.iter().map(class_selector).collect(),
         settings: Arc::new(settings.clone()),
     };
 

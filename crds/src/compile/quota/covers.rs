@@ -3,6 +3,8 @@
 //! A dimension is a property of a request, such as its team or model. A matcher accepts a request if the value of one
 //! dimension matches any of its patterns.
 
+use std::collections::BTreeSet;
+
 use tollgate_ratelimit::selector::{self, BudgetSelector, Dimension, Matcher};
 
 use super::budgets::BudgetContext;
@@ -145,7 +147,8 @@ pub(in crate::compile) fn condition_field(parent: &str, dimension: &Dimension, p
     }
 }
 
-/// If a pattern matches no resource, returns what it should match.
+/// If a pattern matches no resource, returns what it should match, as the `expected` text of a warning. Returns `None`
+/// if it matches one, or if the configuration cannot tell.
 pub(super) fn find_unmatched(
     context: &BudgetContext<'_>,
     dimension: &Dimension,
@@ -153,19 +156,22 @@ pub(super) fn find_unmatched(
 ) -> Option<&'static str> {
     // `reach` has the names of all routes and backends.
     let reach = &context.base.reach;
-    // `names` are the existing names. If it is `None`, the pattern is compared with the Consumers instead.
-    let (expected, names) = match dimension {
-        // People who sign in bring these values in their claims.
-        Dimension::Organization | Dimension::Team | Dimension::User if reach.has_sign_in => return None,
+    let unless_consumer_has_it =
+        |expected: &'static str| (!context.consumers.has_match(dimension, pattern)).then_some(expected);
+    match dimension {
+        // People who sign in have no Consumer, and bring these values in the claims of their tokens.
+        Dimension::Organization | Dimension::Team | Dimension::User if reach.has_sign_in => None,
         // A Team without Consumers has a warning of its own.
-        Dimension::Team if context.base.snapshot.teams.get(pattern).is_some() => return None,
-        Dimension::Organization => ("an existing Consumer's organization", None),
-        Dimension::Team => ("an existing Consumer's team", None),
-        Dimension::User => ("an existing Consumer's user", None),
-        Dimension::Consumer => ("an existing Consumer", None),
-        Dimension::Label(_) => ("an existing Consumer's label value", None),
-        Dimension::Route => ("an existing AIGatewayRoute", Some(&reach.routing.routes)),
-        Dimension::Backend => ("an existing AIServiceBackend", Some(&reach.routing.backends)),
+        Dimension::Team if context.base.snapshot.teams.get(pattern).is_some() => None,
+        Dimension::Organization => unless_consumer_has_it("an existing Consumer's organization"),
+        Dimension::Team => unless_consumer_has_it("an existing Consumer's team"),
+        Dimension::User => unless_consumer_has_it("an existing Consumer's user"),
+        Dimension::Consumer => unless_consumer_has_it("an existing Consumer"),
+        Dimension::Label(_) => unless_consumer_has_it("an existing Consumer's label value"),
+        Dimension::Route if matches_any(pattern, &reach.routing.routes) => None,
+        Dimension::Route => Some("an existing AIGatewayRoute"),
+        Dimension::Backend if matches_any(pattern, &reach.routing.backends) => None,
+        Dimension::Backend => Some("an existing AIServiceBackend"),
         // These values come from requests, so the configuration cannot confirm them.
         Dimension::ApiKey
         | Dimension::Model
@@ -173,11 +179,10 @@ pub(super) fn find_unmatched(
         | Dimension::Source
         | Dimension::Session { .. }
         | Dimension::Capacity
-        | Dimension::EndUser => return None,
-    };
-    let is_known = match names {
-        Some(names) => names.contains(pattern) || names.iter().any(|name| selector::matches(pattern, name)),
-        None => context.consumers.has_match(dimension, pattern),
-    };
-    if is_known { None } else { Some(expected) }
+        | Dimension::EndUser => None,
+    }
+}
+
+fn matches_any(pattern: &str, names: &BTreeSet<String>) -> bool {
+    names.contains(pattern) || names.iter().any(|name| selector::matches(pattern, name))
 }

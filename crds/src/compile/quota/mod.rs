@@ -46,7 +46,8 @@ pub(super) struct Policies {
     pub(super) capacities: Arc<[Arc<Capacity>]>,
 }
 
-/// Compiles the limits of BackendTrafficPolicies, QuotaPolicies and Capacities. `budgets` has those of Teams.
+/// Compiles the limits of BackendTrafficPolicies, QuotaPolicies and Capacities. They are added to `budgets`, which
+/// already holds the budgets of Teams.
 pub(super) fn compile_policies(
     context: &Context<'_, '_>,
     mut budgets: BudgetBuilder,

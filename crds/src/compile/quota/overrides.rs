@@ -30,7 +30,8 @@ pub(super) struct CompiledOverrides {
     pub(super) temporary: BTreeMap<Key, TemporaryOverride>,
 }
 
-/// Compiles the overrides of `budget`, whose regional reserves total `reserved`. An error's field is below `spec`.
+/// Compiles the overrides of `budget`, whose regional reserves total `reserved`. An error's field path is relative
+/// to `spec`.
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -40,53 +41,75 @@ pub(super) fn read(
 ) -> Result<CompiledOverrides, FieldError> {
     let mut overrides = CompiledOverrides::default();
     for (position, spec) in specs.iter().enumerate() {
-        let invalid = |field: &str, value: &str, expected: String| FieldError {
-            field: format!("overrides[{position}].{field}"),
-            value: excerpt(value),
-            expected,
+        let in_override = |error: FieldError| FieldError {
+            field: format!("overrides[{position}].{}", error.field),
+            ..error
         };
-        let BudgetOverride { bucket, limit: limit_text, burst, until } = spec;
-        // `bucket` is the override's `for` field, with a value for each dimension. `named` quotes it in errors.
-        let named =
-            bucket.iter().map(|(name, value)| format!("{name}: {value}")).collect::<Vec<_>>().join(", ");
-        let key =
-            key(index, loaded, spec, &budget.per).map_err(|expected| invalid("for", &named, expected))?;
-        let read =
-            |field, text: &str| amount::read(text, &budget.unit).map_err(|error| invalid(field, text, error));
-        let limit = read("limit", limit_text)?;
-        // A region holds its reserve as part of its advance. A bucket with a lowered limit gets no advance, so its
-        // reserve could not be kept.
-        if reserved > 0 && limit < budget.limit {
-            let expected = "at least the Budget's limit, because the Budget has `reserved`";
-            return Err(invalid("limit", limit_text, expected.to_owned()));
-        }
-        // The capacity is the most that the bucket can hold: the burst of a rolling window, or else the limit.
-        let capacity = match (&budget.window, burst) {
-            (Window::Rolling(_), Some(burst)) => read("burst", burst)?,
-            (Window::Rolling(rolling), None) => scaled_burst(rolling.burst, limit, budget.limit),
-            (Window::Fixed(_) | Window::Lifetime, None) => limit,
-            (Window::Fixed(_) | Window::Lifetime, Some(burst)) => {
-                return Err(invalid("burst", burst, "no burst without a rolling window".to_owned()));
-            }
-        };
-        if capacity == 0 && matches!(budget.window, Window::Rolling(_)) {
-            let field = if burst.is_some() { "burst" } else { "limit" };
-            return Err(invalid(field, "0", "more than 0 with a rolling window".to_owned()));
-        }
-        let limit = BucketLimit { limit, capacity };
-        let is_repeated = match until {
-            Some(until) => {
-                let expected = || invalid("until", until, "an RFC 3339 time after 1970".to_owned());
-                let until_s = parse_unix_seconds(until).ok_or_else(expected)?;
-                overrides.temporary.insert(key, TemporaryOverride { limit, until_s }).is_some()
-            }
-            None => overrides.lasting.insert(key, limit).is_some(),
-        };
-        if is_repeated {
-            return Err(invalid("for", &named, "one override per bucket".to_owned()));
-        }
+        let key = bucket_key(index, loaded, spec, &budget.per)
+            .map_err(|expected| in_override(invalid_bucket(spec, expected)))?;
+        let limit = read_limit(spec, budget, reserved).map_err(in_override)?;
+        overrides.insert(key, limit, spec).map_err(in_override)?;
     }
     Ok(overrides)
+}
+
+impl CompiledOverrides {
+    /// Adds an override, which is temporary if it has `until`. Fails if the bucket already has one of that kind.
+    fn insert(&mut self, key: Key, limit: BucketLimit, spec: &BudgetOverride) -> Result<(), FieldError> {
+        let is_repeated = match &spec.until {
+            Some(until) => {
+                let Some(until_s) = parse_unix_seconds(until) else {
+                    return Err(invalid("until", until, "an RFC 3339 time after 1970"));
+                };
+                self.temporary.insert(key, TemporaryOverride { limit, until_s }).is_some()
+            }
+            None => self.lasting.insert(key, limit).is_some(),
+        };
+        if is_repeated {
+            return Err(invalid_bucket(spec, "one override per bucket"));
+        }
+        Ok(())
+    }
+}
+
+/// Compiles an override's `limit` and `burst`.
+fn read_limit(spec: &BudgetOverride, budget: &Budget, reserved: Amount) -> Result<BucketLimit, FieldError> {
+    let BudgetOverride { bucket: _, limit: limit_text, burst, until: _ } = spec;
+    let read_amount = |field: &str, text: &str| {
+        amount::read(text, &budget.unit).map_err(|expected| invalid(field, text, expected))
+    };
+    let limit = read_amount("limit", limit_text)?;
+    // A region holds its reserve as part of its advance. A bucket with a lowered limit gets no advance, so its reserve
+    // could not be kept.
+    if reserved > 0 && limit < budget.limit {
+        let expected = "at least the Budget's limit, because the Budget has `reserved`";
+        return Err(invalid("limit", limit_text, expected));
+    }
+
+    // The capacity is the most that the bucket can hold: the burst of a rolling window, or else the limit.
+    let capacity = match (&budget.window, burst) {
+        (Window::Rolling(_), Some(burst)) => read_amount("burst", burst)?,
+        (Window::Rolling(rolling), None) => scaled_burst(rolling.burst, limit, budget.limit),
+        (Window::Fixed(_) | Window::Lifetime, None) => limit,
+        (Window::Fixed(_) | Window::Lifetime, Some(burst)) => {
+            return Err(invalid("burst", burst, "no burst without a rolling window"));
+        }
+    };
+    if capacity == 0 && matches!(budget.window, Window::Rolling(_)) {
+        let field = if burst.is_some() { "burst" } else { "limit" };
+        return Err(invalid(field, "0", "more than 0 with a rolling window"));
+    }
+    Ok(BucketLimit { limit, capacity })
+}
+
+fn invalid(field: &str, value: &str, expected: impl Into<String>) -> FieldError {
+    FieldError::new(field, excerpt(value), expected)
+}
+
+/// An error in the override's `for` field (`spec.bucket`), which names the bucket by a value for each dimension.
+fn invalid_bucket(spec: &BudgetOverride, expected: impl Into<String>) -> FieldError {
+    let values: Vec<String> = spec.bucket.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+    invalid("for", &values.join(", "), expected)
 }
 
 /// Scales the Budget's burst by the ratio of the override's limit to the Budget's. For example, twice the limit gets
@@ -99,13 +122,21 @@ fn scaled_burst(burst: Amount, limit: Amount, default_limit: Amount) -> Amount {
     Amount::try_from(scaled).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
 }
 
-/// The key that requests with the override's values have. An error describes what was expected.
-fn key(index: &Index<'_>, loaded: &Loaded, spec: &BudgetOverride, per: &[Dimension]) -> Result<Key, String> {
-    let value_of = |dimension| value_of(index, loaded, spec, dimension);
+/// The key of the bucket that the override names. An error describes what was expected.
+fn bucket_key(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    spec: &BudgetOverride,
+    per: &[Dimension],
+) -> Result<Key, String> {
     if per.is_empty() {
         return Err("no overrides in a Budget without `per`".to_owned());
     }
-    let values = match per.iter().map(value_of).collect::<Option<Vec<_>>>() {
+    let values = match per
+        .iter()
+        .map(|dimension| value_of(index, loaded, spec, dimension))
+        .collect::<Option<Vec<_>>>()
+    {
         Some(values) if spec.bucket.len() == per.len() => values,
         Some(_) | None => {
             let names: Vec<String> = per.iter().map(ToString::to_string).collect();
@@ -182,7 +213,7 @@ pub(super) fn report_unmatched(
 ) {
     let warnings = selections(context.index, loaded, budget).into_iter().filter_map(|selection| {
         let Selection { position, dimension, value } = selection;
-        // A person who signs in has a consumer without a resource.
+        // A person who signs in is a consumer without a Consumer resource, so any name could be valid.
         if dimension == Dimension::Consumer && context.base.reach.has_sign_in {
             return None;
         }

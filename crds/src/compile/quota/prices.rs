@@ -94,8 +94,8 @@ fn lacks_output(entry: &PriceEntry) -> bool {
         && entry.models.iter().any(has_output)
 }
 
-/// Compiles one entry. `backends` are its resolved backend patterns. `version` builds the price version from a function
-/// that returns the text to hash.
+/// Compiles one entry. `backends` are its backend patterns, each as namespace and name. `version` builds the price's
+/// version. It gets the text to hash as a function, because the built-in catalog has a fixed version and needs no text.
 pub(super) fn read(
     entry: &PriceEntry,
     backends: Option<Vec<(String, String)>>,
@@ -113,20 +113,9 @@ pub(super) fn read(
         .unwrap_or(PriceScope::Any);
     let mut price = price(entry, layer)?;
     let discount = discount(entry)?;
-    // The version hashes `Debug` output, so renaming a type, field or variant in it changes recorded price versions.
-    // Optional parts are removed from the text while they are empty or have their default. A price that does not use
-    // them thus keeps the version that older releases recorded.
     price.version = version(&|| {
-        let Price { prices, overrides, per_audio_minute, off_peak, .. } = &price;
-        let parts = [
-            format!("{overrides:?}"),
-            format!("{off_peak:?}"),
-            format!("{:?}", per_audio_minute.or(discount)),
-        ];
-        let parts: String = parts.into_iter().filter(|part| part != "[]" && part != "None").collect();
-        format!("{prices:?}{scope:?}{models:?}{from_day:?}{until_day:?}{parts}")
-            .replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
-            .replace(&format!(", modalities: {:?}", ModalityRates::default()), "")
+        let applicability = format!("{scope:?}{models:?}{from_day:?}{until_day:?}");
+        versioned_text(&price, discount, &applicability)
     });
     let (price, change) = effect(entry, price, discount)?;
     if change.is_some() && layer != PriceLayer::Override {
@@ -149,7 +138,22 @@ pub(super) fn read(
     Ok(models.iter().map(row).collect())
 }
 
-/// Compiles the prices of an entry. Those that it omits are 0.
+/// The text whose hash is a price's version. `applicability` describes the backends, models and days that it is for.
+///
+/// The text is `Debug` output, so renaming a type, field or variant in it changes recorded price versions. Optional
+/// parts are left out while they are empty or have their default. A price that does not use them thus keeps the version
+/// that older releases recorded.
+fn versioned_text(price: &Price, discount: Option<Factor>, applicability: &str) -> String {
+    let Price { prices, overrides, per_audio_minute, off_peak, .. } = price;
+    let optional =
+        [format!("{overrides:?}"), format!("{off_peak:?}"), format!("{:?}", per_audio_minute.or(discount))];
+    let optional: String = optional.into_iter().filter(|part| part != "[]" && part != "None").collect();
+    format!("{prices:?}{applicability}{optional}")
+        .replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
+        .replace(&format!(", modalities: {:?}", ModalityRates::default()), "")
+}
+
+/// Compiles the prices of an entry, with an empty `version`. Prices that the entry omits are 0.
 fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
     let PriceEntry {
         models: _,

@@ -34,7 +34,7 @@ struct QuotaTarget<'s> {
     backend: ResourceName,
 }
 
-/// A `defaultBucket`, a bucket rule or a `serviceQuota`. Each becomes a whole budget, not a bucket of one.
+/// What a QuotaPolicy calls a bucket: a `defaultBucket`, a bucket rule or a `serviceQuota`. Each becomes one budget.
 struct Bucket<'b> {
     /// The bucket's field path in the policy.
     path: &'b str,
@@ -63,34 +63,35 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
         if target_refs.is_empty() {
             problems.push(loaded.problem("spec.targetRefs", "none", "at least one AIServiceBackend"));
         }
-        for (i, target) in target_refs.iter().enumerate() {
+        for (i, reference) in target_refs.iter().enumerate() {
             let own_namespace = loaded.name.namespace.as_str();
             let backend =
-                ResourceName::new(target.namespace.as_deref().unwrap_or(own_namespace), &*target.name);
+                ResourceName::new(reference.namespace.as_deref().unwrap_or(own_namespace), &*reference.name);
             let index = context.index;
             let from = Referrer::new(AI_GROUP, "QuotaPolicy", own_namespace);
-            let found = grants::check(index, from, &target.group, &target.kind, &backend).and_then(|()| {
-                index.service_backends.find(&backend).ok_or_else(|| index.missing(&target.kind, &backend))
-            });
+            let found =
+                grants::check(index, from, &reference.group, &reference.kind, &backend).and_then(|()| {
+                    index
+                        .service_backends
+                        .find(&backend)
+                        .ok_or_else(|| index.missing(&reference.kind, &backend))
+                });
             if let Err(expected) = found {
                 let field = format!("spec.targetRefs[{i}]");
-                problems.push(loaded.problem(&field, excerpt(&target.name), expected));
+                problems.push(loaded.problem(&field, excerpt(&reference.name), expected));
                 continue;
             }
-            let scope = QuotaTarget { loaded, backend };
-            let mut claim = |model: &str, path: &str, problems: &mut Vec<Problem>| {
-                claim(&mut owners, &scope, model, path, problems)
-            };
+            let target = QuotaTarget { loaded, backend };
             if let Some(quota) = service_quota
-                && claim(ALL_MODELS, "spec.serviceQuota", problems)
+                && claim(&mut owners, &target, ALL_MODELS, "spec.serviceQuota", problems)
             {
-                add_service_quota(&scope, quota, budgets, problems);
+                add_service_quota(&target, quota, budgets, problems);
             }
             for (number, PerModelQuota { model_name, quota }) in per_model_quotas.iter().enumerate() {
                 let path = format!("spec.perModelQuotas[{number}]");
-                if claim(model_name, &format!("{path}.modelName"), problems) {
-                    report_unused_model(context, &scope, &path, model_name, problems);
-                    add_model_quota(&scope, &path, model_name, quota, budgets, problems);
+                if claim(&mut owners, &target, model_name, &format!("{path}.modelName"), problems) {
+                    report_unused_model(context, &target, &path, model_name, problems);
+                    add_model_quota(&target, &path, model_name, quota, budgets, problems);
                 }
             }
         }
@@ -100,38 +101,38 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
 /// Records that this policy sets the quota for `model` at its backend. Returns false if that quota is already set.
 fn claim(
     owners: &mut BTreeMap<(ResourceName, String), ResourceName>,
-    scope: &QuotaTarget<'_>,
+    target: &QuotaTarget<'_>,
     model: &str,
     path: &str,
     problems: &mut Vec<Problem>,
 ) -> bool {
-    let key = (scope.backend.clone(), model.to_owned());
+    let key = (target.backend.clone(), model.to_owned());
     if let Some(first) = owners.get(&key) {
         let expected = format!(
             "one quota per model and backend ({first} already sets this quota for {}, so this entry is ignored)",
-            scope.backend
+            target.backend
         );
-        problems.push(scope.loaded.problem(path, excerpt(model), expected));
+        problems.push(target.loaded.problem(path, excerpt(model), expected));
         return false;
     }
-    owners.insert(key, scope.loaded.name.clone());
+    owners.insert(key, target.loaded.name.clone());
     true
 }
 
 /// Reports a quota for a model that is never sent to the backend, because the quota would limit nothing.
 fn report_unused_model(
     context: &Context<'_, '_>,
-    scope: &QuotaTarget<'_>,
+    target: &QuotaTarget<'_>,
     path: &str,
     model: &str,
     problems: &mut Vec<Problem>,
 ) {
-    let requested = context.rules.iter().any(|rule| {
+    let is_sent = context.rules.iter().any(|rule| {
         let mut candidates =
-            rule.candidates.iter().filter(|candidate| candidate.backend.name == scope.backend);
+            rule.candidates.iter().filter(|candidate| candidate.backend.name == target.backend);
         // A candidate is a backend of a rule. It sends a fixed model, or one that is derived from the client's.
         candidates.any(|candidate| match candidate.fixed_model() {
-            Some(requested) => requested == model,
+            Some(fixed) => fixed == model,
             // A rule that names no model can send any model.
             None => {
                 rule.models.is_empty()
@@ -140,23 +141,23 @@ fn report_unused_model(
             }
         })
     });
-    if !requested {
+    if !is_sent {
         let expected = format!(
             "a model that a route rule sends to {} (a matched model or a modelNameOverride)",
-            scope.backend
+            target.backend
         );
-        problems.push(scope.loaded.problem(&format!("{path}.modelName"), excerpt(model), expected));
+        problems.push(target.loaded.problem(&format!("{path}.modelName"), excerpt(model), expected));
     }
 }
 
 fn add_service_quota(
-    scope: &QuotaTarget<'_>,
+    target: &QuotaTarget<'_>,
     ServiceQuota { cost_expression, quota }: &ServiceQuota,
     budgets: &mut BudgetBuilder,
     problems: &mut Vec<Problem>,
 ) {
     let path = "spec.serviceQuota";
-    let Some(unit) = cost_unit(scope, path, cost_expression.as_deref(), problems) else { return };
+    let Some(unit) = cost_unit(target, path, cost_expression.as_deref(), problems) else { return };
     let bucket = Bucket {
         path,
         name: "service".to_owned(),
@@ -167,11 +168,11 @@ fn add_service_quota(
         enforcement: Enforcement::Strict,
         alternatives: None,
     };
-    add(scope.loaded, path, bucket_budget(scope, bucket, problems), budgets, problems);
+    add(target.loaded, path, bucket_budget(target, bucket, problems), budgets, problems);
 }
 
 fn add_model_quota(
-    scope: &QuotaTarget<'_>,
+    target: &QuotaTarget<'_>,
     path: &str,
     model: &str,
     quota: &ModelQuota,
@@ -180,9 +181,9 @@ fn add_model_quota(
 ) {
     let ModelQuota { cost_expression, mode: QuotaMode::Shared, default_bucket, bucket_rules } = quota;
     let path = format!("{path}.quota");
-    let Some(unit) = cost_unit(scope, &path, cost_expression.as_deref(), problems) else { return };
+    let Some(unit) = cost_unit(target, &path, cost_expression.as_deref(), problems) else { return };
     if default_bucket.is_none() && bucket_rules.is_empty() {
-        problems.push(scope.loaded.problem(&path, "", "defaultBucket or bucketRules"));
+        problems.push(target.loaded.problem(&path, "", "defaultBucket or bucketRules"));
     }
     // Several enforced buckets form a group of alternatives: one with quota left is enough to admit a request. A rule
     // in shadow mode only observes, so it does not count.
@@ -191,7 +192,7 @@ fn add_model_quota(
     let alternatives = several.then(|| budgets.next_alternative_group());
     let mut add_bucket = |bucket: Bucket<'_>, problems: &mut Vec<Problem>| {
         let path = bucket.path;
-        add(scope.loaded, path, bucket_budget(scope, bucket, problems), &mut *budgets, problems);
+        add(target.loaded, path, bucket_budget(target, bucket, problems), &mut *budgets, problems);
     };
     if let Some(value) = default_bucket {
         let bucket = Bucket {
@@ -208,7 +209,7 @@ fn add_model_quota(
     }
     for (number, BucketRule { client_selectors, quota, shadow_mode }) in bucket_rules.iter().enumerate() {
         let path = format!("{path}.bucketRules[{number}]");
-        let Some(selected) = selectors::read(scope.loaded, &path, client_selectors, problems) else {
+        let Some(selected) = selectors::read(target.loaded, &path, client_selectors, problems) else {
             continue;
         };
         let bucket = Bucket {
@@ -226,7 +227,7 @@ fn add_model_quota(
 }
 
 fn cost_unit(
-    scope: &QuotaTarget<'_>,
+    target: &QuotaTarget<'_>,
     path: &str,
     expression: Option<&str>,
     problems: &mut Vec<Problem>,
@@ -235,22 +236,30 @@ fn cost_unit(
     match measures::from_source(source) {
         Ok(unit) => Some(unit),
         Err(expected) => {
-            problems.push(scope.loaded.problem(&format!("{path}.costExpression"), excerpt(source), expected));
+            problems.push(target.loaded.problem(
+                &format!("{path}.costExpression"),
+                excerpt(source),
+                expected,
+            ));
             None
         }
     }
 }
 
 /// Converts a bucket to a budget that covers the requests to the target backend.
-fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>, problems: &mut Vec<Problem>) -> CompiledBudget {
-    let QuotaTarget { loaded, backend } = scope;
+fn bucket_budget(
+    target: &QuotaTarget<'_>,
+    bucket: Bucket<'_>,
+    problems: &mut Vec<Problem>,
+) -> CompiledBudget {
+    let QuotaTarget { loaded, backend } = target;
     let Bucket { path, name, value, cost_unit, model, selected, enforcement, alternatives } = bucket;
     let QuotaValue { limit, duration, from_metadata } = value;
     if from_metadata.is_some() {
         let expected = "no fromMetadata (dynamic metadata is not supported, so the written limit applies)";
         crate::problem::report_once(problems, loaded.ignored(path, expected));
     }
-    let target =
+    let backend_name =
         if backend.namespace == loaded.name.namespace { backend.name.clone() } else { backend.to_string() };
     let every = match duration {
         QuotaDuration::Second => Period::Second,
@@ -266,7 +275,7 @@ fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>, problems: &mut Vec
     matchers.push(Matcher { dimension: Dimension::Backend, patterns: vec![backend.to_string()] });
     conditions.extend(model.map(|model| Condition::UpstreamModel(model.to_owned())));
     let budget = Budget {
-        name: format!("QuotaPolicy/{}/{target}/{name}", loaded.name),
+        name: format!("QuotaPolicy/{}/{backend_name}/{name}", loaded.name),
         covers: BudgetSelector { matchers },
         per,
         unit,
