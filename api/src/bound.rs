@@ -1,4 +1,4 @@
-//! Computes an upper bound on the tokens of a request, before the provider counts them.
+//! Computes an upper bound on the tokens of a request, so that budgets can reserve its cost before it is sent.
 //!
 //! A byte-level tokenizer produces at most one token per byte, and chat templates add only a few tokens for each role,
 //! message delimiter and response prefix. Text is therefore bounded by its length in bytes. Other JSON, such as tool
@@ -240,10 +240,14 @@ fn bound_with(
             "max_tool_calls" => max_tool_calls = value.peek_raw().parse().ok(),
             _ => {}
         }
-        let own_cost =
-            (endpoint == Endpoint::Interactions).then(|| interactions::field_cost(name, value, &mut counter));
-        let cost =
-            own_cost.flatten().unwrap_or_else(|| field_cost(name, value, &|| *max_tokens, &mut counter));
+        // Google's Interactions API has its own rules for some fields.
+        let cost = if endpoint == Endpoint::Interactions
+            && let Some(cost) = interactions::field_cost(name, value, &mut counter)
+        {
+            cost
+        } else {
+            field_cost(name, value, &|| *max_tokens, &mut counter)
+        };
         input = input.saturating_add(cost);
     });
     if endpoint == Endpoint::Embeddings {

@@ -67,34 +67,19 @@ impl TextCounter<'_> {
         let header = decode_start(base64, HEADER_CHARS[0]).unwrap_or_default();
         // Four base64 characters encode three bytes.
         let bytes = length(base64.as_bytes()) * 3 / 4;
-        // `max` is `None` if the file's tokens have no known upper bound.
-        let (max, typical) = if header.starts_with(b"%PDF") {
-            // Counting pages decodes the whole file, so only the slower, exact count does it.
-            let is_counting = matches!(self.measure, Measure::Tokens(_));
-            let pages = if is_counting {
-                decode_start(base64, usize::MAX).and_then(|file| pdf::pages(&file))
-            } else {
-                None
-            };
+        let tokens = if header.starts_with(b"%PDF") {
             self.found.attachments.has_documents = true;
-            let likely_pages = pages.unwrap_or(bytes.div_ceil(TYPICAL_PAGE_BYTES));
-            (
-                pages.map(|pages| pages.saturating_mul(PAGE_TOKENS)),
-                likely_pages.saturating_mul(TYPICAL_PAGE_TOKENS),
-            )
+            FileTokens::of_pdf(base64, bytes, self.measure)
         } else if media_type.starts_with("audio/") && !header.is_empty() {
-            let known_rate = wav_byte_rate(&header);
-            let max_seconds = bytes.div_ceil(known_rate.unwrap_or(MIN_AUDIO_BYTES_PER_SECOND));
-            let typical_seconds = bytes.div_ceil(known_rate.unwrap_or(TYPICAL_AUDIO_BYTES_PER_SECOND));
-            (Some(max_seconds * AUDIO_TOKENS_PER_SECOND), typical_seconds * AUDIO_TOKENS_PER_SECOND)
+            FileTokens::of_audio(&header, bytes)
         } else if media_type.starts_with("text/") || media_type == "application/json" {
-            (Some(bytes), bytes / TYPICAL_BYTES_PER_TOKEN)
+            FileTokens { max: Some(bytes), typical: bytes / TYPICAL_BYTES_PER_TOKEN }
         } else {
-            (None, bytes.div_ceil(TYPICAL_PAGE_BYTES) * TYPICAL_PAGE_TOKENS)
+            FileTokens { max: None, typical: bytes.div_ceil(TYPICAL_PAGE_BYTES) * TYPICAL_PAGE_TOKENS }
         };
         // This flag says that the input may fill the whole context window, so the file itself adds 0 to the bound.
-        self.found.has_references |= max.is_none();
-        self.found.attachments.add(max.unwrap_or(0), typical, data);
+        self.found.has_references |= tokens.max.is_none();
+        self.found.attachments.add(tokens.max.unwrap_or(0), tokens.typical, data);
     }
 
     /// Records encrypted reasoning. It is billed as the decrypted text, which has far fewer tokens than the base64
@@ -104,6 +89,40 @@ impl TextCounter<'_> {
         // The quick measure counts one token per byte. The exact count assumes at most one per two bytes.
         let max = if matches!(self.measure, Measure::Bytes) { bytes } else { bytes / 2 };
         self.found.attachments.add(max, bytes / TYPICAL_BYTES_PER_TOKEN, json);
+    }
+}
+
+/// The input tokens of one file.
+struct FileTokens {
+    /// `None` if there is no known upper bound.
+    max: Option<u64>,
+    typical: u64,
+}
+
+impl FileTokens {
+    /// Measures a PDF of `bytes` bytes by its pages.
+    fn of_pdf(base64: &str, bytes: u64, measure: Measure<'_>) -> Self {
+        // Counting pages decodes the whole file, so only the slower, exact count does it.
+        let pages = match measure {
+            Measure::Tokens(_) => decode_start(base64, usize::MAX).and_then(|file| pdf::pages(&file)),
+            Measure::Bytes => None,
+        };
+        let likely_pages = pages.unwrap_or(bytes.div_ceil(TYPICAL_PAGE_BYTES));
+        Self {
+            max: pages.map(|pages| pages.saturating_mul(PAGE_TOKENS)),
+            typical: likely_pages.saturating_mul(TYPICAL_PAGE_TOKENS),
+        }
+    }
+
+    /// Measures an audio file of `bytes` bytes by its duration. Unless it is a WAV file, its bitrate is assumed.
+    fn of_audio(header: &[u8], bytes: u64) -> Self {
+        let known_rate = wav_byte_rate(header);
+        let max_seconds = bytes.div_ceil(known_rate.unwrap_or(MIN_AUDIO_BYTES_PER_SECOND));
+        let typical_seconds = bytes.div_ceil(known_rate.unwrap_or(TYPICAL_AUDIO_BYTES_PER_SECOND));
+        Self {
+            max: Some(max_seconds * AUDIO_TOKENS_PER_SECOND),
+            typical: typical_seconds * AUDIO_TOKENS_PER_SECOND,
+        }
     }
 }
 

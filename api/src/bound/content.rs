@@ -34,8 +34,10 @@ struct Part<'a> {
     /// A cursor at the start of the whole part. It is set only if the part has several such members, so that
     /// `sum_files` can visit them all.
     with_more_files: Option<JsonCursor<'a>>,
+    /// The resolution at which the model sees an image, such as `low`.
     detail: Option<Cow<'a, str>>,
     has_id: bool,
+    /// Whether the part has content of its own. One that has only an ID may refer to a stored item.
     has_content: bool,
 }
 
@@ -99,8 +101,11 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
             }
             _ if is_file_member(name) => {
                 // From the second such member on, the start of the part is kept so that all of them can be visited.
-                part.with_more_files = part.file.map(|_| start);
-                part.file.get_or_insert(lookahead);
+                if part.file.is_some() {
+                    part.with_more_files = Some(start);
+                } else {
+                    part.file = Some(lookahead);
+                }
                 skip(value)
             }
             // Tools can be added in the middle of a conversation.

@@ -1,5 +1,7 @@
-//! Token bounds for the members that only Google's Interactions API has. Its `input` is a text, a content part, or a
-//! list of parts or steps.
+//! Token bounds for the request fields that only Google's Interactions API has.
+//!
+//! Its `input` is a text, a content part, or a list of parts or of *steps*, which are the items of a conversation. The
+//! functions return the tokens of text, and record other input, such as files, in `counter.found`.
 
 use super::content::MAX_DEPTH;
 use super::counter::TextCounter;
@@ -11,7 +13,8 @@ pub(super) const PREVIOUS: [&str; 2] = ["previous_interaction_id", "previousInte
 /// Steps nest a few levels. Reading a level's `type` scans it, so a low limit keeps the cost linear.
 const MAX_LEVELS: usize = MAX_DEPTH / 4;
 
-/// Consumes a top-level field and returns its text tokens, unless other APIs have the field too.
+/// Consumes a top-level field and returns its text tokens. Returns `None`, and consumes nothing, if the rules that all
+/// APIs share apply to the field.
 pub(super) fn field_cost(
     name: &str,
     value: &mut JsonCursor<'_>,
@@ -32,6 +35,7 @@ pub(super) fn field_cost(
     Some(counter.raw_json(value))
 }
 
+/// Consumes a value within `input`, and returns its text tokens. Values nested deeper than `levels` count as raw JSON.
 fn input_cost(value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, levels: usize) -> u64 {
     let mut sum = MESSAGE_TOKENS;
     match value.peek_byte() {
@@ -56,7 +60,7 @@ fn input_cost(value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, levels:
                     0
                 }
                 "content" | "summary" | "text" => input_cost(member, counter, levels - 1),
-                // An object is the caller's own data.
+                // A tool's result is a list of parts if it is an array. An object is the caller's own JSON.
                 "result" if member.peek_byte() == Some(b'[') => input_cost(member, counter, levels - 1),
                 _ => counter.raw_json(member),
             };

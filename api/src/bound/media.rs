@@ -120,12 +120,10 @@ impl MediaRequest {
                 PartKind::File if has_images => contents.images += 1,
                 PartKind::File => {
                     // A WAV header states the exact rate. For other formats the rate is assumed.
-                    let rates = wav_byte_rate(value)
-                        .map_or([MIN_AUDIO_BYTES_PER_SECOND, TYPICAL_AUDIO_BYTES_PER_SECOND], |rate| {
-                            [rate; 2]
-                        });
-                    // Providers bill whole seconds.
-                    let [slowest, typical] = rates;
+                    let known_rate = wav_byte_rate(value);
+                    let slowest = known_rate.unwrap_or(MIN_AUDIO_BYTES_PER_SECOND);
+                    let typical = known_rate.unwrap_or(TYPICAL_AUDIO_BYTES_PER_SECOND);
+                    // Providers bill whole seconds. The max is rounded up, and the estimate to the nearest second.
                     contents.audio.max_ms += length(value).div_ceil(slowest) * 1_000;
                     contents.audio.typical_ms += ((length(value) + typical / 2) / typical).max(1) * 1_000;
                     contents.audio_bytes += length(value);
