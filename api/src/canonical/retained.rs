@@ -34,7 +34,7 @@ pub(crate) struct Retained {
     pub(crate) original_names: BTreeMap<String, String>,
     /// The upstream writes the text as a JSON string, and the client expects it without quotes.
     pub(crate) is_text_quoted: bool,
-    /// The gateway has written cache markers that the request works without.
+    /// The gateway has added prompt cache markers of its own. The request also works without them.
     pub(crate) has_added_markers: bool,
     /// The request's web search was translated, so its searches and citations are too.
     pub(crate) has_search: bool,

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::JsonPath;
 
-/// A request's offer to search the web.
+/// The web search tool of a request, which lets the model search.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct WebSearch {
     /// If there are any, results come only from these domains.
@@ -49,13 +49,14 @@ pub(crate) struct Page {
     pub(crate) title: String,
 }
 
-/// A passage of the response that rests on a page. Its offsets count through all text of the response.
+/// A passage of the response, and the page that is its source. Offsets count from the start of the response's text,
+/// across all its blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Citation {
     pub(crate) page: Page,
     pub(crate) passage: String,
-    /// The passage's position as Google counts it.
+    /// The passage's position in bytes, as Google counts it.
     pub(crate) bytes: Range<usize>,
-    /// The passage's position as OpenAI counts it.
+    /// The passage's position in characters, as OpenAI counts it.
     pub(crate) chars: Range<usize>,
 }

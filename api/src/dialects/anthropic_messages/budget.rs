@@ -73,7 +73,7 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) 
     let thinking = models::thinking_support(rules);
     let (mode, effort) =
         if models::never_thinks(rules) { (None, None) } else { adapt_to_model(thinking, reasoning) };
-    // A model that takes no effort can still get a thinking budget for it.
+    // If the model has no effort levels, the effort is kept, so that it can be converted to a budget below.
     let effort = effort.map(|effort| rules.nearest_effort(effort).unwrap_or(effort));
     // A budget below Anthropic's minimum leaves thinking out of the request.
     let with_budget = |tokens: u64, effort| Budget {
@@ -84,7 +84,7 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) 
     match (mode, effort) {
         (Some(ReasoningMode::Budget(tokens)), effort) => {
             // The client chose this budget, so reduce it only as much as needed.
-            // With an explicit limit, the budget only has to be below `max_tokens`.
+            // With an explicit limit, the budget only has to be below `max_tokens`, so one token is left over.
             let response_tokens = if max_output.or(cap).is_some() { 1 } else { MIN_RESPONSE_TOKENS };
             with_budget(tokens.min(max_tokens.saturating_sub(response_tokens)), effort)
         }
@@ -108,15 +108,19 @@ pub(super) fn adapt_to_model(
 ) -> (Option<ReasoningMode>, Option<Effort>) {
     let Reasoning { mode, effort, display: _ } = *reasoning;
     match (thinking, mode) {
+        // The model takes only budgets.
         (ThinkingSupport::Budget, Some(ReasoningMode::Adaptive)) => (None, effort.or(Some(Effort::High))),
+        // The model rejects budgets.
         (ThinkingSupport::Adaptive | ThinkingSupport::Always, Some(ReasoningMode::Budget(tokens))) => {
             (None, effort.or(Some(Effort::from_budget(tokens))))
         }
+        // The model cannot disable thinking.
         (ThinkingSupport::Always, Some(ReasoningMode::Off)) => (None, Some(Effort::Low)),
         // With thinking disabled, the model rejects an effort above `high`.
         (ThinkingSupport::Adaptive, Some(ReasoningMode::Off)) => {
             (mode, effort.map(|effort| effort.min(Effort::High)))
         }
+        // The model accepts the settings as they are.
         (ThinkingSupport::Budget, Some(ReasoningMode::Budget(_) | ReasoningMode::Off) | None)
         | (ThinkingSupport::Any, _)
         | (ThinkingSupport::Adaptive | ThinkingSupport::Always, Some(ReasoningMode::Adaptive) | None) => {
