@@ -98,8 +98,8 @@ impl<'a> Slice<'a> {
             object = indexed.container?;
         }
         // Even a tree of its own cannot index an object that is invalid or has too many members.
-        object.node().end?;
-        Some(Members { remaining: object.children().collect(), object })
+        let is_indexed = object.node().end.is_some();
+        is_indexed.then(|| Members { remaining: object.children().collect(), object })
     }
 
     /// The elements, if this value is an array.

@@ -1,7 +1,7 @@
 //! Computes `Peek::reasoning`, a checksum of a request's reasoning settings, such as its effort or thinking budget.
 //!
-//! The settings affect how long a model takes to send its first output. The checksum groups requests with the same
-//! settings, so the gateway does not have to interpret each API's format.
+//! The settings affect how long a model takes to send its first output, and which optional fields a backend rejects.
+//! The checksum groups requests with the same settings, so the gateway does not have to interpret each API's format.
 
 use crate::scan;
 

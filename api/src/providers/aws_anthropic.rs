@@ -35,7 +35,8 @@ pub(super) const PROVIDER: Provider = Provider {
 /// The `anthropic_version` to use if the backend's schema sets none.
 const VERSION: &str = "bedrock-2023-05-31";
 
-/// The betas that Bedrock supports. It rejects requests with any other beta, so the others are dropped.
+/// The betas that Bedrock supports. It rejects requests with any other beta, so the others are dropped. That is
+/// safe: a beta only enables request fields, and Bedrock rejects by name any unsupported field that `body` leaves in.
 const BETAS: [&str; 17] = [
     "computer-use-2024-10-22",
     "computer-use-2025-01-24",

@@ -1,4 +1,7 @@
-//! Remembers where the long values of a body end, so that later steps skip them instead of scanning them again.
+//! Remembers where the long values of a JSON request body end.
+//!
+//! `validate` fills the index while it checks the body. Later steps that walk the same body look a value up here and
+//! jump to its end, instead of scanning a long prompt or image again.
 
 use std::ops::Range;
 
@@ -63,8 +66,8 @@ impl BodyIndex {
         if self.body == BodyId::of(body) { &self.values } else { &[] }
     }
 
-    /// Empties the index unless it is that of `body`. Call this before the indexed body is freed, because another one
-    /// may get its address.
+    /// Empties the index unless it was built for `body`. Call this before the indexed body is freed, because
+    /// another one may get its address.
     pub fn keep_only_for(&mut self, body: &[u8]) {
         if self.body != BodyId::of(body) {
             *self = Self::default();

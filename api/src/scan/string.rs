@@ -1,6 +1,17 @@
 //! Scans JSON strings 32 bytes at a time. Prompts are mostly long strings, and source code in them has an
 //! escape every few words, so the search for the end does not branch on escapes.
 //!
+//! Each block of 32 bytes is compared with SIMD instructions, which gives a `u32` mask with one bit per byte. Bit 0 is
+//! the first byte, so `mask << 1` selects the bytes that follow those in `mask`. In these masks, bit 0 is on the left:
+//!
+//! ```text
+//! bytes         a \ " b \ \ " ,
+//! backslashes   0 1 0 0 1 1 0 0
+//! escaped       0 0 1 0 0 1 0 0
+//! quotes        0 0 0 0 0 0 1 0    the quotes that are not escaped
+//! inside        1 1 1 1 1 1 0 0    the bytes before the first of them
+//! ```
+//!
 //! The method is that of Langdale and Lemire, "Parsing Gigabytes of JSON per Second" (2019), section 3.1.1.
 
 use std::iter;
@@ -64,14 +75,15 @@ fn is_valid(text: &[u8], block: &Block, mut on_unicode: impl FnMut(&[u8])) -> bo
     if unchecked != 0 {
         unchecked &= !(equal(block.bytes, b'n') | equal(block.bytes, b'"'));
     }
-    while unchecked != 0
-        && is_escape(text, block.start + unchecked.trailing_zeros() as usize, &mut on_unicode)
-    {
-        // This escape is valid, so clear its bit, which is the lowest one.
+    while unchecked != 0 {
+        let at = block.start + unchecked.trailing_zeros() as usize;
+        if !is_escape(text, at, &mut on_unicode) {
+            return false;
+        }
+        // Clear the lowest set bit.
         unchecked &= unchecked - 1;
     }
-    // A bit that is still set in `unchecked` is an invalid escape.
-    (unchecked | (controls(block.bytes) & block.inside)) == 0
+    (controls(block.bytes) & block.inside) == 0
 }
 
 /// The offsets of the backslashes in `text`.
@@ -111,22 +123,15 @@ fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool)
         let bytes = load(text.get(start..)?);
         // If the first byte is escaped by the previous block, it starts no escape, even if it is a backslash.
         let backslashes = equal(bytes, b'\\') & !u32::from(carry);
-        let after_backslash = (backslashes << 1) | u32::from(carry);
-        // In a run of backslashes, every second byte is escaped. Adding the first bit of a run that starts at an odd
-        // position clears the run, which tells these runs from the others.
-        let odd_starts = backslashes & !EVEN_BITS & !after_backslash;
-        // The sum keeps the runs that start at an even position. It overflows if a run that starts at an odd position
-        // reaches the end of the block. Such a run has an odd length, so it escapes the next block's first byte.
-        let even_runs;
-        (even_runs, carry) = odd_starts.overflowing_add(backslashes);
-        // A run that starts at an even position escapes the bytes at odd positions, and the other way round.
-        let escaped = (EVEN_BITS ^ (even_runs << 1)) & after_backslash;
+        let escaped;
+        (escaped, carry) = escaped_bytes(backslashes, carry);
         let quotes = equal(bytes, b'"') & !escaped;
         // These are the bits below the first quote, or all bits if the block has no quote.
         let inside = !quotes & quotes.wrapping_sub(1);
         if !is_valid(&Block { start, bytes, inside, escaped }) {
             return None;
-        } else if quotes != 0 {
+        }
+        if quotes != 0 {
             return Some(visited(quote, start + quotes.trailing_zeros() as usize + 1));
         }
         start += BLOCK_BYTES;
@@ -137,6 +142,24 @@ fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool)
             plain_blocks = 0;
         }
     }
+}
+
+/// Returns the mask of a block's escaped bytes, and whether the first byte of the next block is escaped.
+///
+/// In a run of backslashes, every second byte is escaped. A run that starts at an even position therefore escapes bytes
+/// at odd positions, and the other way round. One addition tells the two kinds of run apart, without a loop.
+#[inline]
+fn escaped_bytes(backslashes: u32, is_first_escaped: bool) -> (u32, bool) {
+    let after_backslash = (backslashes << 1) | u32::from(is_first_escaped);
+    // The first bit of each run that starts at an odd position.
+    let odd_starts = backslashes & !EVEN_BITS & !after_backslash;
+    // Adding its first bit to a run clears the run, as in 0b0110 + 0b0010 = 0b1000. The runs that start at an even
+    // position remain. The sum overflows if a run that starts at an odd position reaches the end of the block. Such a
+    // run has an odd length, so it escapes the next block's first byte.
+    let (even_runs, is_next_escaped) = odd_starts.overflowing_add(backslashes);
+    // The XOR selects the odd positions after a backslash of an even run, and the even positions elsewhere.
+    let escaped = (EVEN_BITS ^ (even_runs << 1)) & after_backslash;
+    (escaped, is_next_escaped)
 }
 
 /// The length of the leading pairs of blocks without quotes, backslashes and control characters.

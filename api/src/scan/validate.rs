@@ -1,5 +1,8 @@
-//! Validates a request body faster than `serde_json`, which branches on every escape. It accepts what `serde_json`
-//! accepts, up to the nesting limit, which bounds the recursion. It gives no reasons.
+//! Validates a JSON request body faster than `serde_json`, which branches on every escape. It accepts what `serde_json`
+//! accepts, up to a nesting limit that bounds the recursion.
+//!
+//! Each `*_end` function validates the item at an offset and returns the offset after it. Invalid JSON gives `None`,
+//! without an error message.
 
 use super::index::BodyIndex;
 use super::string::{measure_string, valid_string_end};
@@ -18,12 +21,12 @@ pub(crate) fn object<'a>(
 ) -> Option<()> {
     let bytes = text.as_bytes();
     let start = after(bytes, skip_space(bytes, 0), b'{')?;
-    let end = items_end(bytes, start, b'}', |name| {
-        let (name_end, value) = member_value(bytes, name)?;
+    let end = items_end(bytes, start, b'}', |name_start| {
+        let (name_end, value_start) = member_value(bytes, name_start)?;
         // The outer object takes one level.
-        let end = value_end(bytes, value, MAX_DEPTH - 1, index)?;
-
-        each(&text[name..name_end], &text[value..end]).map(|()| end)
+        let end = value_end(bytes, value_start, MAX_DEPTH - 1, index)?;
+        each(&text[name_start..name_end], &text[value_start..end])?;
+        Some(end)
     })?;
     (skip_space(bytes, end) == bytes.len()).then_some(())
 }

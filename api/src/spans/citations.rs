@@ -1,6 +1,8 @@
-//! Keeps citations on their passages when a replacement changes the length of the text before them.
+//! Corrects the offsets of citations after text in a response was replaced, for example by a guardrail.
 //!
-//! OpenAI counts a citation's offsets in characters, and Google in bytes.
+//! A citation refers to a passage of the response's text by a start and an end offset. If `Alexander` is replaced by
+//! `[NAME]`, every later offset must shrink by 3. `Moves` records such shifts for one text, and `moved` finds and
+//! corrects the citations in a JSON body or event. OpenAI counts offsets in characters, and Google in bytes.
 
 use std::ops::Range;
 
@@ -8,7 +10,7 @@ use super::Replacement;
 use crate::scan::{self, unescape};
 
 /// The members that lead from the root of a body or an event to an object with text and citations.
-const PATHS: [&str; 10] = [
+const PATH_MEMBERS: [&str; 10] = [
     "response",
     "output",
     "item",
@@ -20,7 +22,7 @@ const PATHS: [&str; 10] = [
     "interaction",
     "steps",
 ];
-/// The length of the longest such path: `response.output[].content[]`.
+/// The levels of nesting in the longest path to such an object: `response.output[].content[]`.
 const MAX_DEPTH: usize = 5;
 
 /// What an offset counts.
@@ -42,11 +44,18 @@ struct Length {
 /// How replacements have moved the offsets of one text.
 #[derive(Debug, Default)]
 pub struct Moves {
-    /// The text so far, before and after the replacements.
+    /// The length of the text so far, before and after the replacements.
     old: Length,
     new: Length,
-    /// The end of each replacement, before and after.
-    ends: Vec<(Length, Length)>,
+    /// Where each replacement ends, in order.
+    ends: Vec<ReplacementEnd>,
+}
+
+/// The offset after a replaced passage in the old text, and after its replacement in the new text.
+#[derive(Debug)]
+struct ReplacementEnd {
+    old: Length,
+    new: Length,
 }
 
 impl Length {
@@ -69,7 +78,8 @@ impl Moves {
         self.push_with(text, 0, replacements, |piece| piece.into());
     }
 
-    /// Like `push`, for a `text` at the offset `start`. `decode` turns a piece of it or of a replacement into plain text.
+    /// Like `push`, for a `text` that starts at offset `start` of the document to which the replacements' ranges refer.
+    /// `decode` turns a piece of `text` or of a replacement into plain text, in which citations count their offsets.
     fn push_with(
         &mut self,
         text: &str,
@@ -83,7 +93,7 @@ impl Moves {
             self.keep(&decode(&text[at..range.start]));
             self.old.add(&decode(&text[range.clone()]));
             self.new.add(&decode(new));
-            self.ends.push((self.old, self.new));
+            self.ends.push(ReplacementEnd { old: self.old, new: self.new });
             at = range.end;
         }
         self.keep(&decode(&text[at..]));
@@ -94,19 +104,22 @@ impl Moves {
         self.new.add(text);
     }
 
-    /// The replacement for the offset at `range` of `json`, if it has moved.
+    /// Reads a citation offset, the number at `range` of `json`. Returns a replacement for it if it has moved.
     pub fn apply(&self, json: &[u8], range: Range<usize>, unit: Unit) -> Option<Replacement> {
         let offset: usize = std::str::from_utf8(&json[range.clone()]).ok()?.parse().ok()?;
-        let earlier = self.ends.partition_point(|(old, _)| old.count(unit) <= offset);
-        let (old, new) = self.ends[..earlier].last()?;
+        // The offset keeps its distance from the end of the last replacement before it.
+        let earlier_count = self.ends.partition_point(|end| end.old.count(unit) <= offset);
+        let ReplacementEnd { old, new } = self.ends[..earlier_count].last()?;
         let moved = (offset - old.count(unit)).saturating_add(new.count(unit));
         (moved != offset).then(|| Replacement { range, text: moved.to_string() })
     }
 }
 
-/// The offsets in one of OpenAI's or Google's annotations, in a list of them, or in Gemini's `groundingMetadata`.
+/// The raw JSON values of all start and end offsets in `citations`, which is one of OpenAI's or Google's annotations, a
+/// list of them, or Gemini's `groundingMetadata`.
 pub(super) fn offsets(citations: &[u8]) -> Vec<&[u8]> {
     let supports = scan::member(citations, "groundingSupports");
+    // `elements` yields nothing for a single annotation, so `citations` itself is tried too.
     let all = scan::elements(supports.unwrap_or(citations)).chain([citations]);
     let mut found = Vec::new();
     for citation in all {
@@ -122,15 +135,16 @@ pub(super) fn offsets(citations: &[u8]) -> Vec<&[u8]> {
 
 /// The replacements that move the citations of a whole body or event. `replacements` are those of its texts, in order.
 pub(super) fn moved(json: &str, replacements: &[Replacement]) -> Vec<Replacement> {
-    // This is the end of the name of an offset, in either spelling.
+    // Every offset's name ends in `_index` or `Index`, so a text search rules out most bodies.
     if replacements.is_empty() || memchr::memmem::find(json.as_bytes(), b"ndex\"").is_none() {
         return Vec::new();
     }
     let mut search = Search { json, replacements, moved: Vec::new() };
-    search.value(json.as_bytes(), Unit::Chars, MAX_DEPTH);
+    search.visit(json.as_bytes(), Unit::Chars, MAX_DEPTH);
     search.moved
 }
 
+/// A walk through a body that collects, in `moved`, the replacements for its citation offsets.
 struct Search<'a> {
     json: &'a str,
     replacements: &'a [Replacement],
@@ -138,37 +152,43 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// `unit` is that of annotations at this place.
-    fn value(&mut self, value: &[u8], unit: Unit, depth: usize) {
-        self.object(value, unit);
+    /// Corrects the citations in `value` and up to `depth` levels below it. Their annotations count in `unit`.
+    fn visit(&mut self, value: &[u8], unit: Unit, depth: usize) {
+        self.correct_object(value, unit);
         let Some(depth) = depth.checked_sub(1) else { return };
         for element in scan::elements(value) {
-            self.value(element, unit, depth);
+            self.visit(element, unit, depth);
         }
-        for member in scan::members(value).filter(|member| PATHS.iter().any(|name| member.is(name))) {
-            // Only Google's interactions have steps.
-            self.value(member.value, if member.is("steps") { Unit::Bytes } else { unit }, depth);
+        for member in scan::members(value).filter(|member| PATH_MEMBERS.iter().any(|name| member.is(name))) {
+            // Only Google's Interactions API has `steps`, and it counts in bytes.
+            self.visit(member.value, if member.is("steps") { Unit::Bytes } else { unit }, depth);
         }
     }
 
-    fn object(&mut self, object: &[u8], unit: Unit) {
+    /// Corrects the citations of `object`, if it has OpenAI-style `annotations` or Gemini's `groundingMetadata`.
+    fn correct_object(&mut self, object: &[u8], unit: Unit) {
         let member = |name| scan::member(object, name);
         if let Some(annotations) = member("annotations") {
-            self.cite(member("text").or_else(|| member("content")).into_iter(), annotations, unit);
+            self.correct_offsets(member("text").or_else(|| member("content")).into_iter(), annotations, unit);
         } else if let Some(grounding) = member("groundingMetadata") {
             let parts =
                 member("content").and_then(|content| scan::member(content, "parts")).unwrap_or_default();
-            let spoken = scan::elements(parts).filter(|part| scan::member(part, "thought") != Some(b"true"));
-            self.cite(spoken.filter_map(|part| scan::member(part, "text")), grounding, Unit::Bytes);
+            let answer = scan::elements(parts).filter(|part| scan::member(part, "thought") != Some(b"true"));
+            self.correct_offsets(
+                answer.filter_map(|part| scan::member(part, "text")),
+                grounding,
+                Unit::Bytes,
+            );
         }
     }
 
-    /// Moves the offsets in `citations`, which count through the JSON strings `texts`.
-    fn cite<'t>(&mut self, texts: impl Iterator<Item = &'t [u8]>, citations: &[u8], unit: Unit) {
+    /// Corrects the offsets in `citations`. They refer to the concatenation of the JSON strings `texts`.
+    fn correct_offsets<'t>(&mut self, texts: impl Iterator<Item = &'t [u8]>, citations: &[u8], unit: Unit) {
         let json = self.json.as_bytes();
         let mut moves = Moves::default();
         for text in texts.filter(|text| text.starts_with(b"\"")) {
             let quoted = scan::range(json, text);
+            // `first..end` selects the replacements inside this string.
             let first = self.replacements.partition_point(|one| one.range.start < quoted.start);
             let end = self.replacements.partition_point(|one| one.range.start < quoted.end);
             let decode = |piece: &str| unescape::char_indices(piece).map(|(_, char)| char).collect();

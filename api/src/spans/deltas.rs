@@ -1,8 +1,9 @@
-//! Finds the fragments of text in an event of any dialect's stream, and the texts that they continue.
+//! Finds the text fragments in one event of a streamed response, in any dialect.
 //!
-//! A text, such as an answer or the arguments of a tool call, arrives in fragments over many events. A lane is the
-//! choice, content block or output item that a text belongs to. A text's kind is `Arguments` for a tool's arguments in
-//! JSON, `ToolInput` for other input of a tool, `Signed` for thinking, which the provider may sign, and else `Plain`.
+//! A *text*, such as an answer or the arguments of a tool call, arrives in *fragments* over many events. A guardrail
+//! needs the whole text, so [`Deltas::read`] reports which text each fragment continues, and which texts are complete.
+//! Several texts can be in progress at once. A [`TextId`] tells them apart by their *lane* (the choice, content block
+//! or output item), their name within the lane, and their [`TextKind`].
 
 use std::ops::Range;
 
@@ -18,7 +19,7 @@ pub struct Deltas {
     pub fragments: Vec<Fragment>,
     /// The texts that are complete after the fragments.
     pub ends: Vec<Ending>,
-    /// The offsets of citations into texts that earlier events have begun.
+    /// The citation offsets in the event. They refer to texts that earlier events have begun.
     pub offsets: Vec<Offset>,
     /// The tools whose calls begin.
     pub tools: Vec<CalledTool>,
@@ -39,12 +40,12 @@ pub struct Fragment {
     pub text: String,
 }
 
-/// The tool of a call whose arguments are a text of this or later events.
+/// The start of a tool call. It names the tool, and identifies the text in which the call's arguments will arrive.
 #[derive(Debug)]
 pub struct CalledTool {
-    /// The lane of that text.
+    /// The lane of the arguments.
     pub lane: String,
-    /// The name of that text, if the lane can have several calls.
+    /// The `TextId::name` of the arguments, if the lane can have several calls.
     pub text: Option<String>,
     /// The tool's name.
     pub name: String,
@@ -53,11 +54,11 @@ pub struct CalledTool {
 /// Where a citation starts or ends in a text.
 #[derive(Debug)]
 pub struct Offset {
-    /// The text.
+    /// The text that is cited.
     pub of: TextId,
     /// The position of its JSON number.
     pub range: Range<usize>,
-    /// What it counts.
+    /// Whether the number counts bytes or characters.
     pub unit: Unit,
 }
 
@@ -137,29 +138,29 @@ impl Reader<'_> {
         use TextKind::{Arguments, Plain, Signed, ToolInput};
         let lane = choice.index("index");
         let delta = choice.at("delta");
-        self.add(&lane, "text", Plain, choice.at("text"));
+        self.add_fragment(&lane, "text", Plain, choice.at("text"));
         for name in ["content", "refusal", "reasoning_content", "reasoning", "audio.transcript"] {
-            self.add(&lane, name, Plain, delta.at(name));
+            self.add_fragment(&lane, name, Plain, delta.at(name));
         }
-        self.cite(&lane, "content", delta.at("annotations"), Unit::Chars);
-        self.add(&lane, "function", Arguments, delta.at("function_call.arguments"));
-        self.name_tool(lane.clone(), Some("function".to_owned()), delta.at("function_call.name"));
+        self.add_citations(&lane, "content", delta.at("annotations"), Unit::Chars);
+        self.add_fragment(&lane, "function", Arguments, delta.at("function_call.arguments"));
+        self.add_tool_call(lane.clone(), Some("function".to_owned()), delta.at("function_call.name"));
         for call in delta.at("tool_calls").items() {
-            self.add(&lane, &call.index("index"), Arguments, call.at("function.arguments"));
-            self.add(&lane, &call.index("index"), ToolInput, call.at("custom.input"));
+            self.add_fragment(&lane, &call.index("index"), Arguments, call.at("function.arguments"));
+            self.add_fragment(&lane, &call.index("index"), ToolInput, call.at("custom.input"));
             for name in ["function.name", "custom.name"] {
-                self.name_tool(lane.clone(), Some(call.index("index")), call.at(name));
+                self.add_tool_call(lane.clone(), Some(call.index("index")), call.at(name));
             }
         }
         for part in delta.at("content").items() {
-            self.add(&lane, "content", Plain, part.at("text"));
+            self.add_fragment(&lane, "content", Plain, part.at("text"));
             for thought in part.at("thinking").items() {
-                self.add(&lane, "thinking", Signed, thought.at("text"));
+                self.add_fragment(&lane, "thinking", Signed, thought.at("text"));
             }
         }
         for part in delta.at("reasoning_details").items().chain(delta.at("thinking_blocks").items()) {
             for name in ["text", "summary", "thinking"] {
-                self.add(&lane, name, Signed, part.at(name));
+                self.add_fragment(&lane, name, Signed, part.at(name));
             }
         }
         if !choice.at("finish_reason").text().is_empty() {
@@ -172,14 +173,14 @@ impl Reader<'_> {
         let lane = candidate.index("index");
         for part in candidate.at("content.parts").items() {
             let kind = if part.at("thought").json == b"true" { TextKind::Signed } else { TextKind::Plain };
-            self.add(&lane, "text", kind, part.at("text"));
+            self.add_fragment(&lane, "text", kind, part.at("text"));
             // Gemini streams each argument as a plain string, not as a piece of JSON, so its kind is not `Arguments`.
             for argument in part.at("functionCall.partialArgs").items() {
                 let path = argument.at("jsonPath").text();
-                self.add(&lane, &path, TextKind::ToolInput, argument.at("stringValue"));
+                self.add_fragment(&lane, &path, TextKind::ToolInput, argument.at("stringValue"));
             }
         }
-        self.cite(&lane, "text", candidate.at("groundingMetadata"), Unit::Bytes);
+        self.add_citations(&lane, "text", candidate.at("groundingMetadata"), Unit::Bytes);
         if !candidate.at("finishReason").text().is_empty() {
             self.end(Ending::Lane(lane));
         }
@@ -191,7 +192,7 @@ impl Reader<'_> {
         use TextKind::{Arguments, Plain, Signed};
         match event_type {
             "content_block_start" => {
-                self.name_tool(event.index("index"), None, event.at("content_block.name"));
+                self.add_tool_call(event.index("index"), None, event.at("content_block.name"));
                 self.add_to_block(event, "content_block.text", Plain);
                 self.add_to_block(event, "content_block.thinking", Signed);
             }
@@ -206,7 +207,7 @@ impl Reader<'_> {
             }
             "tool-plan-delta" => self.add_to_block(event, "delta.message.tool_plan", Plain),
             "tool-call-start" | "tool-call-delta" => {
-                self.name_tool(
+                self.add_tool_call(
                     event.index("index"),
                     None,
                     event.at("delta.message.tool_calls.function.name"),
@@ -218,10 +219,12 @@ impl Reader<'_> {
             }
             "response.output_text.annotation.added" => {
                 let name = event.part_name("response.output_text");
-                self.cite(&event.item(), &name, event.at("annotation"), Unit::Chars);
+                self.add_citations(&event.item_lane(), &name, event.at("annotation"), Unit::Chars);
             }
-            "response.output_item.added" => self.name_tool(event.item(), None, event.at("item.name")),
-            "response.output_item.done" => self.end(Ending::Lane(event.item())),
+            "response.output_item.added" => {
+                self.add_tool_call(event.item_lane(), None, event.at("item.name"));
+            }
+            "response.output_item.done" => self.end(Ending::Lane(event.item_lane())),
             "message_delta"
             | "message_stop"
             | "message-end"
@@ -238,16 +241,16 @@ impl Reader<'_> {
     fn interaction_event(&mut self, event: Node<'_>) {
         match &*event.at("event_type").text() {
             "step.start" => {
-                self.name_tool(event.index("index"), None, event.at("step.name"));
+                self.add_tool_call(event.index("index"), None, event.at("step.name"));
                 for part in event.at("step.content").items() {
-                    self.add(&event.index("index"), "text", TextKind::Plain, part.at("text"));
+                    self.add_fragment(&event.index("index"), "text", TextKind::Plain, part.at("text"));
                 }
             }
             "step.delta" => {
                 self.add_to_block(event, "delta.text", TextKind::Plain);
                 self.add_to_block(event, "delta.content.text", TextKind::Plain);
                 self.add_to_block(event, "delta.arguments", TextKind::Arguments);
-                self.cite(&event.index("index"), "text", event.at("delta.annotations"), Unit::Bytes);
+                self.add_citations(&event.index("index"), "text", event.at("delta.annotations"), Unit::Bytes);
             }
             "step.stop" => self.end(Ending::Lane(event.index("index"))),
             "interaction.completed" => self.end(Ending::All),
@@ -258,12 +261,12 @@ impl Reader<'_> {
     /// Adds the text at `path` to the content block that the event's `index` names.
     fn add_to_block(&mut self, event: Node<'_>, path: &str, kind: TextKind) {
         let name = path.rsplit('.').next().unwrap_or(path);
-        self.add(&event.index("index"), name, kind, event.at(path));
+        self.add_fragment(&event.index("index"), name, kind, event.at(path));
     }
 
     /// Reads OpenAI's events `NAME.delta` and `NAME.done`.
     fn openai_event(&mut self, event: Node<'_>, event_type: &str) {
-        let Some((name, last)) = event_type.rsplit_once('.') else { return };
+        let Some((name, phase)) = event_type.rsplit_once('.') else { return };
         let kind = if name.ends_with("arguments") {
             TextKind::Arguments
         } else if name.contains("reasoning") {
@@ -273,31 +276,31 @@ impl Reader<'_> {
         } else {
             TextKind::Plain
         };
-        let lane = event.item();
+        let lane = event.item_lane();
         let delta = event.at("delta");
         // An audio delta is base64, not text.
         let is_audio = name.ends_with("audio");
         let name = event.part_name(name);
-        match last {
+        match phase {
             "delta" if is_audio && !delta.json.is_empty() => {
                 self.deltas.audio = Some(scan::range(self.event, delta.json));
             }
-            "delta" => self.add(&lane, &name, kind, delta),
+            "delta" => self.add_fragment(&lane, &name, kind, delta),
             "done" | "completed" | "failed" => self.end(Ending::Text(TextId { lane, name, kind })),
             _ => {}
         }
     }
 
     /// Adds the offsets in `cited`, which count in the plain text `name` of `lane`.
-    fn cite(&mut self, lane: &str, name: &str, cited: Node<'_>, unit: Unit) {
+    fn add_citations(&mut self, lane: &str, name: &str, cited: Node<'_>, unit: Unit) {
         for offset in citations::offsets(cited.json) {
             let of = TextId { lane: lane.to_owned(), name: name.to_owned(), kind: TextKind::Plain };
             self.deltas.offsets.push(Offset { of, range: scan::range(self.event, offset), unit });
         }
     }
 
-    /// Notes the tool of a call, if `name` is a string that is not empty.
-    fn name_tool(&mut self, lane: String, text: Option<String>, name: Node<'_>) {
+    /// Records the start of a call of the tool `name`, if `name` is a string that is not empty.
+    fn add_tool_call(&mut self, lane: String, text: Option<String>, name: Node<'_>) {
         let name = name.text();
         if !name.is_empty() {
             self.deltas.tools.push(CalledTool { lane, text, name });
@@ -310,7 +313,7 @@ impl Reader<'_> {
 
     /// Adds `value` as a fragment, if it is a string that is not empty. `lane`, `name` and `kind` identify the text
     /// that it continues.
-    fn add(&mut self, lane: &str, name: &str, kind: TextKind, value: Node<'_>) {
+    fn add_fragment(&mut self, lane: &str, name: &str, kind: TextKind, value: Node<'_>) {
         let text = value.text();
         if !text.is_empty() {
             let of = TextId { lane: lane.to_owned(), name: name.to_owned(), kind };
@@ -349,7 +352,7 @@ impl<'a> Node<'a> {
 
     /// The lane of the output item that an event is about. It includes the response's ID, because a Realtime session
     /// has many responses.
-    fn item(self) -> String {
+    fn item_lane(self) -> String {
         let index = if self.at("output_index").json.is_empty() { "item_id" } else { "output_index" };
         self.index("response_id") + &self.index(index)
     }

@@ -1,43 +1,54 @@
-//! Finds the texts of files and forms.
+//! Finds the texts in files and multipart forms, so that guardrails can inspect and rewrite them.
 //!
-//! To visit a text is to pass it to the visitor, which returns replacements for parts of it. The result is
-//! the new file, if something was replaced.
+//! A file is read as UTF-16, JSON, JSON lines or plain text. A binary file is only reported by its [`Kind`]. Each
+//! `visit*` function passes the texts to a [`Visitor`], which returns replacements for parts of them. The function
+//! returns the rewritten file, or `None` if nothing was replaced.
 
 use super::{Kind, Origin, OtherFormat, Role, Span, Visitor, json, place, splice, visit_parts};
 use crate::form::{Form, Part, PartKind};
 use crate::scan;
 
-/// Whether a file that starts like this has no text that can be read.
+/// Whether a file is binary, judging by its first bytes.
 fn is_binary(start: &[u8]) -> bool {
     utf16_order(start).is_none() && (is_pdf(start) || start.contains(&0) || is_mostly_invalid(start))
 }
 
-/// Readers skip what a careless writer has put before the header.
+/// Whether the file starts with a PDF header. Like PDF viewers, this skips a byte order mark and whitespace.
 fn is_pdf(start: &[u8]) -> bool {
     start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(start).trim_ascii_start().starts_with(b"%PDF")
 }
 
-/// Whether a text may be a PDF with encoded pages. Acrobat accepts the header anywhere in the first 1,024 bytes.
+/// Whether a file that looks like text could also be opened as a PDF, whose encoded pages the visitor cannot read.
+/// Acrobat accepts the header anywhere in the first 1,024 bytes, and a PDF has `startxref` near its end.
 fn may_be_pdf(file: &[u8]) -> bool {
     let has = |part: &[u8], sign: &str| memchr::memmem::find(part, sign.as_bytes()).is_some();
     has(&file[..file.len().min(1_024)], "%PDF-")
         && has(&file[file.len().saturating_sub(1_024)..], "startxref")
 }
 
-/// What a file that starts like this is, unless it is text.
+/// Classifies a binary file by its first bytes. Returns `None` for a text file.
 pub fn binary_kind(start: &[u8]) -> Option<Kind> {
     if !is_binary(start) {
-        None
-    } else if is_pdf(start) || start.starts_with(b"PK\x03\x04") {
+        return None;
+    }
+    // A DOCX file is a ZIP archive.
+    let is_zip = start.starts_with(b"PK\x03\x04");
+    if is_pdf(start) || is_zip {
         Some(Kind::Document)
-    } else if imagesize::image_type(&[start.get(..32).unwrap_or(start), &[0; 32]].concat()).is_ok() {
+    } else if is_image(start) {
         Some(Kind::Image)
     } else {
         Some(Kind::Unreadable)
     }
 }
 
-/// The start of the content of a form's first file, from the start of the form.
+/// Whether the file has the signature of an image format. The header is padded, because `start` may be short.
+fn is_image(start: &[u8]) -> bool {
+    let header = start.get(..32).unwrap_or(start);
+    imagesize::image_type(&[header, &[0; 32]].concat()).is_ok()
+}
+
+/// Given the first bytes of a multipart form, returns those from the content of its first file onwards.
 pub fn file_in_form(start: &[u8]) -> &[u8] {
     let after = |text: &[u8], needle: &[u8]| memchr::memmem::find(text, needle).map(|at| at + needle.len());
     // The file's content starts after the blank line that follows its `filename`.
@@ -84,13 +95,14 @@ pub(super) fn visit_form(
 ) -> Result<Option<Vec<u8>>, OtherFormat> {
     let form = Form::read(content_type, body).map_err(|_| OtherFormat)?;
     let fields = || form.parts().iter().filter(|field| field.name != "model");
+    // Each field gives two parts, its headers and its value. `roles` has the role of each part, in the same order.
     let parts = fields().flat_map(|field| [field.headers(body), &body[field.value.clone()]]);
     let mut roles = fields().flat_map(|field| [Role::Other, role_of_field(field, body)]);
     Ok(visit_parts(body, parts, |part| {
-        let of_field = roles.next().unwrap_or_default();
+        let part_role = roles.next().unwrap_or_default();
         visit(part, &mut |span| {
             // The lines of a batch have roles of their own.
-            let role = if of_field == Role::File { span.origin.role } else { of_field };
+            let role = if part_role == Role::File { span.origin.role } else { part_role };
             visitor(Span { origin: Origin { role, offset: None, ..span.origin }, ..span })
         })
     }))

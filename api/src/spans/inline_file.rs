@@ -1,6 +1,7 @@
-//! Decides whether a JSON string is a file in base64.
+//! Decides whether a JSON string is a file in base64, so that guardrails can inspect the file's decoded content.
 //!
-//! A list of numbers or an API key can be valid base64 too. In doubt, a string is read both decoded and as it stands.
+//! Ordinary text, such as a list of numbers or an API key, can be valid base64 too. If in doubt, a string is inspected
+//! twice: decoded as a file, and undecoded as text.
 
 use crate::client_base64::{self, DataUrl};
 use crate::scan;
@@ -21,7 +22,7 @@ pub(super) const MEMBERS: [&str; 11] = [
 ];
 /// The members among these that can also hold plain text.
 pub(super) const AMBIGUOUS_MEMBERS: [&str; 3] = ["data", "bytes", "result"];
-/// A shorter string that happens to be valid base64 is also read as it stands.
+/// A shorter string that happens to be valid base64 is also inspected as text.
 const MIN_FILE_CHARS: usize = 128;
 /// Encoders wrap their lines after 60, 64 or 76 characters.
 const MIN_LINE_CHARS: usize = 60;
@@ -45,7 +46,7 @@ pub(super) struct InlineFile {
     pub(super) bytes: Option<Vec<u8>>,
     /// Whether the string is certainly a file. If so, and its content is not text, it is reported as unreadable.
     pub(super) is_file: bool,
-    /// Whether the string must also be read as it stands.
+    /// Whether the string must also be inspected undecoded, as text.
     pub(super) may_be_text: bool,
 }
 
@@ -57,7 +58,7 @@ impl InlineFile {
             let bytes = client_base64::decode(url.data);
             // A message can continue after a URL that was pasted into it.
             let has_more_text =
-                url.data.contains(' ') || encoding == Encoding::Text && url.data.contains('\n');
+                url.data.contains(' ') || (encoding == Encoding::Text && url.data.contains('\n'));
             let may_be_text = bytes.is_none() || has_more_text;
             return Some(Self { start: text.len() - url.data.len(), bytes, is_file: true, may_be_text });
         }

@@ -1,10 +1,12 @@
-//! Finds the texts of a JSON body.
+//! Walks a JSON body, shows each text to a [`Visitor`] such as a guardrail, and applies the visitor's replacements.
 //!
-//! A *visitor*, such as a guardrail, sees each text as a [`Span`], and may return replacements for parts of it.
+//! Every string is a text, unless its member is one of [`OPAQUE`]. A field that a provider adds is therefore read
+//! without a change here, and no dialect has code of its own. A [`Place`] tracks where in the body a value is:
 //!
-//! Every string is a text, unless it is a member that the APIs define as opaque. A field that a provider adds is
-//! therefore read without a change here, and no dialect has code of its own. *Signed* text is a model's thinking that
-//! the provider verifies when it is sent back. The visitor sees it, but cannot change it.
+//! - *Free-form* JSON has a structure that the client or the model defines, such as a tool's arguments. Nothing in it
+//!   is opaque, and its names and numbers are texts too.
+//! - A *foreign* body belongs to an unknown API, so none of its strings is opaque.
+//! - *Signed* text is a model's thinking, which the provider verifies. The visitor sees it, but cannot change it.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -47,7 +49,7 @@ struct Walker<'w, 'v> {
     logprobs: Vec<Replacement>,
     /// The visitor's replacements, escaped and with offsets in `json`.
     replacements: Vec<Replacement>,
-    /// Whether the visitor has been told of token IDs. Once is enough.
+    /// Whether the visitor has been told that the prompt has token IDs, which it cannot read. It is told only once.
     has_token_ids: bool,
 }
 
@@ -117,9 +119,13 @@ impl<'w, 'v> Walker<'w, 'v> {
         Ok(start..self.at)
     }
 
+    fn skip_whitespace(&mut self) {
+        self.at = scan::skip_space(self.json.as_bytes(), self.at);
+    }
+
     /// Skips whitespace, and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
-        self.at = scan::skip_space(self.json.as_bytes(), self.at);
+        self.skip_whitespace();
         self.json.as_bytes().get(self.at).copied()
     }
 
@@ -136,48 +142,61 @@ impl<'w, 'v> Walker<'w, 'v> {
         if !place.is_free_form && REFERENCES.contains(&place.name) && self.is_reference() {
             self.report_reference(place);
         }
-        match self.peek() {
-            _ if place.depth > MAX_DEPTH => Err(OtherFormat),
-            Some(b'"') if self.skipped.iter().any(|range| range.start == self.at) => self.skip().map(drop),
-            // Log probabilities are not visited. They are emptied later if any text is replaced.
-            Some(first @ (b'{' | b'[')) if !place.is_free_form && LOGPROBS.contains(&place.name) => {
-                let range = self.skip()?;
-                let text = if first == b'[' { "[]" } else { "null" }.to_owned();
-                self.logprobs.push(Replacement { range, text });
-                Ok(())
-            }
+        let first = self.peek();
+        if place.depth > MAX_DEPTH {
+            return Err(OtherFormat);
+        }
+        let is_logprobs = !place.is_free_form && LOGPROBS.contains(&place.name);
+        match first {
+            Some(b'{') if is_logprobs => self.skip_logprobs("null"),
+            Some(b'[') if is_logprobs => self.skip_logprobs("[]"),
             Some(b'{') => {
                 let inner = place.object(&self.json.as_bytes()[self.at..]);
                 self.items(b'}', |walker, _| walker.member(inner))
             }
-            Some(b'[') => {
-                let is_conversation = place.depth == 1 && CONVERSATIONS.contains(&place.name);
-                self.items(b']', |walker, index| {
-                    let mut inner = place.inner();
-                    if is_conversation {
-                        inner.origin.message = Some(index);
-                    }
-                    walker.value(inner)
-                })
-            }
-            Some(b'"') => {
-                let (start, text) = self.string()?;
-                // The gateway's own compaction items hold a summary in plain text.
-                let is_opaque = OPAQUE.contains(&place.name) && !text.starts_with(summary::PREFIX);
-                if place.is_free_form || place.is_foreign || !is_opaque {
-                    let replacements = self.read(&text, place);
-                    self.add_escaped(start, replacements);
-                }
-                Ok(())
-            }
+            Some(b'[') => self.array(place),
+            Some(b'"') => self.string_value(place),
             _ => self.scalar(place),
         }
     }
 
+    /// Consumes log probabilities without visiting them. They become `empty` later, if any text is replaced.
+    fn skip_logprobs(&mut self, empty: &str) -> Result<(), OtherFormat> {
+        let range = self.skip()?;
+        self.logprobs.push(Replacement { range, text: empty.to_owned() });
+        Ok(())
+    }
+
+    /// Consumes an array. In a conversation, each element's spans get the index of their message.
+    fn array(&mut self, place: Place<'_>) -> Result<(), OtherFormat> {
+        let is_conversation = place.depth == 1 && CONVERSATIONS.contains(&place.name);
+        self.items(b']', |walker, index| {
+            let mut inner = place.inner();
+            if is_conversation {
+                inner.origin.message = Some(index);
+            }
+            walker.value(inner)
+        })
+    }
+
+    /// Consumes a string, and visits it unless it is skipped or opaque.
+    fn string_value(&mut self, place: Place<'_>) -> Result<(), OtherFormat> {
+        if self.skipped.iter().any(|range| range.start == self.at) {
+            return self.skip().map(drop);
+        }
+        let (start, text) = self.string()?;
+        // In the gateway's own compaction items, `encrypted_content` holds a summary in plain text.
+        let is_opaque = OPAQUE.contains(&place.name) && !text.starts_with(summary::PREFIX);
+        if place.is_free_form || place.is_foreign || !is_opaque {
+            let replacements = self.visit_string(&text, place);
+            self.add_escaped(start, replacements);
+        }
+        Ok(())
+    }
+
     /// Whether the next value names content outside the body. A data URL does not, and is read like a file.
     fn is_reference(&mut self) -> bool {
-        // This only skips whitespace.
-        self.peek();
+        self.skip_whitespace();
         let rest = &self.json[self.at..];
         !rest.starts_with("null") && !rest.starts_with("\"data:")
     }
@@ -217,8 +236,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         if !self.consume(b':') {
             return Err(OtherFormat);
         }
-        // This only skips whitespace.
-        self.peek();
+        self.skip_whitespace();
         // These are the `url` of a `source`, and the `uri` of a file in one of Google's interactions.
         let is_reference = (place.name, &*name) == ("source", "url") || (place.is_in_file && name == "uri");
         if is_reference && !place.is_free_form {
@@ -232,19 +250,20 @@ impl<'w, 'v> Walker<'w, 'v> {
         }
     }
 
-    /// Consumes a tool's result, which the visitor may replace as a whole. Its spans are visited in either case.
+    /// Consumes a tool's result, which the visitor may replace as a whole with a notice. Its spans are visited in
+    /// either case, but a notice discards their replacements.
     fn tool_result(&mut self, mut place: Place<'_>, shape: ResultShape) -> Result<(), OtherFormat> {
         place.origin.role = Role::ToolResult;
         place.origin.is_in_result = true;
         let start = self.at;
-        let counts_before = (self.replacements.len(), self.logprobs.len());
+        let replacements_before = self.replacements.len();
+        let logprobs_before = self.logprobs.len();
         let notice = (self.visit)(Span::new(Kind::ToolResult, "", place.origin)).pop();
         self.value(place)?;
 
         if let Some(Replacement { text, .. }) = notice {
-            let (replacements, logprobs) = counts_before;
-            self.replacements.truncate(replacements);
-            self.logprobs.truncate(logprobs);
+            self.replacements.truncate(replacements_before);
+            self.logprobs.truncate(logprobs_before);
             self.replacements
                 .push(Replacement { range: start..self.at, text: shape.with_notice(&text).to_string() });
         }
@@ -282,9 +301,9 @@ impl<'w, 'v> Walker<'w, 'v> {
                 self.replacements.push(Replacement { range, text: quoted });
             }
         }
-        // Embeddings and completions take token IDs.
-        if is_number && !place.is_free_form && matches!(place.name, "input" | "prompt") && !self.has_token_ids
-        {
+        // Embeddings and completions accept token IDs instead of text.
+        let is_token_id = is_number && !place.is_free_form && matches!(place.name, "input" | "prompt");
+        if is_token_id && !self.has_token_ids {
             self.has_token_ids = true;
             self.show(Kind::Unreadable, "", place.origin);
         }
@@ -300,19 +319,20 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Visits the spans of a file in base64, which ends at offset `end` of its string. If any is replaced, returns the
     /// replacement for the base64.
-    fn read_file(&mut self, file: InlineFile, end: usize, place: Place<'_>) -> Option<Replacement> {
+    fn visit_inline_file(&mut self, file: InlineFile, end: usize, place: Place<'_>) -> Option<Replacement> {
         let InlineFile { start, bytes, is_file, may_be_text } = file;
         let mut origin = Origin { offset: place.origin.offset.or(Some(self.at - 1)), ..place.origin };
         if is_file && origin.role != Role::ToolResult && !place.is_foreign {
             origin.role = Role::File;
         }
-        // `is_file` is false if the string only looks like base64. `may_be_text` is set if it could also be ordinary
-        // text. In signed thinking, such a string is taken to be the provider's encrypted reasoning.
-        let is_certain = is_file && !(origin.is_signed && may_be_text);
+        // Binary content is reported only if the string is certainly a file, and does not just look like base64. In
+        // signed thinking, a string that could also be text is taken to be the provider's encrypted reasoning.
+        let is_encrypted_reasoning = origin.is_signed && may_be_text;
+        let reports_binary = is_file && !is_encrypted_reasoning;
         let mut visit = |span: Span<'_>| match span.kind {
             Kind::Prose if !is_file => (self.visit)(Span { kind: Kind::Keyword, origin, ..span }),
             Kind::Prose | Kind::Keyword => (self.visit)(Span { origin, ..span }),
-            Kind::Document | Kind::Image | Kind::Unreadable if is_certain => {
+            Kind::Document | Kind::Image | Kind::Unreadable if reports_binary => {
                 (self.visit)(Span { origin, ..span })
             }
             Kind::Document | Kind::Image | Kind::Unreadable | Kind::ToolResult => Vec::new(),
@@ -329,22 +349,24 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Visits a string's text, which may be a file, or JSON with escapes of its own. Returns the replacements in
     /// `text`.
-    fn read(&mut self, text: &str, place: Place<'_>) -> Vec<Replacement> {
+    fn visit_string(&mut self, text: &str, place: Place<'_>) -> Vec<Replacement> {
         let mut new_file = None;
         if let Some(file) = InlineFile::find(text, place.encoding()) {
             let may_be_text = file.may_be_text;
-            new_file = self.read_file(file, text.len(), place);
+            new_file = self.visit_inline_file(file, text.len(), place);
             if !may_be_text {
                 return Vec::from_iter(new_file);
             }
         }
 
+        // JSON within a string is walked if it is free-form or has escapes. Other JSON reads the same as plain text. A
+        // Kubernetes Secret stays in one piece, because its values can be recognized only in the whole object.
+        let needs_walk =
+            || place.is_free_form || (text.contains('\\') && !text.contains(r#""kind": "Secret""#));
         let starts_like_json = text.trim_start().starts_with(['{', '[']);
         let is_json = || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
-        // Walk JSON within a string if it is free-form or has escapes. Other JSON reads the same as plain text. The
-        // values of a Kubernetes Secret can be recognized only in the whole object.
         if starts_like_json
-            && (place.is_free_form || (text.contains('\\') && !text.contains(r#""kind": "Secret""#)))
+            && needs_walk()
             && is_json()
             && let Ok(walker) = Walker::run(text, place.nested(self.at - 1), &[], self.visit)
         {
@@ -389,7 +411,8 @@ impl<'w, 'v> Walker<'w, 'v> {
     }
 }
 
-/// Escapes the replacements within the strings of JSON that has no escapes, and quotes those of numbers.
+/// Adjusts replacements in `json`, which was visited as plain text, so that it stays valid JSON. A replacement inside a
+/// string is escaped, and one for a number is quoted. Strings are found by counting quotes, which assumes no escapes.
 fn keep_json_valid(json: &str, replacements: &mut [Replacement]) {
     let mut quotes = 0;
     let mut counted = 0;

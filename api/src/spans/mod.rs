@@ -1,4 +1,7 @@
-//! Shows each text of a body to a visitor, and splices in its replacements. All other bytes stay as they are.
+//! Lets guardrails inspect and rewrite the texts in a request or response body, in any dialect.
+//!
+//! [`visit`] passes each piece of the body, a [`Span`], to a callback, the [`Visitor`]. The visitor returns
+//! replacements, such as a mask for an email address, and these are spliced in. All other bytes stay as they are.
 //!
 //! The visitor gets the same spans in the same order whatever it replaces, so a second visit can apply what a first has
 //! found.
@@ -24,7 +27,7 @@ pub struct Span<'a> {
     pub kind: Kind,
     /// The text of prose or a keyword, and otherwise empty.
     pub text: &'a str,
-    /// The file of a document, and otherwise empty.
+    /// The bytes of the file if the kind is `Document`, and otherwise empty.
     pub document: &'a [u8],
     /// Where it is.
     pub origin: Origin,
@@ -86,7 +89,7 @@ impl Origin {
 }
 
 impl<'a> Span<'a> {
-    /// A span that is no document.
+    /// Creates a span without document bytes.
     pub const fn new(kind: Kind, text: &'a str, origin: Origin) -> Self {
         Self { kind, text, document: &[], origin }
     }
@@ -114,7 +117,7 @@ pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Opti
         Format::File => Err(OtherFormat),
     };
     visited.unwrap_or_else(|OtherFormat| {
-        // What an HTTPRoute carries is no file of a user.
+        // The body of an unknown API, as on an HTTPRoute, is not a user's upload, so it does not get `Role::File`.
         let is_foreign = matches!(format, Format::Foreign);
         files::visit(body, &mut |span| {
             let role = if is_foreign { Role::Other } else { span.origin.role };
@@ -154,15 +157,15 @@ fn visit_parts<'b>(
     parts: impl IntoIterator<Item = &'b [u8]>,
     mut visit: impl FnMut(&'b [u8]) -> Option<Vec<u8>>,
 ) -> Option<Vec<u8>> {
-    let mut all = None::<Vec<u8>>;
-    // The offset in `body` up to which `all` is complete. Nothing is copied until a part changes.
+    let mut new_body: Option<Vec<u8>> = None;
+    // The offset in `body` up to which `new_body` is complete. Nothing is copied until a part changes.
     let mut copied = 0;
     for part in parts {
         if let Some(new) = visit(part) {
             let range = crate::scan::range(body, part);
-            all.get_or_insert_default().extend([&body[copied..range.start], &new].concat());
+            new_body.get_or_insert_default().extend([&body[copied..range.start], &new].concat());
             copied = range.end;
         }
     }
-    Some([&all?, &body[copied..]].concat())
+    Some([&new_body?, &body[copied..]].concat())
 }

@@ -1,12 +1,18 @@
-//! Tells from a value's position in a JSON body how its texts are read, and what role they have.
+//! Classifies a value in a JSON body by its position, for the walker in `json`.
 //!
-//! The dialects use different names, and none gives another's name a different meaning. So one set of rules reads all.
+//! The walker carries a [`Place`] down the body, and updates it at each object and member. The place gives a text's
+//! [`Role`], such as user input or a tool's result, and says whether a string is a keyword, a file in base64, or
+//! thinking that the provider has signed and that must not change.
+//!
+//! One set of rules covers all dialects, because no member name means different things in two of them.
+
+use std::borrow::Cow;
 
 use super::inline_file::{self, Encoding};
 use super::{Origin, Role};
 use crate::scan;
 
-/// The max depth at which a thinking part is recognized: that of the members of `messages[].content[]`.
+/// The max depth at which a thinking part is recognized. The members of `messages[].content[]` are at this depth.
 const MAX_PART_DEPTH: usize = 5;
 /// The max depth at which a file or a role is recognized. It covers a file in a tool result of a batch, with room to
 /// spare. Recognizing scans the object, so the limit keeps the cost linear.
@@ -60,7 +66,7 @@ const CREDENTIALS: [&str; 6] =
 pub(super) struct Place<'n> {
     /// The name of the member that holds the value, or that holds the list in which the value is.
     pub(super) name: &'n str,
-    /// The name of the member around that.
+    /// The name of the next outer member, such as `image_url` for the value of `image_url.url`.
     parent: &'n str,
     /// The number of arrays and objects around the value.
     pub(super) depth: usize,
@@ -75,11 +81,11 @@ pub(super) struct Place<'n> {
     pub(super) is_in_image: bool,
     /// Whether the value is inside an object of one of the [`ITEMS`] lists.
     is_in_item: bool,
-    /// The member of the enclosing object that has a tool's result, if any has.
+    /// If the enclosing object is a tool's result, the name of its member that holds the result, such as `content`.
     result_member: Option<&'static str>,
 }
 
-/// The JSON that a tool's result must be.
+/// The JSON shape that an API requires of a tool's result. A notice that replaces the result must have this shape.
 #[derive(Clone, Copy)]
 pub(super) enum ResultShape {
     Text,
@@ -170,8 +176,9 @@ impl<'n> Place<'n> {
     /// The shape of the member `name`, if its value is a tool's whole result.
     pub(super) fn result_shape(self, name: &str, json: &[u8]) -> Option<ResultShape> {
         if self.is_free_form || self.is_foreign || self.origin.is_in_result || self.origin.is_signed {
-            None
-        } else if self.result_member == Some(name) {
+            return None;
+        }
+        if self.result_member == Some(name) {
             Some(ResultShape::Text)
         } else if self.is_gemini_result(name) {
             Some(ResultShape::Object)
@@ -227,24 +234,14 @@ impl<'n> Place<'n> {
         }
     }
 
-    /// Takes the role that the object states by its `role` or its `type`.
+    /// Takes the role that the object at the start of `json` states in its `role` or `type`, and notes if it is an
+    /// image.
     fn find_role(&mut self, json: &[u8]) {
-        let looked_at = match self.name {
-            // An event has its type first. A request has none, and would be scanned to its end.
-            "" if json.get(1..).is_some_and(|rest| rest.trim_ascii_start().starts_with(br#""type""#)) => 1,
-            "fileData" | "file_data" => {
-                let mut members = scan::members(json);
-                self.is_in_image |= members.any(|member| member.value.starts_with(br#""image/"#));
-                return;
-            }
-            name if TYPED.contains(&name) => usize::MAX,
-            _ => return,
-        };
-        let mut members = scan::members(json).take(looked_at);
-        let stated = members
-            .find(|member| member.is("role") || (member.is("type") && member.value != br#""message""#));
-        let Some(word) = stated.and_then(|member| scan::text(member.value)) else { return };
-
+        if matches!(self.name, "fileData" | "file_data") {
+            self.is_in_image |= scan::members(json).any(|member| member.value.starts_with(br#""image/"#));
+            return;
+        }
+        let Some(word) = self.role_or_type(json) else { return };
         self.is_in_image |= word.contains("image");
         let (role, result_member) = match &*word {
             "system" | "developer" => (Role::System, None),
@@ -257,17 +254,40 @@ impl<'n> Place<'n> {
             | "local_shell_call_output"
             | "apply_patch_call_output" => (Role::ToolResult, Some("output")),
             "function_result" => (Role::ToolResult, Some("result")),
-            // The results of the provider's own tools have a structure that no notice fits.
+            // The results of the provider's own tools have their own structure, so a notice cannot replace them.
             word if word.ends_with("_result") || word.ends_with("_call_output") => (Role::ToolResult, None),
             word if word.contains("_call") || word.ends_with("tool_use") => (Role::ToolCall, None),
             _ => return,
         };
+        // Everything inside a tool's result keeps that role.
         if self.origin.role != Role::ToolResult {
             self.origin.role = role;
             self.result_member = result_member;
         }
     }
 
+    /// The object's `role` or `type`, whichever comes first. The type `message` implies no role, so it is skipped.
+    fn role_or_type(self, json: &[u8]) -> Option<Cow<'_, str>> {
+        let is_root = self.name.is_empty();
+        let starts_with_type =
+            || json.get(1..).is_some_and(|rest| rest.trim_ascii_start().starts_with(br#""type""#));
+        // At the root, only the first member is read. An event has its type there. A request has none, and would be
+        // scanned to its end.
+        let max_members = if is_root && starts_with_type() {
+            1
+        } else if TYPED.contains(&self.name) {
+            usize::MAX
+        } else {
+            return None;
+        };
+        let stated = scan::members(json)
+            .take(max_members)
+            .find(|member| member.is("role") || (member.is("type") && member.value != br#""message""#))?;
+        scan::text(stated.value)
+    }
+
+    /// The role of the member `name`, whose value starts `json`. A member inherits the enclosing role unless its name
+    /// implies another. `Role::Other` means that no enclosing member has set a role.
     fn role_of_member(self, name: &str, json: &[u8]) -> Role {
         let role = self.origin.role;
         if self.is_free_form || self.is_foreign || role == Role::ToolResult {
@@ -302,7 +322,7 @@ impl<'n> Place<'n> {
     }
 }
 
-/// Whether `text` is one of the few values of the member or form field `name`. Anything longer is read as prose.
+/// Whether the member or form field `name` selects one of a few values, and `text` looks like such a value.
 pub(super) fn is_setting(name: &str, text: &str) -> bool {
     text.len() <= MAX_SETTING_BYTES
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte))
@@ -334,9 +354,9 @@ pub fn path_at(body: &[u8], offset: usize) -> String {
         }
         let Some(member) = scan::members(value).find(|member| contains(member.value)) else { break };
         let name = scan::text(member.key).unwrap_or_default();
-        if name.len() > MAX_SETTING_BYTES
-            || !name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
-        {
+        let looks_like_api_field = name.len() <= MAX_SETTING_BYTES
+            && name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_');
+        if !looks_like_api_field {
             break;
         }
         path = if depth == 0 { name.to_string() } else { format!("{path}.{name}") };
