@@ -239,8 +239,8 @@ pub(in crate::dialects) fn sampling(requested: &Sampling, budget: &Budget, suppo
         return Sampling { top_p, ..Sampling::default() };
     }
     // Next to a temperature, `top_p` is kept only if the model accepts both and it is not the default, which is 1.
-    let top_p = top_p
-        .filter(|top_p| temperature.is_none() || (supported != Samplers::TemperatureOrTopP && *top_p < 1.0));
+    let accepts_both = supported != Samplers::TemperatureOrTopP;
+    let top_p = top_p.filter(|top_p| temperature.is_none() || (accepts_both && *top_p < 1.0));
     let temperature = temperature.map(|temperature| temperature.min(MAX_TEMPERATURE));
     Sampling { temperature, top_p, top_k: *top_k, ..Sampling::default() }
 }

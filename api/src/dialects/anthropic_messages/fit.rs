@@ -1,4 +1,7 @@
-//! Fits an untranslated Messages request to the rules of its model.
+//! Adjusts a Messages request that is forwarded without translation, so that its model accepts it.
+//!
+//! Claude models differ in the thinking modes, effort levels and sampling parameters that they take. This applies the
+//! encoder's rules to the client's own JSON, which [`Fitting`] edits in place.
 
 use super::budget::{self, Budget, OutputLimits};
 use super::{encode_request, models};

@@ -1,4 +1,4 @@
-//! What a model's rules mean for Anthropic's API.
+//! Interprets a model's [`ModelRules`] for Anthropic's API, with defaults for the rules that are not set.
 
 use crate::model_rules::{ModelRules, Samplers, Thinking};
 

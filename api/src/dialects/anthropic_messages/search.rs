@@ -1,7 +1,8 @@
-//! Anthropic's forms of web search: the tool, the blocks of a search, and the citations of a text.
+//! Decodes and encodes web search in Anthropic's format: the tool, the blocks of a search, and the citations of a text.
 //!
-//! Anthropic encrypts the results that a client sends back. Another provider's results have no such data, so they get
-//! marks by which `exchange::foreign` removes them from a later request to Claude.
+//! Clients send earlier search results back in later requests, and Claude expects its own encrypted data in them.
+//! Results that were translated from another provider have none. They are tagged with [`FOREIGN_SEARCH_PREFIX`] or
+//! [`FOREIGN_CITATION_INDEX`], so that `exchange::foreign` can remove them from a later request to Claude.
 
 use std::collections::VecDeque;
 
@@ -158,9 +159,11 @@ pub(super) fn input_json(search: &Search) -> String {
     serde_json::json!(Input { query: search.query.clone() }).to_string()
 }
 
-/// Follows the searches and citations of a stream.
+/// Turns the searches and citations of an Anthropic stream into canonical events. The stream decoder calls `open`,
+/// `delta` and `close` for each content block.
 #[derive(Default)]
 pub(super) struct StreamReader {
+    /// The response's text so far, to which citations refer.
     text: CitedText,
     /// Where the open block starts in `text`.
     block_start: usize,
@@ -168,6 +171,7 @@ pub(super) struct StreamReader {
     cited: Vec<Page>,
     /// The JSON of the open search's `input`, which the start event or the deltas carry.
     input: Option<String>,
+    /// Whether a delta has arrived for `input`.
     has_deltas: bool,
     /// The queries of the searches whose results have not come yet.
     queries: VecDeque<String>,
@@ -193,8 +197,9 @@ impl StreamReader {
         self.cited.extend(citation.and_then(page));
         if let (Some(input), Some(json)) = (&mut self.input, json) {
             // The deltas replace an input that the start event already had.
-            if !std::mem::replace(&mut self.has_deltas, true) {
+            if !self.has_deltas {
                 input.clear();
+                self.has_deltas = true;
             }
             input.push_str(json);
         }

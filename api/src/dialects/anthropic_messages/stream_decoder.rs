@@ -21,6 +21,7 @@ pub(super) struct Decoder {
     started: bool,
     tools_started: usize,
     open_tool: Option<OpenTool>,
+    /// Set by `read_searches` if web searches and citations are to be translated.
     searches: Option<Box<search::StreamReader>>,
 }
 
