@@ -1,4 +1,5 @@
-//! What a model's rules mean for Converse, whose vendor-specific fields depend on the model's family.
+//! Groups Bedrock's models by vendor. Converse serves them all, but the vendor-specific request fields that a model
+//! accepts depend on its family.
 
 use crate::model_rules::{self, CachePoints, ModelRules};
 
@@ -19,7 +20,8 @@ pub(super) enum Family {
 }
 
 impl Family {
-    /// An ID is `vendor.model-version` with an optional region prefix, or an ARN that ends in such an ID.
+    /// The family that the model's rules name. Without one, the ID decides between `Unknown` and `Other`: an ID that
+    /// names a vendor has a dot, as in `vendor.model-version`, also after a region prefix or at the end of an ARN.
     pub(super) fn of(rules: &ModelRules, model: &str) -> Self {
         match rules.family {
             Some(model_rules::Family::Claude) => Self::Claude,

@@ -37,8 +37,8 @@ pub(super) fn media_type(known: &[(&'static str, &str)], format: &str) -> Option
     known.iter().find(|(_, name)| *name == format).map(|(media_type, _)| *media_type)
 }
 
-/// The document names used in one request. Bedrock requires them to be unique. Each has the last number that was
-/// appended to it.
+/// The document names used in one request, which Bedrock requires to be unique. Each name maps to the number of its
+/// latest repeat, or to 1 if it has none.
 #[derive(Default)]
 pub(super) struct DocumentNames(BTreeMap<String, u64>);
 
