@@ -44,7 +44,8 @@ pub struct ResponseStats {
     pub complete: bool,
     /// The upstream reported an error in the response body.
     pub failed: bool,
-    /// Whether a finish reason of the client's own API is passed on, even if it means that generation failed.
+    /// Whether a finish reason that reports a failed generation is left for the client to handle, instead of counting
+    /// as an upstream failure. See `record_defined_stop`.
     pub passes_failed_stops: bool,
     /// The first error that the upstream reported.
     pub failure: Option<Box<ApiError>>,
@@ -80,7 +81,8 @@ impl ResponseStats {
         }
     }
 
-    /// Like `record_stop`, for a finish reason that the upstream's API defines, so that its clients handle it.
+    /// Like `record_stop`, for a finish reason that the upstream's API documents. That API's clients can handle it, so
+    /// it is not recorded as a failure if `passes_failed_stops` is set.
     pub(crate) fn record_defined_stop(&mut self, reason: Result<StopReason, ApiError>) {
         if !self.passes_failed_stops {
             self.record_stop(reason);

@@ -1,7 +1,8 @@
-//! The `compaction` items that the gateway writes for a model whose provider cannot compact.
+//! Supports the Responses API's compaction for models whose provider cannot compact.
 //!
-//! Their `encrypted_content` is a summary in plain text after a prefix. So the gateway stores nothing, any node and any
-//! model can continue from it, and Guardrails read it like other text.
+//! Compaction replaces a long conversation with one `compaction` item, which the client sends back in later requests.
+//! In the gateway's own items, `encrypted_content` is a prefix and a summary in plain text. So the gateway stores
+//! nothing, any node and any model can continue from the item, and guardrails read it like other text.
 
 use bytes::Bytes;
 use memchr::memmem;

@@ -42,11 +42,11 @@ pub(crate) fn encode(model: &str, text: &str) -> Vec<u32> {
     segments(text).flat_map(cut_runs).flat_map(|segment| encoding.encode(segment)).collect()
 }
 
-/// Splits `text` before each run of blanks that has a non-ASCII one, such as a no-break space, and does not end a line.
-/// No token of either encoding spans such a point.
+/// Splits `text` at non-ASCII whitespace, such as a no-break space, to work around quadratic time in `tiktoken` 4.1.2.
+/// It validates the whole rest of the text at each such place (`adjust_whitespace_end`).
 ///
-/// `tiktoken` 4.1.2 validates the whole rest of the text at each of these runs (`adjust_whitespace_end`), which takes
-/// quadratic time.
+/// A blank is whitespace other than a line break. The split is before the whole run of blanks, unless the run ends a
+/// line. No token of either encoding spans such a point, so the tokens stay the same.
 fn segments(text: &str) -> impl Iterator<Item = &str> {
     const NEWLINES: [char; 2] = ['\r', '\n'];
     let is_blank = |char: char| char.is_whitespace() && !NEWLINES.contains(&char);
@@ -57,11 +57,12 @@ fn segments(text: &str) -> impl Iterator<Item = &str> {
     iter::from_fn(move || {
         while let Some(at) = rest.find(|char: char| !char.is_ascii() && char.is_whitespace()) {
             // The segment ends where the run of blanks around `at` begins.
-            let end = text.len() - rest.len() + rest[..at].trim_end_matches(is_blank).len();
+            let rest_offset = text.len() - rest.len();
+            let end = rest_offset + rest[..at].trim_end_matches(is_blank).len();
             rest = rest[at..].trim_start_matches(is_blank);
             if !rest.starts_with(NEWLINES) {
-                // Return the text from the old `start` to `end`, where the next segment starts.
-                return Some(&text[start.replace(end)?..end]);
+                let segment_start = start.replace(end)?;
+                return Some(&text[segment_start..end]);
             }
         }
         Some(&text[start.take()?..])

@@ -133,11 +133,12 @@ fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec
             let number = value.take_raw();
             let path = &path[..path.floor_char_boundary(MAX_PATH_BYTES)];
             // Most counts are 0, so that is tested first, before the slower lookup and parsing.
-            if number != "0"
+            let is_unknown_count = number != "0"
                 && classify(path).is_none()
-                && number.parse::<f64>().is_ok_and(|number| number > 0.0)
+                && number.parse::<f64>().is_ok_and(|number| number > 0.0);
+            if is_unknown_count
                 && unknown.len() < MAX_UNKNOWN_FIELDS
-                && !unknown.iter().any(|known| known == path)
+                && !unknown.iter().any(|listed| listed == path)
             {
                 unknown.push(path.to_owned());
             }
@@ -175,8 +176,9 @@ pub(crate) fn scaled_member(object: JsonCursor<'_>, name: &str, scale: f64) -> O
     (0.0..1e15).contains(&number).then(|| number.round() as u64)
 }
 
-/// Records `usage.iterations`. Anthropic's totals cover only the iterations of type `message`. After a fallback,
-/// they cover only the model that responded, so each iteration is billed separately.
+/// Records Anthropic's `usage.iterations`, which lists the model calls behind one response. The response's totals cover
+/// only the iterations of type `message`, so the others are billed as separate calls. After a fallback to another
+/// model, the totals cover only the model that responded, so every iteration is billed separately.
 fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
     let Some(iterations) = usage.member("iterations") else { return };
     let mut all = Vec::new();

@@ -1,4 +1,5 @@
-//! Finds the tool calls and the tools' definitions in a body of any dialect, and writes them as Chat Completions does.
+//! Extracts the tool calls and tool definitions from a body of any dialect, and converts them to the format of OpenAI's
+//! Chat Completions. Callers then have to understand only that one format.
 
 use serde_json::{Value, json};
 
@@ -11,14 +12,14 @@ const SCHEMAS: [&str; 4] = ["parameters", "input_schema", "inputSchema", "parame
 /// The tools of one body.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tools {
-    /// The elements of `tool_calls`.
+    /// The calls, each like an element of OpenAI's `tool_calls`.
     pub calls: Vec<Value>,
-    /// The elements of `tools`.
+    /// The definitions, each like an element of OpenAI's `tools`.
     pub definitions: Vec<Value>,
 }
 
 impl Tools {
-    /// A body that is not JSON has no tools.
+    /// Reads an API body or an MCP `tools/call` request. A body that is not JSON has no tools.
     pub fn read(body: &[u8]) -> Self {
         let mut tools = Self::default();
         let json: Value = serde_json::from_slice(body).unwrap_or_default();
@@ -30,7 +31,8 @@ impl Tools {
         tools
     }
 
-    /// `member` is the name of the member that holds `value`. The parser has limited the depth.
+    /// Collects the tools in `value`, which is held by the member named `member`. `is_definition` is set inside a list
+    /// of tool definitions. `serde_json` has limited the depth, which bounds the recursion.
     fn walk(&mut self, value: &Value, member: &str, is_definition: bool) {
         for element in value.as_array().into_iter().flatten() {
             self.walk(element, member, is_definition);
@@ -59,7 +61,7 @@ impl Tools {
         }
     }
 
-    /// `function` has the name and the arguments, and `holder` the ID.
+    /// Adds a call. `function` has its name and arguments, and `holder` its ID. They may be the same object.
     fn add_call(&mut self, function: &Value, holder: &Value) {
         let Some(name) = function["name"].as_str() else { return };
         let arguments = match first_of(function, &ARGUMENTS) {
@@ -72,7 +74,7 @@ impl Tools {
     }
 }
 
-/// An element of `tool_calls`.
+/// Builds an element of OpenAI's `tool_calls`.
 pub fn call(id: &str, name: &str, arguments: &str) -> Value {
     json!({"id": id, "type": "function", "function": {"name": name, "arguments": arguments}})
 }

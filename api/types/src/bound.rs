@@ -1,4 +1,4 @@
-//! The rules for an upper bound on the tokens of a request.
+//! How many tokens an input image can cost, for the upper bound that is reserved before a request is sent.
 
 /// How a model bills an input image: a base amount plus an amount for each square tile, up to a max.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! The public part of the canonical model, through which dialects are translated.
+//! The types of the canonical model that other crates use too. The canonical model is the provider-independent form of
+//! requests and responses, through which dialects are translated. The rest of it is in `tollgate_api`.
 
 mod effort;
 pub mod usage;
