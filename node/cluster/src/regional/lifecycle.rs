@@ -28,7 +28,8 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, setup: Arc<Setup>) {
     loop {
         sleep(POLL_INTERVAL).await;
         let Ok(term) = raft.as_leader().map(|leader| leader.term()) else { continue };
-        // A new leader may not have applied the rules yet, and must not replace them with the default.
+        // If the rules seem to be missing, catch up first. A new leader may not have applied them yet, and must not
+        // replace them with the default.
         if setup.global.with_state(lacks_rules) && setup.global_forward.catch_up(WRITE_TIMEOUT).await.is_err()
         {
             continue;
@@ -85,7 +86,8 @@ fn plan(state: &State, view: &View) -> Vec<RegionCommand> {
         return Vec::new();
     }
 
-    // A group's own clock would disagree with the cluster's windows, and time cannot be set back while a group exists.
+    // If a wrong clock has moved the cluster's time far ahead, no region should have a group. A group's own clock would
+    // disagree with the cluster's windows, and the cluster's time cannot be set back while a group exists.
     let is_time_ahead = state.has_format(REWIND_FORMAT) && clock::is_far_ahead(state);
     // A node that gossip does not see is `Away`: it cannot vote now, but may return.
     let nodes = state.nodes().all().map(|(id, node)| {

@@ -107,9 +107,9 @@ impl Groups {
 
     /// Starts and removes local groups according to the global state, for as long as the node runs.
     pub(crate) async fn run(this: Weak<Self>) {
-        // The groups to run, which is more than those for which `LocalGroup::is_wanted` holds: forming and closing
-        // groups run too. Groups from an earlier run are included, so that they are recovered if they have ended since.
-        let mut wanted = this.upgrade().map(|this| this.setup.stored_groups()).unwrap_or_default();
+        // The groups to run, including forming and closing ones. Groups from an earlier run of this node are included,
+        // so that their usage is recovered if they have ended since.
+        let mut to_run = this.upgrade().map(|this| this.setup.stored_groups()).unwrap_or_default();
         // When each group's start was last attempted.
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
         let mut recoveries = JoinSet::new();
@@ -121,18 +121,21 @@ impl Groups {
             let is_ours = |group: &Group| group.region == member.region && group.phase != Phase::Lost;
             global.with_state(|state| {
                 let ours = state.quota().groups().iter().filter(|(_, record)| is_ours(record));
-                wanted.extend(ours.map(|(id, _)| *id));
+                to_run.extend(ours.map(|(id, _)| *id));
             });
 
-            for id in wanted.clone() {
+            for id in to_run.clone() {
                 if global.with_state(|state| state.quota().is_group_ended(id)) {
                     let stopped = this.stop_group(id).await;
                     recoveries.spawn(recovery::run(Arc::clone(&this.setup), id, stopped));
-                    wanted.remove(&id);
+                    to_run.remove(&id);
                     tried_at.remove(&id);
-                } else if !lock(&this.running).contains_key(&id)
-                    && tried_at.get(&id).is_none_or(|at| at.elapsed() >= RETRY_DELAY)
-                {
+                    continue;
+                }
+
+                let is_running = lock(&this.running).contains_key(&id);
+                let may_retry = tried_at.get(&id).is_none_or(|at| at.elapsed() >= RETRY_DELAY);
+                if !is_running && may_retry {
                     tried_at.insert(id, Instant::now());
                     if let Err(error) = Box::pin(this.start(id)).await {
                         tracing::error!(

@@ -1,7 +1,11 @@
-//! Submits the ledger rows that an ended regional group never reported, and only then deletes this node's copy of the
-//! group. First, one former voter *lists the sessions*: it publishes the last batch that the group received from each
-//! wallet. It also submits the rows in the group's log. Then every node submits the later rows from its own journals.
-//! See [`tollgate_ratelimit::quota_state::regions::EndedGroup`]. Every step can be repeated, so a restart starts again.
+//! Recovers the usage that an ended regional group never reported to the global ledger, and only then deletes this
+//! node's copy of the group. The unreported ledger rows are in two places, so there are two steps:
+//!
+//! 1. One former voter submits the rows in the group's Raft log. Before that, it *lists the sessions*: it publishes the
+//!    number of the last batch that the group received from each node's wallet.
+//! 2. Every node waits for that list, and submits the rows in its own journals that came after its listed batch.
+//!
+//! Every step can be repeated, so a restart starts again. See [`tollgate_ratelimit::quota_state::regions::EndedGroup`].
 //!
 //! A group is identified by a `SessionId`. `setup.global` is this node's replica of the cluster-wide state.
 
@@ -59,22 +63,22 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
     // This node has work only if it was a voter, and no other voter has listed the sessions.
     let is_ours =
         |ended: &EndedGroup| ended.voters.contains(&by) && ended.listed_by.is_none_or(|node| node == by);
-    let Some(ended) = record(setup, group).filter(is_ours) else { return Ok(()) };
+    let Some(ended) = ended_group(setup, group).filter(is_ours) else { return Ok(()) };
 
     let state = match stopped {
         Some(stopped) => stopped.consensus.final_state().await,
         None => read_log(setup, group).await,
     };
-    // `copy` is the group's quota state according to this node's log. `ended.reports` is the number of the group's
+    // `local_copy` is the group's quota state according to this node's log. `ended.reports` is the number of its
     // reports that the global state has applied, so the unreported rows are those that came after them.
-    let copy = state.as_ref().ok().map(State::quota);
-    let known = copy.and_then(|quota_state| {
+    let local_copy = state.as_ref().ok().map(State::quota);
+    let from_log = local_copy.and_then(|quota_state| {
         let rows = quota_state.group_state()?.unreported_rows(ended.reports)?;
         Some((rows, quota_state.last_sequences()))
     });
 
-    // The other nodes wait for the list, so it is also sent if the log is unreadable or out of date.
-    let (rows, sessions) = known.unwrap_or_else(|| (Vec::new(), BTreeMap::new()));
+    // The other nodes wait for the list, so an empty one is sent if the log is unreadable or out of date.
+    let (rows, sessions) = from_log.unwrap_or_else(|| (Vec::new(), BTreeMap::new()));
     write_until_applied(&setup.global_forward, RegionCommand::ListSessions { group, by, sessions }.into())
         .await;
     // Several voters may have sent a list. Only the one whose list was accepted submits its rows.
@@ -119,7 +123,7 @@ async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
 /// has no record of the group.
 async fn wait_for_list(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
     loop {
-        let ended = record(setup, group)?;
+        let ended = ended_group(setup, group)?;
         let is_registered =
             |voter: &NodeId| setup.global.with_state(|state| state.nodes().node(voter.0).is_some());
         if ended.listed_by.is_some() || !ended.voters.iter().any(is_registered) {
@@ -153,6 +157,6 @@ async fn submit(
 }
 
 /// The global quota state's record of an ended group.
-fn record(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
+fn ended_group(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
     setup.global.with_state(|state| state.quota().ended_group(group).cloned())
 }

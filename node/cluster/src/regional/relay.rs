@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 use tollgate_ratelimit::quota_state::regions::{Notices, RegionCommand};
 
 use super::{LocalGroup, VOTERS};
@@ -86,19 +86,12 @@ async fn relay_reports(local_group: &LocalGroup) {
         // Hold back the first report until the group has all its voters. The global quota state answers that report
         // with the group's advances, which must never be stored on only one node. Later reports are always due.
         let is_due = sequence > 1 || voters.len() >= VOTERS;
+        // If a node has returned after its forfeit was reported, a command that takes the forfeit back goes first.
         let before = consensus.replica.with_state(|state| state.quota().command_before_report(*id, sequence));
         let mut commands: Vec<Command> = before.into_iter().map(Command::from).collect();
         commands.push(RegionCommand::Report { group: *id, voters, report }.into());
 
-        // If this is the group's final report, `final_sessions` has the sequence number of each node session's last
-        // batch.
-        let (is_closing, final_sessions) = consensus.replica.with_state(|state| {
-            let quota_state = state.quota();
-            let Some(group_state) = quota_state.group_state() else { return (false, None) };
-            // `ListSessions` needs data format 4. `rules()` is `Some` from that format on.
-            let is_last = quota_state.rules().is_some() && group_state.has_closed();
-            (group_state.is_closing, is_last.then(|| quota_state.last_sequences()))
-        });
+        let ClosingStatus { is_closing, final_sessions } = consensus.replica.with_state(ClosingStatus::of);
         if let Some(sessions) = final_sessions {
             // Nodes that were unreachable still have usage rows in their journals. With this list, `recovery` can tell
             // which of those rows the group has never applied.
@@ -115,8 +108,54 @@ async fn relay_reports(local_group: &LocalGroup) {
     }
 }
 
-/// Releases the concurrency slots of the nodes that gossip has not shown for `DEAD_AFTER`. `unseen` has the time since
-/// which each holder of slots is missing.
+/// How far a group has got with closing.
+struct ClosingStatus {
+    is_closing: bool,
+    /// If the pending report is the group's final one, the sequence number of each node session's last batch.
+    final_sessions: Option<BTreeMap<SessionId, u64>>,
+}
+
+impl ClosingStatus {
+    /// Reads it from the group's own state.
+    fn of(state: &State) -> Self {
+        let quota_state = state.quota();
+        let Some(group_state) = quota_state.group_state() else {
+            return Self { is_closing: false, final_sessions: None };
+        };
+        // The sessions are for `ListSessions`, which needs data format 4. `rules()` is `Some` from that format on.
+        let is_final = quota_state.rules().is_some() && group_state.has_closed();
+        Self {
+            is_closing: group_state.is_closing,
+            final_sessions: is_final.then(|| quota_state.last_sequences()),
+        }
+    }
+}
+
+/// Periodically frees the leases of nodes that are gone, and checks the group's time.
+async fn maintain(local_group: &LocalGroup) {
+    let mut unseen = BTreeMap::new();
+    loop {
+        wait_until_leader(local_group, MAINTENANCE_INTERVAL).await;
+        forget_removed_nodes(local_group).await;
+        release_dead_slots(local_group, &mut unseen).await;
+        write_off_expired_nodes(local_group).await;
+        close_if_time_is_ahead(local_group).await;
+    }
+}
+
+/// Ends the sessions of nodes that were removed from the cluster or, in a closing group, no longer respond.
+async fn forget_removed_nodes(local_group: &LocalGroup) {
+    let LocalGroup { setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
+    let forgotten: BTreeSet<u64> =
+        setup.global.with_state(|state| state.nodes().forgotten().map(|(id, _)| id).collect());
+    let gone = replica.with_state(|state| state.quota().nodes_to_forget(|node| forgotten.contains(&node.0)));
+    for node in gone {
+        write(forward, vec![Command::ForgetNode { node }]).await;
+    }
+}
+
+/// Releases the *slots* (leases on concurrency limits) of the nodes that gossip has not shown for `DEAD_AFTER`.
+/// `unseen` has the time since which each node with slots is missing.
 async fn release_dead_slots(local_group: &LocalGroup, unseen: &mut BTreeMap<NodeId, Instant>) {
     let LocalGroup { setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
     if !setup.global.with_state(|state| state.has_format(SLOTS_FORMAT)) {
@@ -133,40 +172,31 @@ async fn release_dead_slots(local_group: &LocalGroup, unseen: &mut BTreeMap<Node
     }
 }
 
-/// Ends the sessions of nodes that were removed from the cluster or, in a closing group, no longer respond. Also closes
-/// the group if a wrong clock has moved its time far ahead, so that a new group replaces it.
-async fn maintain(local_group: &LocalGroup) {
-    let LocalGroup { id, setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
-    let mut unseen = BTreeMap::new();
-    loop {
-        wait_until_leader(local_group, MAINTENANCE_INTERVAL).await;
-        let forgotten: BTreeSet<u64> =
-            setup.global.with_state(|state| state.nodes().forgotten().map(|(id, _)| id).collect());
-        let gone =
-            replica.with_state(|state| state.quota().nodes_to_forget(|node| forgotten.contains(&node.0)));
-        for node in gone {
-            write(forward, vec![Command::ForgetNode { node }]).await;
+/// Forfeits the leases of nodes that the cluster has removed for their long absence. A node's return undoes this.
+async fn write_off_expired_nodes(local_group: &LocalGroup) {
+    let LocalGroup { setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
+    let silent = replica.with_state(|state| state.quota().nodes_to_write_off(|_| true));
+    for node in silent {
+        // `WriteOff` needs no check of the data format: nodes expire only in a format that all members understand.
+        if setup.global.with_state(|state| state.nodes().is_expired(node.0)) {
+            write(forward, vec![Command::WriteOff { node }]).await;
         }
-        release_dead_slots(local_group, &mut unseen).await;
-        let silent = replica.with_state(|state| state.quota().nodes_to_write_off(|_| true));
-        for node in silent {
-            // Nodes expire only in a data format that all of the group's members understand.
-            if setup.global.with_state(|state| state.nodes().is_expired(node.0)) {
-                write(forward, vec![Command::WriteOff { node }]).await;
-            }
-        }
+    }
+}
 
-        // Notices move the group's time up to that of the global state. So the group's time is wrong only if it is
-        // ahead of both that time and this node's.
-        let now = stamp().max(setup.global.with_state(|state| state.quota().now()));
-        // A group that is no longer open needs no replacement.
-        if local_group.is_wanted() && replica.with_state(|state| state.quota().is_ahead_of(now)) {
-            tracing::error!(
-                group = id.0,
-                "replacing the regional group, because a wrong clock has moved its time ahead"
-            );
-            write(&setup.global_forward, vec![RegionCommand::Close { group: *id }.into()]).await;
-        }
+/// Closes the group if a wrong clock has moved its time far ahead, so that a new group replaces it.
+async fn close_if_time_is_ahead(local_group: &LocalGroup) {
+    let LocalGroup { id, setup, consensus: Consensus { replica, .. }, .. } = local_group;
+    // Notices move the group's time up to that of the global state. So the group's time is wrong only if it is ahead of
+    // both that time and this node's.
+    let now = stamp().max(setup.global.with_state(|state| state.quota().now()));
+    // A group that is no longer open needs no replacement.
+    if local_group.is_wanted() && replica.with_state(|state| state.quota().is_ahead_of(now)) {
+        tracing::error!(
+            group = id.0,
+            "replacing the regional group, because a wrong clock has moved its time ahead"
+        );
+        write(&setup.global_forward, vec![RegionCommand::Close { group: *id }.into()]).await;
     }
 }
 

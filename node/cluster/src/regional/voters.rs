@@ -13,6 +13,7 @@ use crate::members::Membership;
 use crate::members::history::{History, Observation, Thresholds};
 use crate::members::plan::{PlanInput, plan};
 use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
+use crate::state::State;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A group's state is small and its nodes are close together, so voters are replaced much sooner than in the global
@@ -41,20 +42,11 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
             continue;
         };
 
-        // Find the nodes that may vote. They must be live and announce that they run this group. Nodes that have moved
-        // to another region, or were removed from the cluster, must leave.
+        // Only the live nodes that announce that they run this group are considered.
         let mut view = setup.gossip.peers().borrow().clone();
         view.retain(|_, peer| peer.status.groups.contains_key(&local_group.id.0));
-        let mut leaving: BTreeSet<u64> = setup.global.with_state(|state| {
-            let moved =
-                state.nodes().all().filter(|(_, node)| node.member.region != region).map(|(id, _)| id);
-            let known = membership.nodes.keys().chain(view.keys()).copied();
-            moved.chain(known.filter(|id| state.nodes().is_removed(*id))).collect()
-        });
-        let may_vote =
-            |peer: &Peer| !peer.info.stays_learner && peer.status.serving_state == ServingState::Serving;
-        let eligible = view.iter().filter(|(id, peer)| may_vote(peer) && !leaving.contains(id));
-        let eligible = eligible.map(|(id, _)| *id).collect();
+        let mut leaving = setup.global.with_state(|state| departed_nodes(state, &region, &membership, &view));
+        let eligible = eligible_nodes(&view, &leaving);
 
         // A node must be a learner before it can become a voter.
         if let Some(node) = next_learner(&membership, &eligible, &view) {
@@ -92,6 +84,22 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
     }
 }
 
+/// The nodes that must not be in the group: those of another region, and those that were removed from the cluster.
+fn departed_nodes(global: &State, region: &str, membership: &Membership, view: &View) -> BTreeSet<u64> {
+    let elsewhere = global.nodes().all().filter(|(_, node)| node.member.region != region).map(|(id, _)| id);
+    let known = membership.nodes.keys().chain(view.keys()).copied();
+    let removed = known.filter(|id| global.nodes().is_removed(*id));
+    elsewhere.chain(removed).collect()
+}
+
+/// The nodes in `view` that may vote.
+fn eligible_nodes(view: &View, leaving: &BTreeSet<u64>) -> BTreeSet<u64> {
+    let may_vote =
+        |peer: &Peer| !peer.info.stays_learner && peer.status.serving_state == ServingState::Serving;
+    let eligible = view.iter().filter(|(id, peer)| may_vote(peer) && !leaving.contains(id));
+    eligible.map(|(id, _)| *id).collect()
+}
+
 /// Selects the node to add as a learner: the oldest node in the zone with the fewest members. Returns it if the group
 /// needs more members, or if two members share a zone and the selected node's zone has no member.
 fn next_learner(membership: &Membership, eligible: &BTreeSet<u64>, view: &View) -> Option<u64> {
@@ -113,9 +121,9 @@ fn surplus_learners(membership: &Membership, eligible: &BTreeSet<u64>) -> Vec<u6
     let zones: BTreeSet<_> = voters.iter().filter_map(|voter| membership.nodes.get(voter)).collect();
     let is_complete = voters.intersection(eligible).count() >= VOTERS;
     let learners = membership.nodes.iter().filter(|(node, _)| !voters.contains(node));
-    let idle = learners.filter(|(node, location)| {
+    let surplus = learners.filter(|(node, location)| {
         let adds_no_zone = zones.len() >= VOTERS || zones.contains(location);
         !eligible.contains(node) || (is_complete && adds_no_zone)
     });
-    idle.map(|(node, _)| *node).collect()
+    surplus.map(|(node, _)| *node).collect()
 }
