@@ -1,7 +1,10 @@
-//! The cluster secret of a running node, which gains versions as the node applies rotations.
+//! The cluster secret of a running node, which gains a version with each rotation that the node applies.
 //!
-//! The entry right after a rotation may already be encrypted with the new version. The envelope is therefore opened on
-//! first use, and not by a background task. No method may be called inside [`Replica::with_state`].
+//! A rotation is a log entry with one *envelope* per node: the new version, encrypted for that node. The very next
+//! entry may already be encrypted with the new version, so a background task could open the envelope too late. Instead,
+//! every read of the secret checks the replica for a newer rotation.
+//!
+//! The methods lock the replica, so none may be called inside [`Replica::with_state`].
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -16,7 +19,7 @@ use crate::raft::replica::Replica;
 use crate::state::State;
 use crate::sync::lock;
 
-/// After this time, the other nodes have a version too, unless they are cut off.
+/// The time within which a new version reaches all other nodes, unless they are cut off.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
 
 /// A handle to the cluster secret. Clones share it.
@@ -30,8 +33,15 @@ pub struct Keyring {
 
 struct Held {
     secret: ClusterSecret,
-    /// The secret before the latest rotation that this process has seen, and when it saw that.
-    replaced: Option<(ClusterSecret, Instant)>,
+    /// `None` until this process has seen a rotation.
+    replaced: Option<Replaced>,
+}
+
+/// The secret as it was before the latest rotation.
+struct Replaced {
+    secret: ClusterSecret,
+    /// When this process saw the rotation.
+    at: Instant,
 }
 
 /// Where new versions come from.
@@ -48,7 +58,7 @@ impl Keyring {
         Self { source: Some(source), ..Self::fixed(identity.name().cluster, identity.secret().clone()) }
     }
 
-    /// A keyring that follows no cluster.
+    /// A keyring whose secret never changes.
     pub fn fixed(cluster: ClusterId, secret: ClusterSecret) -> Self {
         Self { cluster, held: Arc::new(Mutex::new(Held { secret, replaced: None })), source: None }
     }
@@ -58,34 +68,37 @@ impl Keyring {
         self.cluster
     }
 
-    /// The secret, with every version that the replica may have used so far.
+    /// The secret, including the version of the latest rotation that this node has applied.
     pub fn secret(&self) -> ClusterSecret {
         let secret = lock(&self.held).secret.clone();
         let Some(Source { replica, node, key }) = &self.source else { return secret };
-        let open = |state: &State| {
+        let open_newer_rotation = |state: &State| {
             let rotation = state.keys().latest().filter(|rotation| rotation.version > secret.version())?;
             key.open(self.cluster, *node, rotation)
         };
-        let Some(newer) = replica.with_state(open) else { return secret };
+        let Some(newer) = replica.with_state(open_newer_rotation) else { return secret };
 
+        // Another thread may have stored this version, or a later one, in the meantime.
         let mut held = lock(&self.held);
         if newer.version() > held.secret.version() {
             let replaced = std::mem::replace(&mut held.secret, newer);
-            held.replaced = Some((replaced, Instant::now()));
+            held.replaced = Some(Replaced { secret: replaced, at: Instant::now() });
         }
         held.secret.clone()
     }
 
-    /// The secret with which to encrypt what a client may take to another node at once.
+    /// The secret for encrypting a value that a client may immediately send to another node, such as an MCP session ID.
+    /// For `SPREAD_TIME` after a rotation this is the previous secret, because that node may not have the new one yet.
     pub fn spread_secret(&self) -> ClusterSecret {
         let secret = self.secret();
         match &lock(&self.held).replaced {
-            Some((replaced, at)) if at.elapsed() < SPREAD_TIME => replaced.clone(),
+            Some(replaced) if replaced.at.elapsed() < SPREAD_TIME => replaced.secret.clone(),
             Some(_) | None => secret,
         }
     }
 
-    /// The oldest version whose sign-in tokens are valid. An old disk could forge those of the versions before it.
+    /// The oldest version whose sign-in tokens are accepted. Normally that is the newest version, because anyone with
+    /// an old disk could forge tokens of earlier ones. A rotation may set an *overlap*, during which they stay valid.
     pub fn oldest_sign_in_version(&self, now: Timestamp) -> u32 {
         let version = self.secret().version();
         let overlap =

@@ -29,9 +29,9 @@ pub struct Member {
     data: PathBuf,
     /// Set when the node is asked to leave the cluster permanently.
     leave_requested: watch::Sender<bool>,
-    /// Set if no operator has asked for that, and the node leaves only because it stops.
+    /// Set if the node leaves because of `--leave-on-stop`, and not because an operator asked it to.
     leaves_on_stop: AtomicBool,
-    /// Set if the data directory has logs that no other node has taken.
+    /// Set if the data directory has the only copy of some log files, because no other node has taken them over.
     has_last_logs: AtomicBool,
 }
 
@@ -77,7 +77,8 @@ impl Member {
         failure.or_else(|| self.node.claim.lost()).or_else(|| self.node.probation().reason())
     }
 
-    /// Says that this node's replica has stopped following the others, if it has. Its configuration may be out of date.
+    /// Returns a message if this node's replica has stopped applying entries that other nodes have applied. Its
+    /// configuration may then be out of date.
     pub fn stuck_replica(&self) -> Option<String> {
         self.node.stuck_replica(if self.wallet.is_regional() {
             Reference::Region
@@ -94,24 +95,27 @@ impl Member {
     /// Like `partition_reason`, but subtracts `elapsed` from the time for which the leader has been silent. A request
     /// passes the time that it has waited, to learn whether the leader was already unreachable when it arrived.
     pub fn partition_reason_before(&self, elapsed: Duration) -> Option<String> {
-        self.node.quorum_problem().or_else(|| {
-            // Gossip does not see a partition that is one-way or blocks only TCP.
-            let silence = self.wallet.leader_silence().saturating_sub(elapsed);
-            // Allow for distance and for slow disks: several round trips to the farthest voter, or the time that the
-            // wallet's recent exchanges with the leader took, whichever is longer.
-            let latency = (LEADER_TIMEOUT_ROUND_TRIPS * self.node.round_trip()).max(self.wallet.latency());
-            if silence <= LEADER_TIMEOUT + latency {
-                return None;
-            }
+        // Gossip does not see a partition that is one-way or blocks only TCP, so also check the leader's responses.
+        self.node.quorum_problem().or_else(|| self.silent_leader_reason(elapsed))
+    }
 
-            // If this node's own journal flush accounts for most of the wait, the disk is the cause.
-            let flush = self.wallet.current().flushing_for();
-            if flush > silence / 2 {
-                Some(format!("the disk is too slow: a flush has taken {} s", flush.as_secs()))
-            } else {
-                Some(format!("the leader has not responded for {} s", silence.as_secs()))
-            }
-        })
+    /// Returns a message if the wallet has waited too long for the leader, not counting the last `elapsed`.
+    fn silent_leader_reason(&self, elapsed: Duration) -> Option<String> {
+        let silence = self.wallet.leader_silence().saturating_sub(elapsed);
+        // Allow for distance and for slow disks: several round trips to the farthest voter, or the time that the
+        // wallet's recent exchanges with the leader took, whichever is longer.
+        let latency = (LEADER_TIMEOUT_ROUND_TRIPS * self.node.round_trip()).max(self.wallet.latency());
+        if silence <= LEADER_TIMEOUT + latency {
+            return None;
+        }
+
+        // If this node's own journal flush accounts for most of the wait, the disk is the cause.
+        let flush = self.wallet.current().flushing_for();
+        if flush > silence / 2 {
+            Some(format!("the disk is too slow: a flush has taken {} s", flush.as_secs()))
+        } else {
+            Some(format!("the leader has not responded for {} s", silence.as_secs()))
+        }
     }
 
     /// Whether this node may give clients the gateway's own IDs for objects that a provider stores. All nodes must be
@@ -191,11 +195,12 @@ impl Member {
     pub fn stop(&self, timeout: Duration) {
         self.runtime.block_on(async {
             if self.node.claim.lost().is_some() {
-                // Whatever this process told the cluster now would be taken for the word of the other one.
+                // Another process now runs as this node, and the cluster would attribute any report to that process.
                 self.wallet.abandon().await;
             } else if self.node.failure().is_some() {
                 self.wallet.abandon().await; // A failed node reports its usage at the next start.
-                // An operator may want to be rid of a failed node. An autoscaler does not know that it has failed.
+                // A failed node leaves only at an operator's request. `--leave-on-stop` is not enough, because the
+                // autoscaler that stops the node does not know that it has failed.
                 let is_requested = self.is_leaving() && !self.leaves_on_stop.load(Ordering::Relaxed);
                 if is_requested && self.give_up_votes().await {
                     self.remove_from_cluster().await;
@@ -242,7 +247,8 @@ impl Member {
     /// Whether the cluster can still take this node's vote away. That needs a quorum, and another node to vote.
     fn can_lose_vote(&self) -> bool {
         let is_only_voter = self.node.metrics().membership_config.voter_ids().eq([self.node.id()]);
-        self.node.has_presumed_quorum() && !(is_only_voter && self.node.possible_voters(None).is_empty())
+        let has_other_voter = || !is_only_voter || !self.node.possible_voters(None).is_empty();
+        self.node.has_presumed_quorum() && has_other_voter()
     }
 
     /// Gives up this node's votes, and removes it from the cluster. It stays a member if its data directory has usage
@@ -289,7 +295,7 @@ impl Member {
         let removal = NodeRemoval { node: self.node.id(), at: clock::stamp() };
         let written = self.node.forward().write_idempotent(Proposal::Forget(removal), LEAVE_TIMEOUT).await;
         match written.map(|written| written.applied) {
-            // The refusal answers a retry of a removal that was committed.
+            // `Refusal::Forgotten` means that this was a retry, and that the first attempt has removed the node.
             Ok(Applied::Forgotten) | Err(CallError::Refused(Refusal::Forgotten { .. })) => {}
             Ok(other) => return tracing::error!("cannot remove this node from the cluster: {other:?}"),
             Err(error) => return tracing::error!("cannot remove this node from the cluster: {error}"),

@@ -4,6 +4,9 @@
 //! (the *authority*). It also has the *incarnation*, a counter by which the leader tells the node's sessions apart.
 //!
 //! The node that creates a cluster *bootstraps* it. Other nodes *join* it with the join token.
+//!
+//! The secret gains a *version* with each rotation. The first is in the identity file, and the later ones are in a file
+//! of their own. If the operator supplies a *wrapping key*, both files are *wrapped*: encrypted with that key.
 
 use std::fmt;
 use std::path::Path;
@@ -29,9 +32,10 @@ use crate::state::keys::{Holder, PublicKeys};
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
 /// The versions of the cluster secret after the first.
 const LATER_KEYS: FileFormat = FileFormat { name: "later-keys", magic: *b"TGLK", format: 1 };
-/// What replaces the identity of a node that has left. Without the file, a restart would found a new cluster.
+/// The content of the identity file once the node has left its cluster. The file is overwritten and not deleted,
+/// because a restart without it would bootstrap a new cluster.
 const ERASED: &[u8] = b"erased\n";
-/// A certificate that was issued later than this from now has a wrong date.
+/// If a certificate's issue time is further in the future than this, it was issued with a wrong clock.
 const MAX_CLOCK_SKEW: Duration = Duration::from_hours(12);
 
 /// The result of opening a data directory.
@@ -173,7 +177,7 @@ impl NodeIdentity {
             key,
             issued_s,
         };
-        // The identity comes last, because it makes the directory a node's.
+        // The identity is written last, because its presence marks the directory as initialized.
         write_later_keys(&directory, &secret)?;
         FILE.replace(&directory, &stored)?;
         Ok(Self { directory, stored, secret, is_erased: false })
@@ -214,19 +218,19 @@ impl NodeIdentity {
         &self.secret
     }
 
-    /// Stores a secret that has more versions.
+    /// Stores the cluster secret after a rotation has added a version to it.
     pub(crate) fn store_secret(&mut self, secret: &ClusterSecret) -> Result<(), DirectoryError> {
         write_later_keys(self.writable()?, secret)?;
         self.secret = secret.clone();
         Ok(())
     }
 
-    /// The key that opens this node's envelopes.
+    /// The key that opens this node's envelopes, in which it receives new versions of the cluster secret.
     pub(crate) fn envelope_key(&self) -> EnvelopeKey {
         EnvelopeKey::derive(self.stored.cluster, &self.stored.key)
     }
 
-    /// What this node reports to its cluster.
+    /// This node's report to the cluster: its public keys, and the newest version of the secret that it has stored.
     pub(crate) fn holder(&self) -> Holder {
         let Fingerprint(certificate) = Fingerprint::of(&self.key_pair().subject_public_key_info());
         let keys = PublicKeys { certificate, envelope: self.envelope_key().public() };
@@ -241,7 +245,7 @@ impl NodeIdentity {
     /// Erases all keys and tokens from the directory. The node can never start again.
     pub(crate) fn erase(&mut self) -> Result<(), DirectoryError> {
         self.is_erased = true;
-        // Each step is tried, because a full disk allows no replacement, but does allow a removal.
+        // Try every step even if one fails: on a full disk, files cannot be replaced but can still be removed.
         let results = [
             token_file::erase(&self.directory),
             self.directory.erase(ADMIN_TOKEN_FILE),
@@ -299,8 +303,8 @@ impl NodeIdentity {
         Leaf { chain, key: PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(self.stored.key.clone())) }
     }
 
-    /// Whether it is time to call [`renew`](Self::renew). That is also so if a wrong clock has dated the certificate in
-    /// the future, because older releases made it valid only from that date on.
+    /// Whether it is time to call [`renew`](Self::renew). A certificate that a wrong clock has dated in the future is
+    /// also due, because older releases made it valid only from that date on.
     pub fn renewal_is_due(&self, now: SystemTime) -> bool {
         let now_s = unix_seconds(now);
         let is_old = now_s.saturating_sub(self.stored.issued_s) >= RENEW_AFTER.as_secs();
@@ -357,7 +361,8 @@ fn issue_certificate(
     authority.issue(node, key.public_key_raw(), now).expect("generated keys are P-256")
 }
 
-/// Wraps the keys of a removed node whose data was set aside in this directory. They are those of the same cluster.
+/// Applies the wrapping key to the files of a removed node that were set aside in the `PREVIOUS` subdirectory. They
+/// need the same protection, because they hold the keys of the same cluster.
 fn rewrap_previous(directory: &Directory) {
     for name in [FILE.name, LATER_KEYS.name, token_file::PLAIN, token_file::WRAPPED] {
         if let Err(error) = directory.rewrap(&format!("{PREVIOUS}/{name}")) {

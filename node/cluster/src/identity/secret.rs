@@ -1,4 +1,8 @@
 //! The cluster secret, which the manual calls the cluster key, and encryption with keys derived from it.
+//!
+//! The secret is a list of *versions*, numbered from 0, and each rotation adds one. New data is encrypted with the
+//! newest version, and records that version's number so that it stays readable after later rotations. A version is
+//! never used directly: HKDF derives a separate ChaCha20-Poly1305 key from it for each cluster and [`Purpose`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,8 +15,7 @@ use super::ClusterId;
 /// One version of the secret: 256 random bits.
 pub(crate) type Key = [u8; 32];
 
-/// All versions of a secret that only the nodes of one cluster know. The newest encrypts, and each decrypts what it has
-/// encrypted. Clones are cheap.
+/// All versions of a secret that only the nodes of one cluster know. Clones are cheap.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterSecret {
     /// Oldest first, and never empty.
@@ -36,7 +39,7 @@ pub enum Purpose {
     Tasks,
     /// The IDs of objects that providers store.
     Objects,
-    /// Stored prompts and responses, from version 1 on.
+    /// Stored prompts and responses, from version 1 of the secret on.
     Content,
     /// The earlier versions of the secret.
     EarlierVersions,
@@ -46,7 +49,7 @@ pub enum Purpose {
     Wrapping,
 }
 
-/// The first byte of data that version 0 has encrypted. It is followed by a random nonce, the ciphertext and the tag.
+/// The first byte of data encrypted with version 0. It is followed by a random nonce, the ciphertext and the tag.
 const FORMAT: u8 = 1;
 /// The first byte for later versions. The version comes before the nonce, in four little-endian bytes.
 const VERSIONED_FORMAT: u8 = 2;
@@ -77,7 +80,7 @@ impl ClusterSecret {
         Self { versions: [&self.versions[..], &[rand::random()]].concat().into() }
     }
 
-    /// The newest version.
+    /// The number of the newest version.
     pub fn version(&self) -> u32 {
         u32::try_from(self.later().len()).unwrap_or(u32::MAX)
     }
@@ -104,11 +107,11 @@ impl ClusterSecret {
     /// Restores all versions from the newest and the result of `encrypt_earlier`.
     pub(super) fn from_newest(cluster: ClusterId, newest: Key, earlier: &[u8]) -> Result<Self, DecryptError> {
         let earlier = Self::from_key(newest).decrypt(cluster, Purpose::EarlierVersions, earlier)?;
-        let (earlier, _nothing) = earlier.as_chunks();
+        let (earlier, _remainder) = earlier.as_chunks();
         Ok(Self { versions: [earlier, &[newest]].concat().into() })
     }
 
-    /// The key for a purpose that no rotation changes, because the values that it produces must stay the same.
+    /// Derives a key from version 0, so that no rotation changes it. For purposes whose output must stay the same.
     pub fn permanent_key(&self, cluster: ClusterId, purpose: Purpose) -> [u8; 32] {
         derive_key(&cluster.bytes(), &self.first(), purpose)
     }
@@ -119,7 +122,7 @@ impl ClusterSecret {
         Some(derive_key(&cluster.bytes(), key, purpose))
     }
 
-    /// The version that has encrypted this data.
+    /// The number of the version with which this data was encrypted.
     pub fn version_of(encrypted: &[u8]) -> Result<u32, DecryptError> {
         split_version(encrypted).map(|(version, _rest)| version)
     }
@@ -195,7 +198,7 @@ impl Purpose {
     }
 }
 
-/// Returns the version that has encrypted the data, and the data from its nonce on.
+/// Splits encrypted data into the number of its secret's version, and the rest: nonce, ciphertext and tag.
 fn split_version(encrypted: &[u8]) -> Result<(u32, &[u8]), DecryptError> {
     let too_short = DecryptError::TooShort { bytes: encrypted.len() };
     match encrypted.split_first().ok_or(too_short)? {

@@ -1,5 +1,8 @@
-//! The join token in the data directory. Whoever has the token gets all keys, so it is wrapped like them. The wrapped
-//! file has another name, because operators copy the plain one.
+//! Stores the join token in the data directory.
+//!
+//! Anyone with the token can join and receive all of the cluster's keys. So if the node has a wrapping key, the token
+//! is *wrapped* (encrypted with that key) like the node's own keys. The wrapped file has another name, because
+//! operators copy the plain file to get the token.
 
 use super::directory::{Directory, DirectoryError};
 use super::token::JoinToken;
@@ -26,14 +29,15 @@ pub(super) fn erase(directory: &Directory) -> Result<(), DirectoryError> {
 
 /// Converts the token after a wrapping key was added, replaced or removed.
 pub(super) fn rewrap(directory: &Directory) -> Result<(), DirectoryError> {
-    let former = if directory.is_wrapped() { PLAIN } else { WRAPPED };
-    if let Some(text) = directory.read_secret(former)? {
+    let other_name = if directory.is_wrapped() { PLAIN } else { WRAPPED };
+    if let Some(text) = directory.read_secret(other_name)? {
         directory.replace_secret(name(directory), &text)?;
-        directory.erase(former)?;
+        directory.erase(other_name)?;
     }
     directory.rewrap(name(directory)).map(drop)
 }
 
+/// The name of the token's file with the directory's current configuration.
 const fn name(directory: &Directory) -> &'static str {
     if directory.is_wrapped() { WRAPPED } else { PLAIN }
 }

@@ -1,14 +1,15 @@
 //! Encrypts the files that have a node's keys with a *wrapping key*, which is not in the data directory.
 //!
 //! A wrapped file is a header, a checksum, and the whole file as it would be without wrapping, encrypted. The checksum
-//! tells a damaged file from a wrong key.
+//! distinguishes a damaged file from a wrong key.
 
 use std::fmt;
 
 use super::ClusterId;
 use super::secret::{ClusterSecret, Purpose};
 
-/// Earlier releases take this for an identity in a newer format, and so leave the file alone.
+/// The first bytes of a wrapped file: the identity file's magic bytes and format version 256. Releases without wrapping
+/// therefore report a newer format, and leave the file alone.
 const HEADER: &[u8] = b"TGID\x00\x01\x00\x00";
 /// The key is not stretched, so it must be too long to guess.
 pub const MIN_KEY_BYTES: usize = 32;
@@ -22,7 +23,7 @@ pub struct WrappingKey(ClusterSecret);
 pub struct Wrapping {
     /// The key that wraps the files. Without one, they are not wrapped.
     pub current: Option<WrappingKey>,
-    /// A key that only opens them, while it is being replaced.
+    /// The key that is being replaced. It is used only to decrypt.
     pub previous: Option<WrappingKey>,
 }
 
