@@ -1,7 +1,11 @@
-//! Decides when an absent node expires. A dead node and one that is cut off look alike, so only some time counts:
+//! Decides when an absent node *expires*, which removes it from the cluster until it returns.
 //!
-//! - A leader with a quorum must have observed it. Downtime of the whole cluster and jumps of a clock do not count.
-//! - Another node of the same region must respond meanwhile, unless the node has stopped cleanly. A region that is
+//! The leader adds up each node's *absence*, and replicates the totals now and then so that the next leader can
+//! continue from them. A dead node and one that is cut off look alike, so time counts as absence only under two
+//! conditions:
+//!
+//! - A leader with a quorum has observed it. Downtime of the whole cluster and jumps of a clock do not count.
+//! - Another node of the same region responds meanwhile, unless the node has stopped cleanly. A region that is
 //!   partitioned as a whole therefore never loses a node.
 //!
 //! A voter never expires. It is replaced first, if another node can take its vote.
@@ -12,9 +16,9 @@ use std::time::Duration;
 use super::NodeId;
 use crate::state::presence::{PresenceChange, RemoveAfter, Run};
 
-/// A longer time between two observations means that the leader itself was suspended.
+/// The most that one observation adds to an absence. A longer gap means that the leader itself was suspended.
 const MAX_STEP: Duration = Duration::from_secs(5);
-/// Absences are replicated after they have grown by this part of the limit, and at least once a minute.
+/// Absences are replicated once one has grown by the limit divided by this number, or by `MAX_UNRECORDED_MS`.
 const RECORD_DIVISOR: u64 = 20;
 const MAX_UNRECORDED_MS: u64 = 60_000;
 /// A node expires no sooner than this long after a partitioned region must have stopped serving.
@@ -23,17 +27,17 @@ const PARTITION_MARGIN_MS: u64 = 10_000;
 /// What the leader sees of one member.
 #[derive(Clone, Copy, Debug)]
 pub struct Attendance<'a> {
-    /// The node's latest run.
+    /// The node's ID, and its latest incarnation, which increases with each start.
     pub run: Run,
     /// The node's region.
     pub region: &'a str,
-    /// Whether the node is there.
+    /// Whether the node is running and reachable.
     pub whereabouts: Whereabouts,
     /// Whether the node votes in the global group, or in a regional group that works.
     pub is_voter: bool,
 }
 
-/// Whether a member is there.
+/// Whether a member is running and reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whereabouts {
     /// The node responds to the leader, or gossip sees it.
@@ -52,7 +56,8 @@ pub struct Absences {
     incarnations: BTreeMap<NodeId, u64>,
 }
 
-/// The absence after which a node expires, or `None` if none does.
+/// The absence after which a node expires, or `None` if nodes never expire. `partition_ms` is the max time for which a
+/// partitioned region keeps serving.
 pub fn limit_ms(remove_after: RemoveAfter, partition_ms: u64) -> Option<u64> {
     match remove_after {
         RemoveAfter::Never => None,
@@ -79,6 +84,7 @@ impl Absences {
             let before_ms = if has_restarted { 0 } else { self.absent_ms.get(&node).copied().unwrap_or(0) };
             let total_ms = match member.whereabouts {
                 Whereabouts::Present => 0,
+                // The whole region may be cut off, so this time does not count.
                 Whereabouts::Silent if !responding_regions.contains(member.region) => before_ms,
                 Whereabouts::Silent | Whereabouts::Stopped => before_ms + elapsed_ms,
             };
@@ -108,8 +114,9 @@ impl Absences {
         let is_outdated = |member: &Attendance<'_>| {
             let recorded = recorded_ms.get(&member.run.node).copied().unwrap_or(0);
             let observed = absent_ms(member.run.node);
-            // An absence beyond the limit is that of a voter, and need not be counted any further.
-            observed < recorded || (recorded < limit_ms && observed >= recorded + record_every_ms)
+            let has_returned = observed < recorded;
+            // Only a voter stays a member beyond the limit, and the further growth of its absence does not matter.
+            has_returned || (recorded < limit_ms && observed >= recorded + record_every_ms)
         };
         members.iter().any(is_outdated).then(|| PresenceChange::Absences(self.absent_ms.clone()))
     }

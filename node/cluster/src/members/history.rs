@@ -20,7 +20,7 @@ pub struct Thresholds {
     pub ready: Duration,
     /// A node is lost after it has been unresponsive and absent from gossip for this long.
     pub lost: Duration,
-    /// Replaces `lost` if it is shorter and another node of the region responds, which rules out that the region is
+    /// A node is lost after this shorter time if another node of its region responds, because the region is then not
     /// merely cut off.
     pub lost_alone: Duration,
     /// A node that drains for this long is not just restarting, and should stop voting.

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Location, MemberStatus, NodeId};
 
 /// How many more voters the fullest region and the fullest zone have than a quorum can lose. At 0, a quorum survives
-/// the loss of any one region or zone. Lower is better, and regions are compared first.
+/// the loss of any one region or zone. For example, a quorum of five voters can lose two, so three voters in one region
+/// give `regions: 1`. Lower is better, and regions are compared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Concentration {
     regions: usize,

@@ -91,7 +91,7 @@ impl PlanInput<'_> {
         let mut spare: BTreeSet<NodeId> = self.membership.nodes.keys().filter(stays).copied().collect();
         spare.retain(|node| !voters.contains(node) && self.health(*node) == Health::Ready);
 
-        // The only voter of a cluster that wants no more does not move to another region just because it restarts.
+        // In a cluster configured with one voter, a restart of that voter must not move the vote to another region.
         if self.target_count() == 1
             && let Some(stopping) = voters.iter().find(|node| self.intent(**node) == Intent::Stop)
         {
@@ -140,7 +140,8 @@ impl PlanInput<'_> {
         target: &mut BTreeSet<NodeId>,
         spare: &mut BTreeSet<NodeId>,
     ) {
-        // An even number is only a step towards an odd one, as when the only voter passes its vote on.
+        // Keep the current number of voters, rounded down to an odd one. An even number is only temporary, as while the
+        // only voter hands its vote to another node.
         let required = odd_floor(voters.len().min(self.target_count()));
         let mut stopping: Vec<NodeId> =
             voters.iter().copied().filter(|node| self.intent(*node) == Intent::Stop).collect();
@@ -172,10 +173,9 @@ impl PlanInput<'_> {
         self.preferred.contains(&node)
     }
 
-    /// The desired number of voters, rounded down to an odd number.
+    /// The desired number of voters, rounded down to an odd number, and at least 1.
     fn target_count(&self) -> usize {
-        // For example, 3 and 4 give 3, and 0 gives 1.
-        self.voter_count.saturating_sub(1) / 2 * 2 + 1
+        odd_floor(self.voter_count).max(1)
     }
 
     /// The number of voters to add to reach the largest possible odd count, up to the desired count.

@@ -22,7 +22,8 @@ impl Abstention {
         Self(Arc::new(AtomicU64::new(index)))
     }
 
-    /// Returns the number of entries that are still missing, or `None` if the node may vote.
+    /// Returns the number of entries that are still missing, or `None` if the node may vote. Once none are missing,
+    /// this also ends the abstention for good.
     pub fn missing_entries<C: RaftTypes, M: RaftStateMachine<C>>(&self, raft: &Raft<C, M>) -> Option<u64> {
         let last = raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
         let missing = self.0.load(Ordering::Relaxed).saturating_sub(last);

@@ -27,13 +27,20 @@ const QUIET_THRESHOLD_BYTES: u64 = 64 << 10;
 /// A node counts as quiet once its last snapshot is this old.
 const QUIET_AFTER: Duration = Duration::from_mins(1);
 
+/// The newest snapshot, from which the log's growth is measured.
+struct Baseline {
+    /// The snapshot's log index, or `None` if there is no snapshot.
+    index: Option<u64>,
+    size_bytes: u64,
+    /// When this task noticed the snapshot.
+    noticed_at: Instant,
+    /// The value of `Log::appended_bytes` at that time.
+    appended_bytes: u64,
+}
+
 /// Runs until Raft stops.
 pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: SnapshotStore) {
-    // The newest snapshot: its log index, its size, when it was noticed, and the log's appended bytes at that time.
-    let mut known_index = None;
-    let mut size = 0;
-    let mut snapshot_at = Instant::now();
-    let mut appended_before = 0;
+    let mut baseline = Baseline { index: None, size_bytes: 0, noticed_at: Instant::now(), appended_bytes: 0 };
     loop {
         sleep(POLL_INTERVAL).await;
         let (snapshot_index, applied_index) = {
@@ -42,13 +49,14 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: Sn
             (metrics.snapshot.map(|at| at.index), metrics.last_applied.map(|at| at.index))
         };
 
-        if snapshot_index != known_index {
-            known_index = snapshot_index;
-            snapshot_at = Instant::now();
-            appended_before = log.appended_bytes();
-            let stored = snapshots.list().unwrap_or_default();
-            size = stored.first().and_then(|at| snapshots.snapshot(*at).ok()).map_or(0, |file| file.length());
+        if snapshot_index != baseline.index {
+            let noticed_at = Instant::now();
+            let appended_bytes = log.appended_bytes();
             // `stored` is ordered newest first.
+            let stored = snapshots.list().unwrap_or_default();
+            let size_bytes =
+                stored.first().and_then(|at| snapshots.snapshot(*at).ok()).map_or(0, |file| file.length());
+            baseline = Baseline { index: snapshot_index, size_bytes, noticed_at, appended_bytes };
             if let Some(previous) = stored.get(1) {
                 _ = raft.trigger().purge_log(previous.index).await;
             }
@@ -56,8 +64,8 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: Sn
 
         // The growth since the newest snapshot: the bodies that were appended, plus a fixed overhead per applied entry.
         let entries = applied_index.unwrap_or(0).saturating_sub(snapshot_index.unwrap_or(0));
-        let grown_bytes = log.appended_bytes() - appended_before + entries * ENTRY_OVERHEAD_BYTES;
-        if entries > 0 && is_due(grown_bytes, size, snapshot_at.elapsed()) {
+        let grown_bytes = log.appended_bytes() - baseline.appended_bytes + entries * ENTRY_OVERHEAD_BYTES;
+        if entries > 0 && is_due(grown_bytes, baseline.size_bytes, baseline.noticed_at.elapsed()) {
             let has_raft_stopped = raft.trigger().snapshot().await.is_err();
             if has_raft_stopped {
                 return;

@@ -43,15 +43,15 @@ impl<C: RaftTypeConfig> LogStore<C> {
             store.log.purge(purged.index()).await?;
         }
         let last = store.state().await?.last_log_id;
-        match store.read_slot::<LogIdOf<C>>(Slot::Committed)? {
-            Some(committed) if last.as_ref().is_none_or(|last| last.index() < committed.index()) => {
-                let found = last.map_or("none".to_owned(), |last| last.to_string());
-                Err(corruption(format!(
-                    "expected entries up to the committed entry {committed}, but the last entry is {found}"
-                )))
-            }
-            Some(_) | None => Ok(store),
+        if let Some(committed) = store.read_slot::<LogIdOf<C>>(Slot::Committed)?
+            && last.as_ref().is_none_or(|last| last.index() < committed.index())
+        {
+            let found = last.map_or("none".to_owned(), |last| last.to_string());
+            return Err(corruption(format!(
+                "expected entries up to the committed entry {committed}, but the last entry is {found}"
+            )));
         }
+        Ok(store)
     }
 
     /// The IDs of the last purged entry and of the last entry. If the log is empty, both are the last purged one.

@@ -14,6 +14,7 @@ pub const LEASE_MS: u64 = 1_300;
 pub fn config() -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "tollgate".to_owned(),
+        // The `timing` module triggers both instead.
         enable_heartbeat: false,
         enable_elect: false,
         // Used as the response timeout for heartbeats and votes.
@@ -29,6 +30,7 @@ pub fn config() -> Result<Config, ConfigError> {
         allow_log_reversion: Some(true),
         // For followers of older versions, which receive a snapshot in a single stream.
         install_snapshot_timeout: 600_000,
+        // The `compaction` module triggers snapshots and purges the log instead.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         // Limits the queued writes, so that overload is reported early.

@@ -54,7 +54,7 @@ impl<C: RaftTypes> RaftSnapshotBuilder<C> for SnapshotBuilder {
     }
 }
 
-/// Stores a snapshot of a state that no Raft group has applied.
+/// Stores a snapshot of a state that does not come from a running Raft group, such as one restored from a backup.
 pub(crate) fn store(state: State, meta: SnapshotMetadata, snapshots: &SnapshotStore) -> io::Result<()> {
     write(&AppliedState { state, meta }, snapshots).map(drop)
 }

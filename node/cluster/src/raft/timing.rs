@@ -122,7 +122,7 @@ impl Voter {
         }
         // A slot covers a pre-vote and a vote.
         let slot = 2 * round_trip + VOTE_PERSIST_TIME;
-        // The first attempt starts between 5% and 25% into this node's slot.
+        // The first attempt starts between 5% (25/500) and 25% (124/500) into this node's slot.
         let offset_in_slot = slot * (25 + jitter) / 500;
         // Other voters may have received the last heartbeat one round trip later, and the vote request takes half a
         // round trip to reach them.

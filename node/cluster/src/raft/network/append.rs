@@ -73,30 +73,40 @@ fn with_response_timeout<'s>(
     // The state `open` becomes `None` after an error, which ends the stream.
     Box::pin(stream::unfold(Some((responses, outstanding)), move |open| async move {
         let (mut responses, mut outstanding) = open?;
-        // The timeout restarts whenever a part of a large message arrives over this connection, so a slow link is no
-        // failure.
-        let connection = client.peers.progress(&client.target);
-        let error = loop {
-            // Checked before the wait, so that a request sent during the wait still gets a full timeout.
-            let is_outstanding = outstanding.sent.load(Ordering::Relaxed) > outstanding.received;
-            match progress::timeout(&[&connection], outstanding.timeout, responses.next()).await {
-                Ok(None) => return None,
-                Ok(Some(Ok(response))) => {
-                    outstanding.received += 1;
-                    match unpack::<StreamAppendResult<Types>>(&response) {
-                        Ok(result) => {
-                            return Some((Ok(result.map_err(Into::into)), Some((responses, outstanding))));
-                        }
-                        Err(error) => break CallError::broken(error),
-                    }
-                }
-                Ok(Some(Err(error))) => break error,
-                Err(_elapsed) if is_outstanding => break CallError::TimedOut { within: outstanding.timeout },
-                Err(_elapsed) => {}
-            }
-        };
-        Some((Err(client.to_rpc_error(RPCTypes::AppendEntries, error)), None))
+        let response = next_response(client, &mut responses, &mut outstanding).await?;
+        match response {
+            Ok(result) => Some((Ok(result.map_err(Into::into)), Some((responses, outstanding)))),
+            Err(error) => Some((Err(client.to_rpc_error(RPCTypes::AppendEntries, error)), None)),
+        }
     }))
+}
+
+/// Waits for the next response and decodes it. Returns `None` at the end of the stream.
+async fn next_response(
+    client: &RaftClient,
+    responses: &mut stream::BoxStream<'static, Result<Bytes, CallError>>,
+    outstanding: &mut Outstanding,
+) -> Option<Result<StreamAppendResult<Types>, CallError>> {
+    // The timeout restarts whenever a part of a large message arrives over this connection, so a slow link is no
+    // failure.
+    let connection = client.peers.progress(&client.target);
+    loop {
+        // Checked before the wait, so that a request sent during the wait still gets a full timeout.
+        let is_outstanding = outstanding.sent.load(Ordering::Relaxed) > outstanding.received;
+        match progress::timeout(&[&connection], outstanding.timeout, responses.next()).await {
+            Ok(None) => return None,
+            Ok(Some(Ok(response))) => {
+                outstanding.received += 1;
+                return Some(unpack::<StreamAppendResult<Types>>(&response).map_err(CallError::broken));
+            }
+            Ok(Some(Err(error))) => return Some(Err(error)),
+            Err(_elapsed) if is_outstanding => {
+                return Some(Err(CallError::TimedOut { within: outstanding.timeout }));
+            }
+            // The stream is idle, so keep waiting.
+            Err(_elapsed) => {}
+        }
+    }
 }
 
 #[cfg(test)]

@@ -127,7 +127,8 @@ impl OfferReceiver {
             tracing::info!(node = source.node, bytes = snapshot.length(), "downloaded a snapshot");
             // The leader may have changed during the download, so use the vote of the latest offer.
             let vote = lock(&self.transfer).as_ref().map_or(offer.vote, |transfer| transfer.vote);
-            // A snapshot from a later term implies a newer leader, which will send its own offer.
+            // Skip a snapshot from a later term than the vote. It implies a newer leader, which will send its own
+            // offer.
             if position_of(&meta).term <= vote.leader_id().term {
                 let snapshot = SnapshotOf::<Types, _> { meta, snapshot };
                 _ = raft.install_full_snapshot(vote, snapshot).await; // An error shows in the metrics.

@@ -70,7 +70,7 @@ fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
             future::ready(request.is_ok())
         });
         let responses = raft.stream_append(requests.filter_map(|request| future::ready(request.ok())));
-        // `StreamAppendError` has no conflict hint, which older releases could not decode.
+        // Send errors as `StreamAppendError`. It omits openraft's conflict hint, which older releases cannot decode.
         let responses = responses.map(|response| {
             let result = response.map_err(Refusal::failed)?;
             Ok(pack(&result.map_err(StreamAppendError::from)))

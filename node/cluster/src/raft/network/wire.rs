@@ -12,7 +12,8 @@ use crate::raft::types::{LogPosition, Types};
 pub(super) struct WireVoteRequest {
     pub(super) vote: VoteOf<Types>,
     last_log_id: Option<LogPosition>,
-    /// The leader of the previous term asked the candidate to take over, so its lease does not apply.
+    /// Whether the leader of the previous term asked the candidate to take over. The receiver may then vote although
+    /// that leader's lease, during which followers normally grant no vote, has not expired.
     is_transfer: bool,
 }
 
@@ -38,9 +39,11 @@ impl From<VoteRequest<Types>> for WireVoteRequest {
 }
 
 impl WireVoteRequest {
-    /// Converts to openraft's request. `own` is the receiver's vote. openraft lifts a leader's lease only if the
-    /// request names that leader's vote. A term has one leader and a transfer starts the next term, so the term
-    /// identifies the vote.
+    /// Converts to openraft's request. `own` is the receiver's vote, which names its current term and leader.
+    ///
+    /// For a leadership transfer, openraft needs the vote of the leader that hands over, but the wire has only a flag.
+    /// A term has one leader and a transfer starts the next term. So if the candidate's term directly follows the
+    /// receiver's, that vote is `own`.
     pub(super) fn into_request(self, own: VoteOf<Types>) -> VoteRequest<Types> {
         let Self { vote, last_log_id, is_transfer } = self;
         let is_next_term = own.leader_id().term.checked_add(1) == Some(vote.leader_id().term);
