@@ -1,5 +1,8 @@
-//! Keeps a node's own credentials current: it stores new versions of the cluster secret, follows a new CA, renews its
-//! certificate, and reports what it holds. Every node has the CA's key, and signs its own certificate.
+//! Keeps a node's own credentials current. After a key rotation, it stores the new version of the cluster secret and
+//! gets a certificate from the new CA, if there is one. It also renews a certificate that is getting old. Every node
+//! has the CA's key, and signs its own certificate.
+//!
+//! The node then *reports* its public keys and its stored version to the cluster, which records them as its `Holder`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,7 +27,7 @@ use crate::transport::{Credentials, Keys, KnownKeys};
 
 /// Time between two checks if nothing changes. A clock that is set right can make a renewal due at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Timeout of one report. It is short, because the node follows no rotation meanwhile.
+/// Timeout of one report. It is short, because this task cannot handle a rotation while it waits.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -39,7 +42,8 @@ pub(super) struct CredentialKeeper {
     pub(super) claim: Claim,
 }
 
-/// The TLS credentials from the data directory, with what the cluster knows about earlier CAs.
+/// The TLS credentials from the data directory. If the CA was ever replaced, adds what is needed for peers that missed
+/// that: the certificates that link the earlier CAs to the current one, and each node's registered public key.
 pub(super) fn for_tls(identity: &NodeIdentity, replica: &Replica) -> Credentials {
     let mut credentials = Credentials::from_identity(identity);
     replica.with_state(|state| {
@@ -52,7 +56,7 @@ pub(super) fn for_tls(identity: &NodeIdentity, replica: &Replica) -> Credentials
 }
 
 impl CredentialKeeper {
-    /// Runs until the node stops, or has to.
+    /// Runs until the node stops. If a rotation has left this node without the new key, makes the node stop.
     pub(super) async fn run(self, mut changes: watch::Receiver<Changes>) {
         let mut in_use = None;
         loop {
@@ -69,10 +73,14 @@ impl CredentialKeeper {
                 tracing::warn!("cannot renew this node's certificate or keys: {error}");
             }
             self.update_tls(&mut in_use);
-            if stored.is_ok() && !self.report().await {
-                sleep(RETRY_DELAY).await;
-                continue;
+            if stored.is_ok() {
+                let is_reported = self.report().await;
+                if !is_reported {
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
             }
+
             let is_relevant = |now: &Changes| now.cluster != seen.cluster || now.nodes != seen.nodes;
             if let Ok(Err(_closed)) = timeout(CHECK_INTERVAL, changes.wait_for(is_relevant)).await {
                 return;
@@ -82,21 +90,28 @@ impl CredentialKeeper {
 
     /// Stores the newest version of the secret, and a certificate from the newest CA that is not about to expire.
     async fn store(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        // The secret is read first, so that the CA is at least as new. A stored version then implies its CA.
+        // Read the secret before the CA, so that the CA is at least as new. The node then never reports a version
+        // without also having a certificate from that version's CA.
         let secret = self.keyring.secret();
         let (version, certificate, cluster_time) = self.replica.with_state(|state| {
             let authority = state.cluster().and_then(|cluster| cluster.secrets.authority.as_ref());
             (state.keys().version(), authority.map(|stored| stored.certificate.clone()), state.quota().now())
         });
-        // A new node replays rotations that it was given the result of.
-        let Some(certificate) = certificate.filter(|_| version >= secret.version()) else { return Ok(()) };
-        // A late date only makes a certificate last longer, but an early one could make it expire at once.
+        let Some(certificate) = certificate else { return Ok(()) };
+        // A node gets the newest secret and CA when it joins, and only then replays the log. Until its replica has
+        // reached that version, the replica's CA may be an older one, which must not be adopted.
+        if version < secret.version() {
+            return Ok(());
+        }
+        // Use the later of two clocks as the issue time. A late date only makes a certificate last longer, but an early
+        // one could make it expire at once.
         let now = clock::to_system_time(clock::stamp().max(cluster_time));
 
         let has_new_version = lock(&self.identity).secret().version() < secret.version();
         let has_new_authority = *lock(&self.identity).authority() != *certificate;
         if has_new_version || has_new_authority {
-            // After a crash, the node needs the state of this rotation to accept the peers that have missed it.
+            // Make the rotation's log entry durable first. After a crash, the node needs that entry to accept the peers
+            // that have missed the rotation.
             self.log.sync().await?;
         }
         if has_new_version {
@@ -111,6 +126,7 @@ impl CredentialKeeper {
         Ok(())
     }
 
+    /// Gives the transport the current credentials, unless they equal `in_use`, which it was given last.
     fn update_tls(&self, in_use: &mut Option<Credentials>) {
         let credentials = for_tls(&lock(&self.identity), &self.replica);
         if in_use.as_ref() == Some(&credentials) {
@@ -122,15 +138,17 @@ impl CredentialKeeper {
         *in_use = Some(credentials);
     }
 
-    /// Tells the cluster what this node holds, unless it knows. Returns `false` if that should be tried again soon.
+    /// Reports this node's keys, unless the cluster's record is current. Returns `false` if the write failed.
     async fn report(&self) -> bool {
         let node = lock(&self.identity).name().node;
         let holder = lock(&self.identity).holder();
         let is_due = |state: &State| {
             let is_member = state.has_format(keys::SINCE_FORMAT) && state.nodes().node(node).is_some();
-            let known = state.keys().holder(node);
-            let is_news = known.is_none_or(|known| *known != holder && known.version <= holder.version);
-            is_member && is_news && holder.version <= state.keys().version()
+            let recorded = state.keys().holder(node);
+            let is_record_outdated =
+                recorded.is_none_or(|old| *old != holder && old.version <= holder.version);
+            let replica_knows_version = holder.version <= state.keys().version();
+            is_member && is_record_outdated && replica_knows_version
         };
         if !self.replica.with_state(is_due) || self.claim.is_forgotten() {
             return true;

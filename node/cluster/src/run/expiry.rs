@@ -1,5 +1,11 @@
-//! The leader's task that removes absent nodes, writes off their leases, and readmits those that return.
-//! [`crate::members::absence`] has the rules.
+//! The leader's task that deals with nodes that are gone. It acts in two stages:
+//!
+//! 1. A node is *unreachable* if it neither responds to the leader nor appears in gossip. Its *slots*, the leases on
+//!    concurrency limits, are released at once.
+//! 2. A node that stays unreachable for long *expires*: it is removed from the cluster, and its other leases are
+//!    *written off*, which forfeits them. [`crate::members::absence`] decides when.
+//!
+//! An expired node that comes back is readmitted, which undoes the write-off.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,7 +46,8 @@ pub(super) struct Expiry {
 }
 
 /// What the leader sees of the other nodes at one moment.
-struct Sight {
+struct Reachability {
+    /// The live nodes according to gossip.
     view: View,
     voters: BTreeSet<u64>,
     /// The nodes that have responded to the leader recently, and the leader itself.
@@ -55,10 +62,11 @@ impl Expiry {
         loop {
             sleep(POLL_INTERVAL).await;
             let elapsed = std::mem::replace(&mut observed_at, Instant::now()).elapsed();
-            let sight = leader_status(&self.raft).map(|(membership, replication)| {
-                Sight::new(self.view.borrow().clone(), &membership, &replication)
+            let reachability = leader_status(&self.raft).map(|(membership, replication)| {
+                Reachability::new(self.view.borrow().clone(), &membership, &replication)
             });
-            let Some(sight) = sight.filter(Sight::has_quorum) else {
+            let Some(reachability) = reachability.filter(Reachability::has_quorum) else {
+                // Only a leader with a quorum counts absences. It starts again from the replicated totals.
                 absences = None;
                 continue;
             };
@@ -67,7 +75,7 @@ impl Expiry {
             let proposals = self.replica.with_state(|state| {
                 let absences =
                     absences.get_or_insert_with(|| Absences::new(state.nodes().absences_ms().clone()));
-                plan(state, &sight, absences, elapsed)
+                plan(state, &reachability, absences, elapsed)
             });
             for proposal in proposals {
                 self.propose(proposal, term).await;
@@ -91,7 +99,7 @@ impl Expiry {
     }
 }
 
-impl Sight {
+impl Reachability {
     fn new(view: View, membership: &Membership, replication: &Replication) -> Self {
         let has_responded = |ago: Option<Duration>| ago.is_some_and(|ago| ago <= RESPONSE_TIMEOUT);
         let followers =
@@ -104,9 +112,14 @@ impl Sight {
         2 * self.voters.intersection(&self.responsive).count() > self.voters.len()
     }
 
+    fn is_reachable(&self, node: u64) -> bool {
+        self.responsive.contains(&node) || self.view.contains_key(&node)
+    }
+
+    /// Describes each member for the rules in [`crate::members::absence`].
     fn attendance<'a>(&self, state: &'a State) -> Vec<Attendance<'a>> {
         let members = state.nodes().all().map(|(id, node)| {
-            let whereabouts = if self.responsive.contains(&id) || self.view.contains_key(&id) {
+            let whereabouts = if self.is_reachable(id) {
                 Whereabouts::Present
             } else if state.nodes().is_stopped(id) {
                 Whereabouts::Stopped
@@ -124,8 +137,9 @@ impl Sight {
     }
 }
 
-/// Whether a node votes in a regional group that still reports. Removing it before another node has taken its vote
-/// would close the group. The voters of a group without a quorum do expire, so that the group is given up.
+/// Whether a node votes in a regional group that still sends reports. Such a node must not expire before another has
+/// taken its vote, because that would close the group. The voters of a group without a quorum do expire, so that the
+/// group is given up.
 fn votes_in_working_group(state: &State, node: u64) -> bool {
     let quota_state = state.quota();
     quota_state.groups().iter().any(|(id, group)| {
@@ -134,43 +148,79 @@ fn votes_in_working_group(state: &State, node: u64) -> bool {
 }
 
 /// The proposals that are due now.
-fn plan(state: &State, sight: &Sight, absences: &mut Absences, elapsed: Duration) -> Vec<Proposal> {
+fn plan(
+    state: &State,
+    reachability: &Reachability,
+    absences: &mut Absences,
+    elapsed: Duration,
+) -> Vec<Proposal> {
+    // Older data formats have none of these proposals.
     if !state.has_format(presence::SINCE_FORMAT) {
         return Vec::new();
     }
-    let nodes = state.nodes();
-    let mut proposals = Vec::new();
-
-    // A returning node may know none of today's members, and then only gossip finds it.
-    let serving = sight.view.iter().filter(|(_, peer)| peer.status.serving_state == ServingState::Serving);
-    for (node, _) in serving.filter(|(node, _)| nodes.is_expired(**node)) {
-        proposals.push(Proposal::Presence(PresenceChange::Return { node: *node }));
-    }
-
-    let is_dead = |node: NodeId| !sight.responsive.contains(&node.0) && !sight.view.contains_key(&node.0);
-    let slot_holders = state.quota().dead_slot_holders(is_dead);
-    if !slot_holders.is_empty() {
-        let commands = slot_holders.into_iter().map(|node| Command::ReleaseSlots { node }).collect();
-        proposals.push(Proposal::Quota { at: stamp(), commands });
-    }
-
-    let to_write_off = state.quota().nodes_to_write_off(|node| nodes.is_expired(node.0));
-    if !to_write_off.is_empty() {
-        let commands = to_write_off.into_iter().map(|node| Command::WriteOff { node }).collect();
-        proposals.push(Proposal::Quota { at: stamp(), commands });
-    }
-
-    // An absent node may be what holds back an upgrade of the data format, as `--keep-format` intends.
-    let partition_ms = state.quota().rules().unwrap_or_default().partition_ms;
-    let limit_ms = if state.has_format(FORMAT) { limit_ms(nodes.remove_after(), partition_ms) } else { None };
-    let Some(limit_ms) = limit_ms else {
-        *absences = Absences::new(BTreeMap::new());
-        return proposals;
-    };
-    let members = sight.attendance(state);
-    absences.observe(&members, elapsed);
-    proposals.extend(absences.next_change(&members, nodes.absences_ms(), limit_ms).map(Proposal::Presence));
+    let mut proposals = readmissions(state, &reachability.view);
+    proposals.extend(release_slots(state, reachability));
+    proposals.extend(write_off_expired(state));
+    proposals.extend(advance_absences(state, reachability, absences, elapsed).map(Proposal::Presence));
     proposals
+}
+
+/// Readmits the expired nodes that are serving again. The leader looks for them in gossip, because a returning node may
+/// know none of the current members, and then cannot ask one of them.
+fn readmissions(state: &State, view: &View) -> Vec<Proposal> {
+    let mut proposals = Vec::new();
+    for (&node, peer) in view {
+        if peer.status.serving_state == ServingState::Serving && state.nodes().is_expired(node) {
+            proposals.push(Proposal::Presence(PresenceChange::Return { node }));
+        }
+    }
+    proposals
+}
+
+/// Releases the concurrency slots of unreachable nodes, if they hold any.
+fn release_slots(state: &State, reachability: &Reachability) -> Option<Proposal> {
+    let holders = state.quota().dead_slot_holders(|node| !reachability.is_reachable(node.0));
+    quota_proposal(holders.into_iter().map(|node| Command::ReleaseSlots { node }).collect())
+}
+
+/// Forfeits the leases of the expired nodes that have not been written off yet.
+fn write_off_expired(state: &State) -> Option<Proposal> {
+    let expired = state.quota().nodes_to_write_off(|node| state.nodes().is_expired(node.0));
+    quota_proposal(expired.into_iter().map(|node| Command::WriteOff { node }).collect())
+}
+
+fn quota_proposal(commands: Vec<Command>) -> Option<Proposal> {
+    if commands.is_empty() {
+        return None;
+    }
+    Some(Proposal::Quota { at: stamp(), commands })
+}
+
+/// Adds `elapsed` to the absences. Returns the change that is then due: a node's expiry, or new totals to replicate.
+fn advance_absences(
+    state: &State,
+    reachability: &Reachability,
+    absences: &mut Absences,
+    elapsed: Duration,
+) -> Option<PresenceChange> {
+    let Some(limit_ms) = absence_limit_ms(state) else {
+        *absences = Absences::new(BTreeMap::new());
+        return None;
+    };
+    let members = reachability.attendance(state);
+    absences.observe(&members, elapsed);
+    absences.next_change(&members, state.nodes().absences_ms(), limit_ms)
+}
+
+/// The absence after which a node expires, or `None` if no node may expire now.
+fn absence_limit_ms(state: &State) -> Option<u64> {
+    // No node expires until the cluster uses `FORMAT`, this release's data format. An absent node may be holding the
+    // upgrade back on purpose (`--keep-format`), and removing that node would let the upgrade proceed.
+    if !state.has_format(FORMAT) {
+        return None;
+    }
+    let partition_ms = state.quota().rules().unwrap_or_default().partition_ms;
+    limit_ms(state.nodes().remove_after(), partition_ms)
 }
 
 impl Node {
