@@ -101,11 +101,12 @@ impl TokenPrices {
     pub(super) fn from_steps(mut steps: BTreeMap<u32, PriceMap>) -> Self {
         let per_million_tokens = steps.remove(&0).unwrap_or_default();
         let mut current = per_million_tokens.clone();
-        let tiers = steps.into_iter().map(|(over_input_tokens, changes)| {
+        let mut tiers = Vec::new();
+        for (over_input_tokens, changes) in steps {
             current.extend(changes);
-            LongInput { over_input_tokens, per_million_tokens: current.clone() }
-        });
-        Self { tiers: tiers.collect(), per_million_tokens }
+            tiers.push(LongInput { over_input_tokens, per_million_tokens: current.clone() });
+        }
+        Self { per_million_tokens, tiers }
     }
 
     /// Whether both have the same input price and the same output price. Only the base prices are compared.

@@ -1,8 +1,10 @@
-//! Reads the JSON data of genai-prices: <https://github.com/pydantic/genai-prices>. The format is that of the types in
-//! its Python package, version 0.4.
+//! Converts the price data of genai-prices to catalog entries: <https://github.com/pydantic/genai-prices>. The format
+//! is that of the types in its Python package, version 0.4.
 //!
-//! In its keys, `mtok` means per million tokens and `kcount` per thousand. A price variant overrides some of a model's
-//! prices under a condition, such as a service tier. Days are `YYYY-MM-DD`, so they can be compared as text.
+//! The data lists providers, each with `models`. A model has a `match` clause for its names, and `prices`: either one
+//! object, or a list in which each item has a `constraint`, such as a start date or a time of day. Its `price_variants`
+//! override some prices under a condition, such as a service tier. In price keys, `mtok` means per million tokens and
+//! `kcount` per thousand. Days are `YYYY-MM-DD`, so they can be compared as text.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -133,12 +135,12 @@ fn has_started(conditional: &Value, day: &str) -> bool {
 /// lacks weekdays, so off-peak hours come from LiteLLM.
 fn prices_on<'a>(prices: &'a Value, day: &str) -> Option<&'a Prices> {
     let Some(all) = prices.as_array() else { return prices.as_object() };
-    // Daily prices apply only at some time of day, and the others all day.
-    let is_daily = |item: &Value| !item["constraint"]["start_time"].is_null();
+    let is_part_of_day = |item: &Value| !item["constraint"]["start_time"].is_null();
     // The candidates are the last all-day prices that have started, and the time-of-day prices listed after them.
-    let last = all.iter().rposition(|item| !is_daily(item) && has_started(item, day)).unwrap_or(0);
+    let current = all.iter().rposition(|item| !is_part_of_day(item) && has_started(item, day)).unwrap_or(0);
+    let time_of_day_prices = all[current..].iter().filter(|item| is_part_of_day(item));
+    let candidates = all.get(current).into_iter().chain(time_of_day_prices);
     let input = |item: &&Value| number(&item["prices"]["input_mtok"]).unwrap_or(0.0);
-    let candidates = all.get(last).into_iter().chain(all[last..].iter().filter(|item| is_daily(item)));
     candidates.max_by(|a, b| input(a).total_cmp(&input(b)))?["prices"].as_object()
 }
 
@@ -180,24 +182,18 @@ fn per_audio_minute(prices: &Prices) -> Option<String> {
 /// Returns `None` if token prices do not cover the model's full cost. A missing price is safer than a wrong price.
 fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices> {
     let has = |key: &str| prices.get(key).is_some_and(|price| !price.is_null());
-    // The prices by the input length above which they apply. Length 0 has the base prices.
-    let mut steps: BTreeMap<u32, PriceMap> = BTreeMap::new();
-    // A model without any price is free. Any other needs an input price, must not bill video output, which a PriceList
-    // cannot express, and needs an audio price if it is an audio model.
     if prices.values().all(Value::is_null) {
-        // For resellers, missing prices usually mean that they are unknown.
-        let is_free = id.ends_with(":free")
-            || !matches!(vendor, Vendor::OpenRouter | Vendor::Together | Vendor::Preset(_));
-        if !is_free {
-            return None;
-        }
-        steps.entry(0).or_default().insert("input".to_owned(), "0".to_owned());
-    } else if !has("input_mtok")
-        || has("output_video_mtok")
-        || (id.contains("-audio") && !has("input_audio_mtok"))
-    {
+        return free_prices(vendor, id);
+    }
+    // A PriceList cannot express a price for video output.
+    let bills_video = has("output_video_mtok");
+    let lacks_audio_price = id.contains("-audio") && !has("input_audio_mtok");
+    if !has("input_mtok") || bills_video || lacks_audio_price {
         return None;
     }
+
+    // The prices by the input length above which they apply. Length 0 has the base prices.
+    let mut steps: BTreeMap<u32, PriceMap> = BTreeMap::new();
     for (key, name) in TOKEN_KEYS.into_iter().filter(|(key, _)| has(key)) {
         let price = &prices[key];
         // A price is a number, or an object with a `base` and with `tiers` for long inputs.
@@ -212,7 +208,19 @@ fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices
     Some(TokenPrices::from_steps(steps))
 }
 
-/// Converts a match clause to wildcard patterns. A clause that no pattern can express is left out.
+/// The prices of a model for which the data lists none. It is free, except at a reseller, where missing prices usually
+/// mean that they are unknown.
+fn free_prices(vendor: Vendor, id: &str) -> Option<TokenPrices> {
+    let is_reseller = matches!(vendor, Vendor::OpenRouter | Vendor::Together | Vendor::Preset(_));
+    if is_reseller && !id.ends_with(":free") {
+        return None;
+    }
+    let per_million_tokens = PriceMap::from([("input".to_owned(), "0".to_owned())]);
+    Some(TokenPrices { per_million_tokens, tiers: Vec::new() })
+}
+
+/// Converts a match clause to wildcard patterns. For example, `{"starts_with": "gpt-4o"}` becomes `gpt-4o*`.
+/// A clause that no pattern can express is left out.
 fn patterns(clause: &Value) -> Vec<String> {
     let Some((kind, operand)) = clause.as_object().and_then(|clause| clause.iter().next()) else {
         return Vec::new();
@@ -220,8 +228,8 @@ fn patterns(clause: &Value) -> Vec<String> {
     let text = operand.as_str().unwrap_or_default();
     match (kind.as_str(), list(operand)) {
         ("or", clauses) => clauses.iter().flat_map(patterns).collect(),
-        // The negative look-ahead can be ignored: the names that it excludes have longer patterns, which take
-        // precedence.
+        // The second clause only excludes names, with a negative look-ahead. It can be ignored, because those names
+        // have longer patterns, which take precedence.
         ("and", [first, second])
             if second["regex"].as_str().is_some_and(|regex| regex.starts_with("^(?!")) =>
         {
@@ -238,7 +246,7 @@ fn patterns(clause: &Value) -> Vec<String> {
 }
 
 /// Converts a regular expression to wildcard patterns, if it matches a name followed by a date (`-20*`) or by a version
-/// such as 001 (`-0*`).
+/// such as 001 (`-0*`). For example, `^gpt-4o(-\d{8})?$` becomes `gpt-4o-20*` and `gpt-4o`.
 fn dated_patterns(regex: &str) -> Option<Vec<String>> {
     static DATED: LazyLock<Regex> = LazyLock::new(|| {
         // This matches the source text of another regex, such as `^gpt-4o(-\d{8})?$`. The groups capture the name

@@ -1,4 +1,8 @@
-//! The PriceLists `imported-1`, `imported-2` and so on, which hold what imports have changed in the catalog.
+//! Stores the result of a price import in the cluster's configuration.
+//!
+//! An import reads current model prices from a public source. What differs from the built-in catalog is stored in the
+//! PriceLists `imported-1`, `imported-2` and so on. [`update`] merges a new import into these lists, and returns the
+//! manifests to apply. A scheduled import *holds back* implausible changes, and lists them in an annotation.
 
 use serde_json::{Value, json};
 
@@ -10,13 +14,13 @@ pub const MAX_SOURCE_BYTES: usize = 64 << 20;
 /// The maximum number of entries that the PriceList schema allows.
 const MAX_LIST_ENTRIES: usize = 1_024;
 const IMPORTED_PREFIX: &str = "imported-";
-/// The day of the import that wrote a list.
+/// The annotation with the day of the import that wrote a list.
 const IMPORTED_ON: &str = "tollgate.dev/imported-on";
-/// The changes that the last scheduled import has held back, one on each line.
+/// The annotation with the changes that the last scheduled import has held back, one on each line.
 const HELD_BACK: &str = "tollgate.dev/held-back";
 const MAX_HELD_BACK_LINES: usize = 20;
-/// An import that changes nothing is recorded if the catalog's date is older than this, so that the date stays true
-/// without a new revision every day.
+/// An import that changes nothing is stored only if the catalog's date is older than this. The date then still shows
+/// that the prices are fresh, without a new configuration revision every day.
 const MAX_UNRECORDED_DAYS: u32 = 7;
 /// An entry that has no effect, because it repeats the built-in catalog. It replaces the entries of a list that is no
 /// longer needed, because a list cannot be empty and an apply request cannot delete a resource.
@@ -102,6 +106,7 @@ pub fn update(
     };
     let changes = catalog.update(new, &built_in);
 
+    // The stored lists are rewritten unless their prices, held-back changes and date are all current.
     let recorded = &held_back[..held_back.len().min(MAX_HELD_BACK_LINES)];
     let is_current = changes.added.is_empty()
         && changes.changed.is_empty()
@@ -117,6 +122,7 @@ pub fn update(
 
 /// The day of the newest prices: those of the last import, or the built-in ones.
 pub fn date(lists: &[StoredList]) -> &str {
+    // The built-in catalog has a line that starts with `source` and ends with its date.
     let source = MODELS.lines().find_map(|line| line.strip_prefix("source ")).unwrap_or_default();
     let built_in = source.rsplit(' ').next().unwrap_or_default();
     annotations(lists, IMPORTED_ON).filter(|day| parse_unix_day(day).is_some()).fold(built_in, Ord::max)
@@ -146,7 +152,8 @@ fn manifests(
 ) -> String {
     let imported: Vec<String> =
         existing.iter().filter(|list| list.is_imported()).map(|list| list.name.clone()).collect();
-    // A node of release 0.2.0 rejects a list that names a preset, so those have lists of their own.
+    // A node of release 0.2.0 rejects a whole list if an entry names a provider preset. Such entries get lists of their
+    // own, so that the node still accepts the others.
     let (presets, others) =
         catalog.models.into_iter().partition(|model| matches!(model.vendor, Vendor::Preset(_)));
     let mut lists = split(Catalog { models: others }.to_entries(), max_list_bytes);
@@ -158,10 +165,11 @@ fn manifests(
         .map(|number| format!("{IMPORTED_PREFIX}{number}"))
         .filter(|name| existing.iter().all(|list| list.local_name() != Some(name.as_str())));
     let names = imported.into_iter().chain(unused);
-    let write = |(name, entries): (String, &Vec<String>)| {
-        manifest(&json!({"name": name, "annotations": annotations}), "Catalog", entries)
-    };
-    names.zip(&lists).map(write).collect()
+    let mut yaml = String::new();
+    for (name, entries) in names.zip(&lists) {
+        yaml.push_str(&manifest(&json!({"name": name, "annotations": annotations}), "Catalog", entries));
+    }
+    yaml
 }
 
 /// Distributes the entries of each model over lists. One model's entries stay together and in order.

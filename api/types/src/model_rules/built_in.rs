@@ -1,4 +1,7 @@
-//! Looks up the built-in rules in `built_in.txt`.
+//! Looks up a model's built-in [`ModelRules`] in `built_in.txt`.
+//!
+//! Each JSON line of that file has model name patterns and some rules. Several lines can match a model. Each rule then
+//! comes from the first line that sets it.
 
 use std::sync::LazyLock;
 
@@ -97,6 +100,7 @@ fn matches(pattern: &str, name: &str) -> bool {
     let Some(between) = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else {
         return false;
     };
+    // The pieces between the first and the last `*` must occur in order.
     middle.split('*').try_fold(between, |rest, piece| Some(rest.split_once(piece)?.1)).is_some()
 }
 

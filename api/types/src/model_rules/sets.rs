@@ -1,4 +1,5 @@
-//! Small sets of efforts and of optional request fields.
+//! Bit sets for `ModelRules`: the reasoning efforts that a model accepts, and the optional request fields (*hints*)
+//! that it rejects. Bit `n` stands for the enum's variant number `n`.
 
 use schemars::JsonSchema;
 use serde::Deserialize;

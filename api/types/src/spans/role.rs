@@ -25,7 +25,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The words for it in a message.
+    /// A phrase that names the role in a message for people.
     pub const fn description(self) -> &'static str {
         match self {
             Self::System => "the system prompt",
