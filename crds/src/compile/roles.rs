@@ -141,17 +141,9 @@ pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> Ad
         let AdminTokenSpec { role, organization, team, user, read_content, secret_ref, hash, not_after } =
             spec;
         let before = problems.len();
-        // A team admin's token needs a team, and a member's needs a user. No token may have wildcards in either.
-        for (field, value, needed_by) in [("team", team, Role::TeamAdmin), ("user", user, Role::Member)] {
-            let expected = match value {
-                Some(value) if value.contains('*') => "a name without `*`".to_owned(),
-                None if *role == needed_by => format!("a {field} for the role {role}"),
-                Some(_) | None => continue,
-            };
-            let value = excerpt(value.as_deref().unwrap_or_default());
-            problems.push(loaded.problem(&format!("spec.{field}"), value, expected));
-        }
-        if !may_grant_roles(index, loaded, problems) || problems.len() > before {
+        check_token_scope(loaded, spec, problems);
+        let is_trusted = may_grant_roles(index, loaded, problems);
+        if !is_trusted || problems.len() > before {
             continue;
         }
         // Only the token's hash is kept.
@@ -178,6 +170,20 @@ pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> Ad
         }
     }
     table
+}
+
+/// Checks that a team admin's token has a team, that a member's token has a user, and that neither has a wildcard.
+fn check_token_scope(loaded: &Loaded, spec: &AdminTokenSpec, problems: &mut Vec<Problem>) {
+    let AdminTokenSpec { role, team, user, .. } = spec;
+    for (field, value, needed_by) in [("team", team, Role::TeamAdmin), ("user", user, Role::Member)] {
+        let expected = match value {
+            Some(value) if value.contains('*') => "a name without `*`".to_owned(),
+            None if *role == needed_by => format!("a {field} for the role {role}"),
+            Some(_) | None => continue,
+        };
+        let value = excerpt(value.as_deref().unwrap_or_default());
+        problems.push(loaded.problem(&format!("spec.{field}"), value, expected));
+    }
 }
 
 /// Whether a SignIn or AdminToken is trusted. If not, a problem is reported. Whoever can create these kinds can become

@@ -32,7 +32,7 @@ use crate::snapshot::{
 
 /// The route annotation that chooses whether a translation refuses or drops the request fields that it does not know.
 const UNKNOWN_FIELDS: &str = "tollgate.dev/unknown-fields";
-/// The route annotation that chooses whether requests leave a backend that is only slow.
+/// The route annotation that chooses whether requests fail over from a backend that is slow but has not failed.
 const LATENCY_FAILOVER: &str = "tollgate.dev/latency-failover";
 
 /// The request timeout of an HTTPRoute whose `timeouts` omit `request`.

@@ -1,8 +1,10 @@
-//! Warns about names in a `limitedTo`, and models in a policy's `match`, that nothing serves. A typo would
-//! lock the caller out, or leave requests uncovered.
+//! Warns about the names of models, routes, Gateways and backends that match nothing in the configuration. They occur
+//! in `limitedTo`, where a typo would lock the caller out, and in a policy's `match.models`, where a typo would leave
+//! requests uncovered.
 //!
-//! Consumers and Budgets are not compiled again when routes change. So their names are indexed, and each distinct one
-//! is checked whenever the problems are listed.
+//! Consumers and Budgets are not compiled again when routes change, so the check cannot be part of their compilation.
+//! Instead, [`NameIndex`] records the names that they use, and [`KnownNames`] holds the names that exist. The two are
+//! compared whenever the problems are listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -21,10 +23,10 @@ use crate::snapshot::{HeaderMatch, MODEL_HEADER, Snapshot};
 
 /// The number of resources that get a warning for one name. Each warning reads a manifest again.
 const MAX_WARNINGS: usize = 20;
-/// Stands for the provider's own choice of fallback models.
+/// A model name that needs no route, because it stands for the provider's own choice of fallback models.
 const DEFAULT_FALLBACKS: &str = "default";
 
-/// A list in `limitedTo`.
+/// What a name refers to. Each variant is one of the lists in `limitedTo`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum List {
     Models,
@@ -33,25 +35,27 @@ enum List {
     Backends,
 }
 
-/// An entry of such a list, with its namespace.
+/// A name or wildcard pattern that a resource uses. Except for models, it has the form `namespace/name`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Name {
     list: List,
     pattern: String,
 }
 
-/// The resources that have each name.
+/// For each name, the Consumers or Budgets that use it, as `namespace/name`.
 #[derive(Clone, Default)]
 pub(super) struct NameIndex(OrdMap<Name, OrdSet<Arc<str>>>);
 
-/// What the names can match.
+/// The models, routes, Gateways and backends that exist.
 #[derive(Default)]
 pub(super) struct KnownNames {
+    /// The models that route rules name exactly, and the model aliases of Teams.
     models: BTreeSet<String>,
-    /// The conditions of all rules on the model. `None` if a rule takes any model.
+    /// The header matches by which route rules select models. `None` if some rule accepts every model.
     conditions: Option<Vec<HttpHeaderMatch>>,
-    /// `conditions`, compiled for the first model that no rule names.
+    /// `conditions` in compiled form. They are compiled only when a model is not found in `models`.
     compiled: OnceLock<Vec<HeaderMatch>>,
+    /// Whether some rule accepts models other than by their exact names.
     has_wildcards: bool,
     routes: BTreeSet<String>,
     gateways: BTreeSet<String>,
@@ -75,7 +79,7 @@ impl NameIndex {
         }
     }
 
-    /// `find` looks up a resource.
+    /// Returns a warning for each use of a name that is not `known`. `find` looks up a resource by `namespace/name`.
     pub(super) fn warnings<'a>(
         &self,
         known: &KnownNames,
@@ -93,7 +97,7 @@ impl NameIndex {
     }
 }
 
-/// The names in a resource, each with its field.
+/// The names that a Consumer or Budget uses, each with the path of its field.
 fn names(loaded: &Loaded) -> Vec<(String, Name)> {
     if let Resource::Consumer(spec) = &loaded.resource {
         limit_names(loaded, spec)
@@ -122,7 +126,8 @@ fn limit_names(loaded: &Loaded, spec: &ConsumerSpec) -> Vec<(String, Name)> {
     all
 }
 
-/// The names in the `limitedTo` below `parent`, except for those of `aliases`.
+/// The names in the `limitedTo` at the path `parent`. Models that match one of `aliases` need no route, and are left
+/// out.
 fn names_in(
     loaded: &Loaded,
     parent: &str,
@@ -138,12 +143,14 @@ fn names_in(
     let mut all = Vec::new();
     for (list, field, patterns) in lists {
         for (i, pattern) in patterns.iter().enumerate() {
-            let pattern = if list != List::Models {
-                covers::qualified(&loaded.name.namespace, pattern)
-            } else if aliases.keys().any(|alias| matches(pattern, alias)) {
+            let is_model = list == List::Models;
+            if is_model && aliases.keys().any(|alias| matches(pattern, alias)) {
                 continue;
-            } else {
+            }
+            let pattern = if is_model {
                 pattern.to_string()
+            } else {
+                covers::qualified(&loaded.name.namespace, pattern)
             };
             all.push((format!("{parent}.limitedTo.{field}[{i}]"), Name { list, pattern }));
         }
@@ -195,6 +202,7 @@ impl KnownNames {
         warnings
     }
 
+    /// Whether the name matches something that exists, or may do so.
     fn has(&self, Name { list, pattern }: &Name) -> bool {
         let names = match list {
             List::Models => &self.models,
@@ -202,36 +210,39 @@ impl KnownNames {
             List::Gateways => &self.gateways,
             List::Backends => &self.backends,
         };
-        // A configuration without routes gets them from each node's environment.
-        self.routes.is_empty()
-            || names.contains(pattern)
+        if self.routes.is_empty() {
+            // Each node then generates routes from its environment, so their names are not known here.
+            return true;
+        }
+        names.contains(pattern)
             || (pattern.contains('*') && names.iter().any(|name| matches(pattern, name)))
             || (*list == List::Models && self.may_serve(pattern))
     }
 
-    /// Whether a rule's wildcard may take a model that matches the pattern.
+    /// Whether some rule may accept a model that matches the pattern, although no rule names that model exactly.
     fn may_serve(&self, pattern: &str) -> bool {
         let Some(conditions) = &self.conditions else { return true };
         if pattern == DEFAULT_FALLBACKS || (pattern.contains('*') && self.has_wildcards) {
             return true;
         }
-        let compiled =
-            self.compiled.get_or_init(|| conditions.iter().filter_map(|one| read_header(one).ok()).collect());
+        let compiled = self
+            .compiled
+            .get_or_init(|| conditions.iter().filter_map(|header| read_header(header).ok()).collect());
         compiled.iter().any(|condition| condition.matches(pattern, &HeaderMap::new()))
     }
 }
 
-/// The conditions of all rules on the model, or `None` if a rule has a match without one.
+/// The header matches on the model in all route rules. Returns `None` if some rule accepts every model.
 fn model_conditions(index: &Index<'_>) -> Option<Vec<HttpHeaderMatch>> {
     let mut all = Vec::new();
     for rule in index.routes.iter().flat_map(|route| &route.spec.rules) {
         if rule.matches.is_empty() {
             return None;
         }
-        for one in &rule.matches {
-            all.push(
-                one.headers.iter().find(|header| header.name.eq_ignore_ascii_case(MODEL_HEADER))?.clone(),
-            );
+        for rule_match in &rule.matches {
+            let on_model =
+                rule_match.headers.iter().find(|header| header.name.eq_ignore_ascii_case(MODEL_HEADER))?;
+            all.push(on_model.clone());
         }
     }
     Some(all)

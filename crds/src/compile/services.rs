@@ -16,16 +16,17 @@ pub(super) fn resolve(
     referrer: &Loaded,
 ) -> Result<(Upstream, String), String> {
     let upstream = |endpoints: Vec<Endpoint>, h2: bool| Upstream { endpoints, h2, ..Upstream::default() };
-    let by_name = |host: String, h2| upstream(vec![Endpoint::Host { host, port }], h2);
+    let by_dns_name = |host: String, h2| upstream(vec![Endpoint::Host { host, port }], h2);
     let host = format!("{}.{}.svc", name.name, name.namespace);
     let Some((spec, slices)) = index.service(name) else {
+        // In a cluster whose Services are visible, an unknown one is a mistake. Elsewhere it is left to DNS.
         if referrer.is_from_api_server() && index.can_list_services() {
             return Err(format!("an existing Service ({name} was not found)"));
         }
-        return Ok((by_name(host, false), port.to_string()));
+        return Ok((by_dns_name(host, false), port.to_string()));
     };
     if let Some(host) = spec.external_host() {
-        return Ok((by_name(host.to_owned(), false), port.to_string()));
+        return Ok((by_dns_name(host.to_owned(), false), port.to_string()));
     }
     let Some(ServicePort { name: section, port: _, app_protocol }) =
         spec.ports.iter().find(|candidate| candidate.port == port)
@@ -36,7 +37,7 @@ pub(super) fn resolve(
     let h2 = app_protocol.as_deref().is_some_and(|protocol| H2C.contains(&protocol));
     let section_name = if section.is_empty() { port.to_string() } else { section.clone() };
     if slices.is_empty() {
-        return Ok((by_name(host, h2), section_name));
+        return Ok((by_dns_name(host, h2), section_name));
     }
     let mut endpoints: Vec<Endpoint> = slices
         .iter()

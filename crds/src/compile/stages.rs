@@ -1,5 +1,6 @@
-//! Splits resources that are too many to store at once into stages. They are stored in the order of their stages, so
-//! that no key is ever valid without its Budgets.
+//! Orders resources that are too many to store at once. Each gets a *stage* number, and they are stored in ascending
+//! order of stage. A Budget is stored no later than the first Consumers that it matches, so that no API key is ever
+//! valid without its Budgets.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +12,12 @@ use super::quota::Dependencies;
 use crate::load::Loaded;
 use crate::snapshot::TeamTable;
 
-/// Returns the stage of each resource. Each Consumer has a stage of its own. A Budget has the first stage by which each
-/// of its patterns matches a Consumer. Everything else has stage 0.
+/// Returns the stage of each resource.
+///
+/// - A Consumer's stage is its position in `resources`, counted from 1.
+/// - A Budget's stage is the earliest at which every pattern in its `match` has a Consumer. For example, if it matches
+///   a team that first occurs at stage 3 and a user who first occurs at stage 5, its stage is 5.
+/// - Everything else has stage 0.
 pub fn stages(resources: &[&Loaded]) -> Vec<usize> {
     let index = Index::default();
     let first_stages = first_stages(resources, &index);
@@ -30,7 +35,7 @@ pub fn stages(resources: &[&Loaded]) -> Vec<usize> {
     stages
 }
 
-/// For each attribute, returns the stage of the first Consumer that has it.
+/// For each attribute, such as a team or a user, returns the stage of the first Consumer that has it.
 fn first_stages(resources: &[&Loaded], index: &Index<'_>) -> BTreeMap<Attribute, usize> {
     let mut first_stages = BTreeMap::new();
     for (stage, loaded) in (1..).zip(resources) {

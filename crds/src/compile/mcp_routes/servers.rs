@@ -15,7 +15,7 @@ use crate::resources::{
     NameSelector, PrefixMode,
 };
 use crate::snapshot::{
-    Backend, Candidate, McpKey, McpKeyLocation, McpServer, NameFilter, NameList, ResourceName, Sensitive,
+    Aws, Backend, Candidate, McpKey, McpKeyLocation, McpServer, NameFilter, NameList, ResourceName, Sensitive,
 };
 
 /// The default path of an MCP server.
@@ -91,12 +91,7 @@ fn read_server(
 
     let aws = security_policy.as_ref().and_then(|policy| policy.aws_credentials.as_ref());
     let aws = aws.map(|aws| exchange::aws_signing(context.index, loaded, aws, &upstream)).transpose()?;
-    // The backend's name is `kind/name`, followed by `:port` and `@region` if it has them. The region is part of the
-    // name because each signing region needs a separate backend.
-    let port_suffix = port.map(|port| format!(":{port}")).unwrap_or_default();
-    let region_suffix = aws.as_ref().map(|aws| format!("@{}", aws.region)).unwrap_or_default();
-    let id = format!("{}/{}{port_suffix}{region_suffix}", kind.to_ascii_lowercase(), target.name);
-    let id = ResourceName::new(&*target.namespace, id);
+    let id = backend_name(kind, &target, *port, aws.as_ref());
     // A candidate is a backend with its weight in a rule. The server's rule has only this one, so the weight is 1.
     let candidate = http.candidate(Backend { aws, ..upstream.into_backend(id) }, 1);
 
@@ -123,6 +118,19 @@ fn read_server(
         exchange: exchange.transpose()?,
     };
     Ok(ServerEntry { candidate, server })
+}
+
+/// The name of a server's backend: `kind/name`, followed by `:port` and `@region` if it has them. The region is part of
+/// the name because each signing region needs a separate backend.
+fn backend_name(kind: &str, target: &ResourceName, port: Option<u16>, aws: Option<&Aws>) -> ResourceName {
+    let mut id = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
+    if let Some(port) = port {
+        id = format!("{id}:{port}");
+    }
+    if let Some(aws) = aws {
+        id = format!("{id}@{}", aws.region);
+    }
+    ResourceName::new(&*target.namespace, id)
 }
 
 /// Compiles `forwardHeaders` into pairs of the client's header name and the name under which the server gets it.

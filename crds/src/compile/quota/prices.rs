@@ -113,9 +113,13 @@ pub(super) fn read(
         .unwrap_or(PriceScope::Any);
     let mut price = price(entry, layer)?;
     let discount = discount(entry)?;
+    // The version hashes `Debug` output, so renaming a type, field or variant in it changes recorded price versions.
+    // Optional features are left out of the text while they are unused. A price that does not use them thus keeps the
+    // version that older releases recorded.
     price.version = version(&|| {
-        let applicability = format!("{scope:?}{models:?}{from_day:?}{until_day:?}");
-        versioned_text(&price, discount, &applicability)
+        let prices = &price.prices;
+        let parts = optional_parts(&price, discount);
+        without_default_fields(&format!("{prices:?}{scope:?}{models:?}{from_day:?}{until_day:?}{parts}"))
     });
     let (price, change) = effect(entry, price, discount)?;
     if change.is_some() && layer != PriceLayer::Override {
@@ -138,18 +142,18 @@ pub(super) fn read(
     Ok(models.iter().map(row).collect())
 }
 
-/// The text whose hash is a price's version. `applicability` describes the backends, models and days that it is for.
-///
-/// The text is `Debug` output, so renaming a type, field or variant in it changes recorded price versions. Optional
-/// parts are left out while they are empty or have their default. A price that does not use them thus keeps the version
-/// that older releases recorded.
-fn versioned_text(price: &Price, discount: Option<Factor>, applicability: &str) -> String {
-    let Price { prices, overrides, per_audio_minute, off_peak, .. } = price;
-    let optional =
+/// The `Debug` text of the optional parts that a price uses: service tiers, off-peak periods, and the audio price or
+/// the discount.
+fn optional_parts(price: &Price, discount: Option<Factor>) -> String {
+    let Price { overrides, per_audio_minute, off_peak, .. } = price;
+    let parts =
         [format!("{overrides:?}"), format!("{off_peak:?}"), format!("{:?}", per_audio_minute.or(discount))];
-    let optional: String = optional.into_iter().filter(|part| part != "[]" && part != "None").collect();
-    format!("{prices:?}{applicability}{optional}")
-        .replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
+    parts.into_iter().filter(|part| part != "[]" && part != "None").collect()
+}
+
+/// Removes the fields `searches` and `modalities` from `Debug` text where they have their default values.
+fn without_default_fields(text: &str) -> String {
+    text.replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
         .replace(&format!(", modalities: {:?}", ModalityRates::default()), "")
 }
 

@@ -1,8 +1,9 @@
-//! The facts about routes and prices that Budgets are checked against, to report problems at load time instead of at
-//! the first request. Most edits of a route leave these facts unchanged, so no Budget has to be compiled again.
+//! Collects the facts about routes and prices that Budgets are checked against, such as which models have no price. A
+//! Budget's problems can then be reported at load time instead of at the first request. Most edits of a route leave
+//! these facts unchanged, so no Budget has to be compiled again.
 //!
-//! The base is the compiled configuration without Consumers and Budgets. A candidate is one of the backends of a route
-//! rule. A tenant is a namespace that is not one of the platform's.
+//! The *base* is the compiled configuration without Consumers and Budgets. A *candidate* is one of the backends of a
+//! route rule. A *tenant* is a namespace that `platformNamespaces` does not list. The *platform* is everything else.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -19,11 +20,11 @@ pub(in crate::compile) struct Reach {
     /// Whether a SignIn exists. Users and teams can then come from tokens, and need not match a Consumer.
     pub(super) has_sign_in: bool,
     pub(super) routing: Routing,
-    /// Computed for the first cost budget, because it needs the catalog.
+    /// The models without a price. They are found only when a cost budget asks, because that needs the price catalog.
     unpriced: OnceLock<Vec<Unpriced>>,
 }
 
-/// What matters only to Budgets that name routes or backends, or have `NextPriority`.
+/// The facts that matter only to Budgets that name routes or backends, or have `NextPriority`.
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Routing {
     pub(super) routes: BTreeSet<String>,
@@ -81,25 +82,33 @@ impl Base {
             let mut all = Vec::new();
             for rule in self.snapshot.routes.rules() {
                 for candidate in &rule.candidates {
-                    // A rule that names no model is known to send only its fixed model, if it has one.
-                    let fixed = if rule.models.is_empty() { candidate.fixed_model() } else { None };
-                    // Each pair is a model's upstream name and the name that clients send for it.
-                    let fixed = fixed.map(|model| (model.into(), None));
-                    let named =
-                        rule.models.iter().map(|requested| (candidate.model(requested), Some(requested)));
-                    let models: BTreeSet<_> = named.chain(fixed).collect();
-                    let unpriced = models.into_iter().filter(|(model, _)| {
-                        !self.snapshot.quota.prices.has_price(&candidate.backend, model)
-                    });
-                    all.extend(unpriced.map(|(model, requested)| Unpriced {
-                        target: Target::new(rule, candidate),
-                        model: model.into_owned(),
-                        requested: requested.cloned(),
-                    }));
+                    all.extend(self.unpriced_at(rule, candidate));
                 }
             }
             all
         })
+    }
+
+    /// The models without a price that `rule` is known to send to `candidate`.
+    fn unpriced_at(&self, rule: &Rule, candidate: &Candidate) -> Vec<Unpriced> {
+        // Each pair is a model's upstream name and the name that clients send for it.
+        let mut models: BTreeSet<_> =
+            rule.models.iter().map(|requested| (candidate.model(requested), Some(requested))).collect();
+        // If the rule names no model, the only known one is the candidate's fixed model, if it has one.
+        if rule.models.is_empty()
+            && let Some(model) = candidate.fixed_model()
+        {
+            models.insert((model.into(), None));
+        }
+
+        let mut unpriced = Vec::new();
+        for (model, requested) in models {
+            if !self.snapshot.quota.prices.has_price(&candidate.backend, &model) {
+                let target = Target::new(rule, candidate);
+                unpriced.push(Unpriced { target, model: model.into_owned(), requested: requested.cloned() });
+            }
+        }
+        unpriced
     }
 
     /// Whether a cost budget that was compiled with `old` may have other problems now. If `old` never computed its
@@ -116,10 +125,10 @@ impl Base {
             listeners.iter().zip(&tenants.admitted).filter(|(_, admitted)| admitted.contains(namespace));
         let gateways: BTreeSet<_> = admitting.map(|(listener, _)| &listener.gateway).collect();
         // A tenant reaches its own routes and Gateways, and the platform's routes on the Gateways that accept it.
-        // `has_route` is true for the route of any tenant.
         let reachable = routes.rules().iter().filter(|rule| {
-            [&rule.route, &rule.gateway].iter().any(|name| name.namespace == namespace)
-                || (gateways.contains(&rule.gateway) && !tenants.has_route(&rule.route))
+            let is_own = rule.route.namespace == namespace || rule.gateway.namespace == namespace;
+            let is_platform_route = !tenants.has_route(&rule.route);
+            is_own || (is_platform_route && gateways.contains(&rule.gateway))
         });
         reachable.map(|rule| rule.index).collect()
     }

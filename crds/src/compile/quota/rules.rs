@@ -1,4 +1,5 @@
-//! Compiles the rules that a PriceList entry has for its models' requests.
+//! Compiles the `rules` and `rulesOf` of a PriceList entry. Model rules describe which request settings a model
+//! accepts, such as the range of its thinking budget. `rulesOf` names a model whose built-in rules the entry reuses.
 
 use tollgate_api_types::endpoint::Schema;
 use tollgate_api_types::model_rules::{BudgetRange, ModelRules};

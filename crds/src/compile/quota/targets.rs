@@ -52,7 +52,7 @@ pub(super) fn claim(context: &Context<'_, '_>, problems: &mut Vec<Problem>) -> V
     targets.into_iter().map(to_claim).collect()
 }
 
-/// The most specific claimed target of a rule.
+/// Of the targets that policies have claimed, returns the most specific one that covers `rule`.
 fn owner<'t>(claimed: &'t BTreeSet<Target>, rule: &Rule) -> Option<&'t Target> {
     let targets = Target::covering(&rule.route, rule.name.as_deref(), &rule.gateway);
     targets.iter().find_map(|target| claimed.get(target))

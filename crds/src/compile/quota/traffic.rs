@@ -158,7 +158,7 @@ fn unless_other_local_rules(loaded: &Loaded, spec: &BackendTrafficPolicySpec) ->
         .collect()
 }
 
-/// The paths of the unsupported fields below `path`.
+/// The dotted paths of the fields in `json` that `TRAFFIC_FIELDS` does not list. `path` is the path of `json` itself.
 fn unsupported_fields(json: &Value, path: &str) -> Vec<String> {
     let fields = json.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
     let check_field = |(name, value): (&String, &Value)| {
@@ -324,14 +324,16 @@ fn cost_expression(
             return Err(FieldError::new("cost.request.from", "Metadata", expected));
         }
     };
-    let response_metadata = match response {
-        None => None,
+    let CostMetadata { namespace, key } = match response {
+        Some(CostSpecifier { from: CostFrom::Metadata, metadata: Some(metadata), number: _ }) => metadata,
         Some(CostSpecifier { from: CostFrom::Number, number, metadata: _ }) => {
             return constant(on_request.saturating_add(number.unwrap_or(0)));
         }
-        Some(CostSpecifier { from: CostFrom::Metadata, metadata, number: _ }) => metadata.as_ref(),
+        Some(CostSpecifier { from: CostFrom::Metadata, metadata: None, number: _ }) | None => {
+            return constant(on_request);
+        }
     };
-    let Some(CostMetadata { namespace, key }) = response_metadata else { return constant(on_request) };
+    // The response's cost is the route's `llmRequestCosts` entry with this key.
     if namespace != COST_NAMESPACE {
         let expected = format!("{COST_NAMESPACE} (other metadata namespaces are not supported)");
         return Err(FieldError::new("cost.response.metadata.namespace", excerpt(namespace), expected));
@@ -366,8 +368,8 @@ fn rule_budget(rule: &PolicyRule<'_>, group: CostGroup) -> Result<CompiledBudget
     let (unit, expression) = measures::from_source(&source)?;
     // A constant cost, such as `5u`, is reserved in full. If the cost is known only after the response, just one unit
     // is reserved. A request is then admitted while any balance remains, so the last request may cross the limit.
-    let is_known = source.trim_end_matches('u').parse::<u64>().is_ok();
-    let reservation_mode = if is_known { ReservationMode::MaxCost } else { ReservationMode::OneUnit };
+    let is_constant = source.trim_end_matches('u').parse::<u64>().is_ok();
+    let reservation_mode = if is_constant { ReservationMode::MaxCost } else { ReservationMode::OneUnit };
     let every = match window {
         RateLimitUnit::Second => Period::Second,
         RateLimitUnit::Minute => Period::Minute,

@@ -34,15 +34,25 @@ pub(super) fn compile(
     for (i, reference) in credential_refs.iter().enumerate() {
         let field = format!("spec.apiKeyAuth.credentialRefs[{i}]");
         let problem = |expected: String| loaded.problem(&field, excerpt(&reference.name), expected);
-        let found =
-            secret(index, from, reference).map_err(|expected| problems.push(problem(expected))).ok()?;
+        let found = match secret(index, from, reference) {
+            Ok(found) => found,
+            Err(expected) => {
+                problems.push(problem(expected));
+                return None;
+            }
+        };
         // Each entry of the Secret has a client's name as its key, and that client's API key as its value.
         for client in found.spec.keys() {
             if !seen.insert(client) {
                 continue; // As in Envoy Gateway, the first entry for a client applies.
             }
-            let key = certificates::text(found, client, problems);
-            let key = key.map_err(|expected| problems.push(problem(expected))).ok()?;
+            let key = match certificates::text(found, client, problems) {
+                Ok(key) => key,
+                Err(expected) => {
+                    problems.push(problem(expected));
+                    return None;
+                }
+            };
             let record = key_record(index, loaded, client);
             clients.add(&record.consumer);
             let digest = Digest::of(key.expose().as_bytes());
@@ -77,7 +87,7 @@ fn key_record(index: &Index<'_>, loaded: &Loaded, client: &str) -> KeyRecord {
         allowlist: Allowlist::default(),
         bound_by: None,
         end_user: None,
-        // Only Consumer resources have a number that tells them from a deleted one of the same name.
+        // `identity` tells a Consumer resource from a deleted one of the same name. This client has no resource.
         identity: 0,
         is_tenant: index.is_tenant(loaded),
     };

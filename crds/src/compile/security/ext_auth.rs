@@ -30,7 +30,7 @@ pub(in crate::compile) fn compile(
     problems: &mut Vec<Problem>,
 ) -> Option<Arc<ExtAuth>> {
     let has_settings =
-        [&spec.grpc, &spec.http].into_iter().flatten().any(|one| one.backend_settings.is_some());
+        [&spec.grpc, &spec.http].into_iter().flatten().any(|service| service.backend_settings.is_some());
     if has_settings {
         problems.push(loaded.ignored(path, "no backendSettings (the default connection settings apply)"));
     }
@@ -38,22 +38,21 @@ pub(in crate::compile) fn compile(
         problems.push(loaded.ignored(path, "no includeRouteMetadata (routes have no Envoy metadata)"));
     }
 
-    let compiled = read(index, upstreams, loaded, spec, problems);
-    let report = |FieldError { field, value, expected }| {
-        problems.push(loaded.problem(
-            &format!("{path}{field}"),
-            value,
-            format!("{expected}; nothing that it protects is served"),
-        ));
-    };
-    compiled.map(Arc::new).map_err(report).ok()
+    match read(index, upstreams, loaded, spec, problems) {
+        Ok(compiled) => Some(Arc::new(compiled)),
+        Err(FieldError { field, value, expected }) => {
+            let expected = format!("{expected}; nothing that it protects is served");
+            problems.push(loaded.problem(&format!("{path}{field}"), value, expected));
+            None
+        }
+    }
 }
 
 /// The backends of the authorization services that protect these rules.
 pub(in crate::compile) fn backends(rules: &[Arc<Rule>]) -> impl Iterator<Item = Arc<Backend>> {
     let checks = rules.iter().filter_map(|rule| rule.access.as_ref()?.external.as_ref());
     let by_name: BTreeMap<_, _> =
-        checks.flat_map(|check| &check.backends).map(|one| (&one.name, one)).collect();
+        checks.flat_map(|check| &check.backends).map(|backend| (&backend.name, backend)).collect();
     by_name.into_values().cloned()
 }
 
@@ -67,12 +66,11 @@ fn read(
 ) -> Result<ExtAuth, FieldError> {
     let (field, service, protocol) = match (&spec.grpc, &spec.http) {
         (Some(grpc), None) => {
-            let context = spec.context_extensions.iter().map(|one| extension(index, loaded, one, problems));
-            (
-                ".grpc",
-                grpc,
-                ExtAuthProtocol::Grpc { context: context.collect::<Result<BTreeMap<_, _>, _>>()? },
-            )
+            let extensions = spec.context_extensions.iter();
+            let context = extensions
+                .map(|extension| context_extension(index, loaded, extension, problems))
+                .collect::<Result<BTreeMap<_, _>, _>>()?;
+            (".grpc", grpc, ExtAuthProtocol::Grpc { context })
         }
         (None, Some(http)) => (".http", http, http_protocol(http)?),
         (None, None) | (Some(_), Some(_)) => {
@@ -80,7 +78,8 @@ fn read(
         }
     };
     // A reference with the weight 0 gets no traffic.
-    let references = service.backend_ref.iter().chain(&service.backend_refs).filter(|one| one.weight > 0);
+    let references =
+        service.backend_ref.iter().chain(&service.backend_refs).filter(|reference| reference.weight > 0);
     let backends = references.enumerate().map(|(number, reference)| {
         let name = format!("extauth/{}/{}/{number}", loaded.kind.to_ascii_lowercase(), loaded.name.name);
         let mut backend = backend(index, upstreams, loaded, reference, name).map_err(|expected| {
@@ -156,7 +155,7 @@ fn backend(
 }
 
 /// Resolves a context extension: a name and a value that are sent to a gRPC service with each check.
-fn extension(
+fn context_extension(
     index: &Index<'_>,
     loaded: &Loaded,
     ContextExtension { name, source, value, value_ref }: &ContextExtension,
@@ -164,26 +163,35 @@ fn extension(
 ) -> Result<(String, String), FieldError> {
     let text = match (value, value_ref) {
         (Some(value), None) if source.as_deref() != Some("ValueRef") => Ok(value.clone()),
-        (None, Some(Untyped(reference))) => {
-            let field = |name: &str| reference[name].as_str().unwrap_or_default();
-            let key = field("key");
-            let target = ResourceName::new(&*loaded.name.namespace, field("name"));
-            match field("kind") {
-                "Secret" => index
-                    .secret(&target)
-                    .and_then(|one| certificates::text(one, key, problems))
-                    .map(|text| text.expose().to_owned()),
-                "ConfigMap" => index.config_map(&target).and_then(|one| {
-                    let text = one.loaded.json()["data"][key].as_str().map(str::to_owned);
-                    text.ok_or_else(|| format!("a ConfigMap with the key {key}"))
-                }),
-                _ => Err("a valueRef to a ConfigMap or Secret".to_owned()),
-            }
-        }
+        (None, Some(reference)) => referenced_value(index, loaded, reference, problems),
         _ => Err("either value or valueRef".to_owned()),
     };
     text.map(|text| (name.clone(), text))
         .map_err(|expected| FieldError::new(".contextExtensions", excerpt(name), expected))
+}
+
+/// Reads the key of a Secret or ConfigMap that a `valueRef` names. An error describes what was expected.
+fn referenced_value(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    Untyped(reference): &Untyped,
+    problems: &mut Vec<Problem>,
+) -> Result<String, String> {
+    let field = |name: &str| reference[name].as_str().unwrap_or_default();
+    let key = field("key");
+    let target = ResourceName::new(&*loaded.name.namespace, field("name"));
+    match field("kind") {
+        "Secret" => {
+            let text = certificates::text(index.secret(&target)?, key, problems)?;
+            Ok(text.expose().to_owned())
+        }
+        "ConfigMap" => {
+            let config_map = index.config_map(&target)?;
+            let text = config_map.loaded.json()["data"][key].as_str().map(str::to_owned);
+            text.ok_or_else(|| format!("a ConfigMap with the key {key}"))
+        }
+        _ => Err("a valueRef to a ConfigMap or Secret".to_owned()),
+    }
 }
 
 fn header_names(names: &[crate::resources::HeaderName]) -> Vec<HeaderName> {

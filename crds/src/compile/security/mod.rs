@@ -91,8 +91,8 @@ impl AccessPolicies {
         rule: Option<&str>,
         AttachedParent { gateway, attachments }: &AttachedParent<'_>,
     ) -> Vec<AccessGroup> {
-        let [rule, route, whole_gateway] = Target::covering(route, rule, &gateway.name);
-        let own = self.by_target.get(&rule).or_else(|| self.by_target.get(&route));
+        let [rule_target, route_target, whole_gateway] = Target::covering(route, rule, &gateway.name);
+        let own = self.by_target.get(&rule_target).or_else(|| self.by_target.get(&route_target));
         // The rule's or route's own policy applies alone on all listeners, unless it asks to be merged.
         if let Some(access) = own.filter(|own| !self.merging.contains(&own.policy)) {
             return vec![(Some(Arc::clone(access)), attachments.as_slice().into())];
@@ -102,6 +102,7 @@ impl AccessPolicies {
             let entry = gateway.entries.iter().find(|entry| entry.id == id)?;
             self.by_target.get(&Target::Gateway(gateway.name.clone(), Some(entry.listener.name.clone())))
         };
+        // Each group is a listener's or Gateway's policy, if any, and the attachments that inherit it.
         let mut groups: Vec<(Option<&Arc<Access>>, Vec<Attachment>)> = Vec::new();
         for attachment in attachments {
             let access = listener_access(attachment.listener_id).or(gateway_access);
@@ -230,7 +231,7 @@ fn access(
 ) -> Option<Arc<Access>> {
     let Entry { loaded, spec } = policy;
     let SecurityPolicySpec { jwt, api_key_auth, ext_auth, cors, authorization, .. } = spec;
-    let mut enforceable = report_unsupported(loaded, problems);
+    let mut enforceable = check_supported_fields(loaded, problems);
     if targets(spec).is_empty() {
         let expected = "targetRef or targetRefs (without a target, all Gateways and routes in the namespace are disabled)";
         problems.push(loaded.problem("spec.targetRefs", "none", expected));
@@ -254,7 +255,8 @@ fn access(
     };
     let jwt = jwt.as_ref().map(|jwt| tokens::compile(index, loaded, jwt, problems));
     let api_keys = api_key_auth.as_ref().map(|auth| api_keys::compile(index, loaded, auth, problems));
-    // Both are compiled before giving up, so that the problems of both are reported.
+    // `Some(None)` means that the field is set but invalid. Both are compiled before giving up, so that the problems of
+    // both are reported.
     if matches!(jwt, Some(None)) || matches!(api_keys, Some(None)) {
         return None;
     }
@@ -276,7 +278,7 @@ fn access(
 }
 
 /// Reports every unsupported field. Returns false if there is one, because it may be an access check.
-fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
+fn check_supported_fields(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
     let present = loaded.json()["spec"].as_object();
     let present = present.into_iter().flat_map(|fields| fields.iter().filter(|(_, value)| !value.is_null()));
     let mut enforceable = true;

@@ -24,17 +24,28 @@ pub(in crate::compile) fn access(
     problems: &mut Vec<Problem>,
 ) -> Result<Option<Access>, Unenforceable> {
     let McpSecurityPolicy { oauth, api_key_auth, ext_auth, authorization: _, merge_type: _ } = policy;
-    let external = ext_auth.as_ref().map(|spec| {
-        let path = "spec.securityPolicy.extAuth";
-        super::ext_auth::compile(index, upstreams, loaded, path, spec, problems).ok_or(Unenforceable)
-    });
-    let external = external.transpose()?;
-    let issuer = oauth.as_ref().map(|oauth| issuer(index, loaded, oauth, problems).ok_or(Unenforceable));
-    let jwt = issuer.transpose()?.map(|one| JwtAccess { issuers: vec![Arc::new(one)], optional: false });
-    let keys = api_key_auth
-        .as_ref()
-        .map(|keys| api_keys::compile(index, loaded, keys, problems).ok_or(Unenforceable));
-    let api_keys = keys.transpose()?;
+    let external = match ext_auth {
+        Some(spec) => {
+            let path = "spec.securityPolicy.extAuth";
+            Some(
+                super::ext_auth::compile(index, upstreams, loaded, path, spec, problems)
+                    .ok_or(Unenforceable)?,
+            )
+        }
+        None => None,
+    };
+    let jwt = match oauth {
+        Some(oauth) => {
+            let issuer = issuer(index, loaded, oauth, problems).ok_or(Unenforceable)?;
+            Some(JwtAccess { issuers: vec![Arc::new(issuer)], optional: false })
+        }
+        None => None,
+    };
+    let api_keys = match api_key_auth {
+        Some(auth) => Some(api_keys::compile(index, loaded, auth, problems).ok_or(Unenforceable)?),
+        None => None,
+    };
+
     let policy = loaded.name.to_string();
     let has_auth = jwt.is_some() || api_keys.is_some() || external.is_some();
     Ok(has_auth.then_some(Access {
@@ -70,23 +81,29 @@ fn issuer(
             tokens::read_remote_jwks(loaded, path, remote, problems)
         }
         Some(McpJwks { local_jwks: Some(local), .. }) => {
-            let read = tokens::read_local_jwks(index, loaded, local);
-            read.map_err(|FieldError { field, value, expected }| {
-                problems.push(loaded.problem(&format!("{path}.jwks.{field}"), value, expected));
-            })
-            .ok()?
+            match tokens::read_local_jwks(index, loaded, local) {
+                Ok(jwks) => jwks,
+                Err(FieldError { field, value, expected }) => {
+                    problems.push(loaded.problem(&format!("{path}.jwks.{field}"), value, expected));
+                    return None;
+                }
+            }
         }
         Some(_) | None => discovered_jwks(oauth),
     };
-    let claims = tokens::claims(claim_to_headers).map_err(|FieldError { field, value, expected }| {
-        problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
-    });
+    let claims = match tokens::claims(claim_to_headers) {
+        Ok(claims) => claims,
+        Err(FieldError { field, value, expected }) => {
+            problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
+            return None;
+        }
+    };
     Some(Issuer {
         name: format!("{}/oauth", loaded.name),
         issuer: Some(issuer.clone()),
         audiences: audiences(oauth),
         jwks,
-        claims: claims.ok()?,
+        claims,
         // MCP requires the token in the `Authorization` header, which is the first default source, and forbids it in
         // the query.
         sources: tokens::default_sources().into_iter().take(1).collect(),

@@ -1,5 +1,7 @@
 //! Keeps the resources of a tenant from affecting other namespaces (see [`CompileSettings::platform_namespaces`]).
 //!
+//! If `platformNamespaces` is set, each Kubernetes namespace that it does not list is a *tenant*.
+//!
 //! | resource of a tenant | rule | where |
 //! | --- | --- | --- |
 //! | Consumer | valid only on its own routes and on listeners that accept the tenant | [`TenantTable`] |
@@ -16,8 +18,6 @@
 //! | BackendSecurityPolicy | cannot use the node's cloud identity | `aws`, `google` |
 //!
 //! [`CompileSettings::platform_namespaces`]: super::CompileSettings::platform_namespaces
-//!
-//! A tenant is a Kubernetes namespace that is not one of the platform's namespaces, if any of those are set.
 
 pub(super) mod routes;
 pub(super) mod shared;
