@@ -1,5 +1,8 @@
 //! Google embeddings. Vertex AI uses `:predict` for older models and `:embedContent` for the others. The Gemini API
 //! uses `:batchEmbedContents` for all models.
+//!
+//! A request has either texts or, instead, chat `messages` that are embedded as one vector. A text's [`Labels`] are its
+//! task type and title.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -68,53 +71,69 @@ fn max_batch(target: &Target<'_>) -> BatchLimit {
 }
 
 fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Untranslatable> {
-    let method = EmbedMethod::of(target.google, target.model);
-    let content = |text: &String| json!({"parts": [{"text": text}]});
-    let config = |labels: &Labels| {
-        let config = with_labels(json!({}), "taskType", labels);
-        with_optional(config, "outputDimensionality", request.dimensions)
+    match EmbedMethod::of(target.google, target.model) {
+        EmbedMethod::Predict => encode_predict(request),
+        EmbedMethod::EmbedContent => encode_embed_content(request),
+        EmbedMethod::BatchEmbedContents => encode_batch(request, target.model),
+    }
+}
+
+/// Encodes a request for `:predict`, which takes only texts.
+fn encode_predict(request: &Request) -> Result<Vec<u8>, Untranslatable> {
+    if request.texts.is_empty() {
+        return Err(Untranslatable::unsupported("messages", "this model embeds only `input`."));
+    }
+    let instance =
+        |text: &String, labels: &Labels| with_labels(json!({"content": text}), "task_type", labels);
+    let parameters = with_optional(json!({}), "outputDimensionality", request.dimensions);
+    let parameters = with_optional(parameters, "autoTruncate", request.auto_truncate);
+    Ok(request.encode(&Predict { instances: PerText { request, to_object: &instance }, parameters }))
+}
+
+/// Encodes a request for `:embedContent`, which takes one text or the messages.
+fn encode_embed_content(request: &Request) -> Result<Vec<u8>, Untranslatable> {
+    let content = match request.texts.as_slice() {
+        [] => messages_content(request)?,
+        [text] => text_content(text),
+        _ => return Err(Untranslatable::at("input", "`input` must be a single string for this model.")),
     };
+    let config = content_config(request, sole_labels(request));
+    let config = with_optional(config, "autoTruncate", request.auto_truncate);
+    Ok(request.encode(&BTreeMap::from([("content", content), ("embedContentConfig", config)])))
+}
+
+/// Encodes a request for `:batchEmbedContents`, with an item for each text, or one item for the messages.
+fn encode_batch(request: &Request, model: &str) -> Result<Vec<u8>, Untranslatable> {
+    // This API always truncates.
+    if request.auto_truncate == Some(false) {
+        return Err(Untranslatable::unsupported("auto_truncate", "only Vertex AI can disable it."));
+    }
     let batch_item = |content: Value, labels: &Labels| {
-        let item = with_optional(config(labels), "model", Some(format!("models/{}", target.model)));
+        let item = with_optional(content_config(request, labels), "model", Some(format!("models/{model}")));
         with_optional(item, "content", Some(content))
     };
 
-    // `Labels` are a text's task type and title. A group is the end index of a run of texts, and their shared labels.
-    // There is always a first group, and its labels are used below when there is only one thing to embed.
-    let (_, first_labels) = &request.groups[0];
+    if request.texts.is_empty() {
+        let item = batch_item(messages_content(request)?, sole_labels(request));
+        return Ok(request.encode(&BTreeMap::from([("requests", [item])])));
+    }
+    let text_item = |text: &String, labels: &Labels| batch_item(text_content(text), labels);
+    Ok(request.encode(&BTreeMap::from([("requests", PerText { request, to_object: &text_item })])))
+}
 
-    // A request without texts has `messages` instead.
-    Ok(match (method, request.texts.as_slice()) {
-        (EmbedMethod::Predict, []) => {
-            return Err(Untranslatable::unsupported("messages", "this model embeds only `input`."));
-        }
-        (EmbedMethod::Predict, _) => {
-            let instance =
-                |text: &String, labels: &Labels| with_labels(json!({"content": text}), "task_type", labels);
-            let parameters = with_optional(json!({}), "outputDimensionality", request.dimensions);
-            let parameters = with_optional(parameters, "autoTruncate", request.auto_truncate);
-            request.encode(&Predict { instances: PerText { request, to_object: &instance }, parameters })
-        }
-        (EmbedMethod::EmbedContent, texts @ ([] | [_])) => {
-            let content =
-                texts.first().map_or_else(|| messages_content(request), |text| Ok(content(text)))?;
-            let config = with_optional(config(first_labels), "autoTruncate", request.auto_truncate);
-            request.encode(&BTreeMap::from([("content", content), ("embedContentConfig", config)]))
-        }
-        (EmbedMethod::EmbedContent, _) => {
-            return Err(Untranslatable::at("input", "`input` must be a single string for this model."));
-        }
-        // This API always truncates.
-        (EmbedMethod::BatchEmbedContents, _) if request.auto_truncate == Some(false) => {
-            return Err(Untranslatable::unsupported("auto_truncate", "only Vertex AI can disable it."));
-        }
-        (EmbedMethod::BatchEmbedContents, []) => request
-            .encode(&BTreeMap::from([("requests", [batch_item(messages_content(request)?, first_labels)])])),
-        (EmbedMethod::BatchEmbedContents, _) => {
-            let one = |text: &String, labels: &Labels| batch_item(content(text), labels);
-            request.encode(&BTreeMap::from([("requests", PerText { request, to_object: &one })]))
-        }
-    })
+/// The labels of a request that embeds only one thing: a single text, or its messages.
+fn sole_labels(request: &Request) -> &Labels {
+    &request.groups[0].labels
+}
+
+/// The settings for embedding one content: its labels and the vector's size.
+fn content_config(request: &Request, labels: &Labels) -> Value {
+    let config = with_labels(json!({}), "taskType", labels);
+    with_optional(config, "outputDimensionality", request.dimensions)
+}
+
+fn text_content(text: &str) -> Value {
+    json!({"parts": [{"text": text}]})
 }
 
 /// The `content` for a request's `messages`, which can mix text and images.

@@ -72,9 +72,9 @@ pub(crate) struct Target<'a> {
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) texts: Vec<String>,
-    /// Groups of consecutive texts that have the same labels. Each entry is the index after the group's last text, and
-    /// its labels. A request without texts has one empty group.
-    groups: Vec<(usize, Labels)>,
+    /// The labels of the texts, in order. There is at least one group: without texts, an empty group has the labels of
+    /// `messages`.
+    groups: Vec<Group>,
     /// What is embedded as one vector if there are no texts.
     messages: Vec<Turn>,
     pub(crate) dimensions: Option<u64>,
@@ -84,7 +84,15 @@ pub(crate) struct Request {
     pub(crate) dropped: Dropped,
 }
 
-/// What a client says about a text.
+/// Consecutive texts of a request that share their labels.
+#[derive(Debug)]
+struct Group {
+    /// The index after the group's last text. The group starts where the previous one ends.
+    end: usize,
+    labels: Labels,
+}
+
+/// The optional metadata of a text, which some models take into account.
 #[derive(Clone, Debug, Default)]
 struct Labels {
     /// The intended use of the vector, as the client named it.
@@ -98,13 +106,13 @@ impl Request {
         if !self.messages.is_empty() {
             return Err(Untranslatable::unsupported("messages", "this model embeds only `input`."));
         }
-        if self.groups.iter().any(|(_, labels)| labels.input_type.as_deref() != self.input_type()) {
+        if self.groups.iter().any(|group| group.labels.input_type.as_deref() != self.input_type()) {
             return Err(Untranslatable::unsupported(
                 "input",
                 "this model takes one `task_type` for all texts.",
             ));
         }
-        if self.groups.iter().any(|(_, labels)| labels.title.is_some()) {
+        if self.groups.iter().any(|group| group.labels.title.is_some()) {
             self.dropped.hint("title");
         }
         if self.auto_truncate.is_some() {
@@ -115,14 +123,14 @@ impl Request {
 
     /// The input type of the first text.
     fn input_type(&self) -> Option<&str> {
-        self.groups.first()?.1.input_type.as_deref()
+        self.groups.first()?.labels.input_type.as_deref()
     }
 
+    /// Each text with the labels of its group.
     fn labelled_texts(&self) -> impl Iterator<Item = (&String, &Labels)> {
         let labels = |index| {
-            let group = self.groups.partition_point(|(end, _)| *end <= index);
-            let (_, labels) = &self.groups[group];
-            labels
+            let group = self.groups.partition_point(|group| group.end <= index);
+            &self.groups[group].labels
         };
         self.texts.iter().enumerate().map(move |(index, text)| (text, labels(index)))
     }
