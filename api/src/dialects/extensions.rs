@@ -28,13 +28,14 @@ use crate::error::Untranslatable;
 use crate::scan;
 use crate::wire::Wire;
 
-/// Google's fields in camel and snake case, and whether dropping each would change the response.
+/// Google's fields, as `(camel case, snake case, is_required)`. A field is required if dropping it would change the
+/// response.
 const GOOGLE_FIELDS: [(&str, &str, bool); 3] = [
     ("safetySettings", "safety_settings", false),
     ("labels", "labels", false),
     ("cachedContent", "cached_content", true),
 ];
-/// Other vendors' fields, and whether dropping each would change the response.
+/// Other vendors' fields, as `(vendor, name, is_required)`.
 const OTHER_VENDOR_FIELDS: [(Vendor, &str, bool); 7] = [
     (Vendor::OpenAi, "prompt_cache_key", false),
     (Vendor::OpenAi, "prompt_cache_retention", false),

@@ -1,7 +1,8 @@
-//! Edits the settings of a request that is not translated, for a model that the gateway chose.
+//! Adjusts the settings of an untranslated request to what its model accepts, which is called *fitting*.
 //!
-//! The client cannot know what that model rejects. Each dialect's `fit` module applies the rules of its encoder to the
-//! client's own body, so that content and unknown fields stay as they are.
+//! If the gateway chose the model, the client cannot know which settings that model rejects. Each dialect's `fit`
+//! module therefore applies the rules of its encoder, and uses [`Fitting`] to edit the client's own body. Content and
+//! unknown fields stay as they are.
 
 use bytes::Bytes;
 use serde::Serialize;

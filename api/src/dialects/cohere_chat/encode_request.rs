@@ -144,6 +144,7 @@ fn thinking(reasoning: &Reasoning, limit: Option<u64>) -> Option<Thinking> {
         }
         (Some(ReasoningMode::Budget(tokens)), _) => Some(tokens.min(max_tokens.saturating_sub(1))),
         (_, Some(effort)) if effort < Effort::High => Some(budget_for_effort(effort).min(max_tokens / 2)),
+        // Adaptive thinking, or an effort of `high` or more, gets no budget.
         (Some(ReasoningMode::Adaptive) | None, _) => None,
     };
     // The budget must be positive.

@@ -138,8 +138,9 @@ fn function(tool: &Tool) -> Function<'_> {
     Function { name, description: description.as_deref(), parameters_json_schema: schema.as_ref() }
 }
 
-/// Functions and a search can be combined only with `includeServerSideToolInvocations`, which has no mode `AUTO` (Google's
-/// guide to tool combinations).
+/// Encodes `toolConfig`, or returns `None` if the defaults apply. Functions and a search can be combined only with
+/// `includeServerSideToolInvocations`. That setting does not allow the mode `AUTO`, so the mode is then left out
+/// (Google's guide to tool combinations).
 fn tool_config(request: &Request) -> Option<ToolConfig<'_>> {
     let is_combined = request.search.is_some();
     let choice = request.tool_choice.as_ref().filter(|choice| !is_combined || **choice != ToolChoice::Auto);
