@@ -55,15 +55,16 @@ pub(super) fn subtract(rows: &mut RowsByKey, batch: &RowsByKey) -> Option<()> {
     }
 
     // All differences are computed before `rows` changes, because any of them can fail.
-    let mut left = Vec::with_capacity(taken.len());
+    let mut remainders = Vec::with_capacity(taken.len());
     for (key, row) in taken {
         let before =
             if summed.contains(&key.hour) { hour_total(rows, key.hour) } else { row_for_key(rows, &key) };
-        left.push((key, before.minus(&row)?));
+        remainders.push((key, before.minus(&row)?));
     }
 
+    // The overflow row in `remainders` replaces all rows of a summed hour.
     rows.retain(|key, _| !summed.contains(&key.hour));
-    for (key, row) in left {
+    for (key, row) in remainders {
         if row.is_empty() {
             rows.remove(&key);
         } else {

@@ -36,22 +36,7 @@ impl QuotaState {
         for change in &entry.buckets {
             // Validated above: the bucket exists or can be opened.
             let Ok(slot) = self.adjusted_bucket(change) else { continue };
-            self.add_debt(slot, 0); // Brings the debt up to date before the free amount changes.
-            self.buckets[slot].adjusted += change.amount;
-            // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`). An adjustment that
-            // leaves the bucket full counts as a reset, which drops that spend too.
-            if self.excess.contains_key(&slot) && self.buckets[slot].missing(self.rule_of(slot)) == 0 {
-                self.excess.remove(&slot); // A reset forgives all spend.
-            }
-            // A debit can make the free amount negative, which the invariant check allows for a `lowered` budget.
-            if change.amount < 0
-                && let Some(budget_entry) = self.budgets.get_mut(&change.bucket.budget)
-            {
-                budget_entry.lowered = true;
-            }
-            // Recall leases or wake denied nodes, and tell regional groups how much they can now get.
-            self.limit_changed(slot, notifications);
-            self.send_availability(slot);
+            self.change_balance(slot, change, notifications);
         }
         for (key, change) in &entry.rows {
             self.rows.change(key, change);
@@ -62,6 +47,36 @@ impl QuotaState {
             self.adjustments.pop_front();
         }
         Outcome::Done
+    }
+
+    /// Credits or debits the bucket in `slot`.
+    fn change_balance(
+        &mut self,
+        slot: u32,
+        change: &BucketAdjustment,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        // Adding 0 brings the bucket's debt, the overrun that it has not paid for yet, up to date. That must happen
+        // before the free amount changes.
+        self.add_debt(slot, 0);
+        self.buckets[slot].adjusted += change.amount;
+
+        // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`). An adjustment that leaves
+        // the bucket full counts as a reset, which forgives that spend too.
+        if self.excess.contains_key(&slot) && self.buckets[slot].missing(self.rule_of(slot)) == 0 {
+            self.excess.remove(&slot);
+        }
+
+        // A debit can make the free amount negative, which the invariant check allows for a `lowered` budget.
+        if change.amount < 0
+            && let Some(budget_entry) = self.budgets.get_mut(&change.bucket.budget)
+        {
+            budget_entry.lowered = true;
+        }
+
+        // Recall leases or wake denied nodes, and tell regional groups how much they can now get.
+        self.limit_changed(slot, notifications);
+        self.send_availability(slot);
     }
 
     fn validate_adjustment(&self, entry: &Adjustment) -> Result<(), Rejected> {

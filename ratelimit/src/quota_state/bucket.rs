@@ -1,8 +1,8 @@
 //! A bucket: the spent, leased and free amounts of one budget for one key in one window.
 //!
-//! A rolling bucket never resets `spent`. Instead, its allowed total grows with each refill, which is called minting.
-//! Its *content* is what is unspent, whether free or leased. Its *capacity*, or burst, is the most content that it
-//! holds. For example, a bucket that has minted 1,500 and spent 1,400 has a content of 100.
+//! A *rolling* bucket is a token bucket. It never resets `spent`. Instead, its allowed total grows with each refill,
+//! which is called *minting*. For example, a bucket that has minted 1,500 and spent 1,400 has 100 *unspent*, whether
+//! free or leased. Refills stop once the unspent amount reaches the bucket's *capacity*, which is the window's `burst`.
 //!
 //! Balances are `i128`, because they can be negative. `Amount::try_from(x).unwrap_or(0)` turns a negative one into 0.
 
@@ -44,18 +44,20 @@ pub(crate) struct Bucket {
     pub(crate) denied: u32,
 }
 
-/// The total that a rolling window has refilled ("minted") since the bucket was opened.
+/// A bucket's refills since it was opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Minted {
+    /// The initial amount plus all refills.
     pub(crate) total: Amount,
-    /// The time of the last refill, and the fraction of a unit that it left over.
+    /// Where the next refill continues: the time of the last one, and the fraction of a unit that it left over.
     pub(crate) state: rolling::Minted,
 }
 
-/// The parts of a rolling bucket that others refill.
+/// The parts of a rolling bucket that regional groups and nodes refill by themselves. The leader leaves these parts out
+/// of its own refill, so that nothing is refilled twice.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RefilledElsewhere {
-    /// The part of the rate that is left to regional groups which have lost contact with the leader.
+    /// The amount per period that regional groups refill while they have no contact with the leader.
     pub(crate) ceded_rate: Amount,
     /// The part of the capacity that its holders refill by themselves, such as the nodes' shares.
     pub(crate) delegated_capacity: Amount,
@@ -96,6 +98,11 @@ impl Bucket {
         self.allowed(rule) - i128::from(self.spent) - i128::from(self.outstanding)
     }
 
+    /// The amount that is free or leased.
+    fn unspent(&self, rule: &Budget) -> i128 {
+        self.free(rule) + i128::from(self.outstanding)
+    }
+
     pub(crate) fn name(&self) -> BucketName {
         BucketName { budget: self.budget, key: self.key.clone() }
     }
@@ -115,20 +122,24 @@ impl Bucket {
         Amount::try_from(i128::from(base_capacity(rule)) + i128::from(adjusted)).unwrap_or(0)
     }
 
-    /// Removes a rolling bucket's content beyond its capacity, after the capacity was lowered by `lowered_by`. No more
-    /// than that is removed, so an operator's credit above the capacity survives.
-    pub(crate) fn shrink(&mut self, rule: &Budget, lowered_by: Amount) {
-        let unspent = self.free(rule) + i128::from(self.outstanding);
-        let excess = Amount::try_from(unspent - i128::from(base_capacity(rule))).unwrap_or(0);
+    /// Cuts a rolling bucket that has more unspent than its capacity back to that capacity. A bucket within its
+    /// capacity does not change. At most `max_removed` is removed, so that an operator's credit above the capacity
+    /// survives.
+    ///
+    /// For example, after the capacity is lowered from 100 to 50, a bucket with 70 unspent has 50.
+    pub(crate) fn shrink(&mut self, rule: &Budget, max_removed: Amount) {
+        let excess = Amount::try_from(self.unspent(rule) - i128::from(base_capacity(rule))).unwrap_or(0);
         if let Some(minted) = &mut self.minted {
-            minted.total = minted.total.saturating_sub(excess.min(lowered_by));
+            minted.total = minted.total.saturating_sub(excess.min(max_removed));
         }
     }
 
-    /// Changes a rolling bucket's content by as much as its capacity has changed, but not to below 0. For example, a
-    /// bucket with 70 of 100 has 170 of 200 after a raise, or 20 of 50 after a cut.
+    /// Changes a rolling bucket's unspent amount by as much as its capacity has changed, but not to below 0. Unlike
+    /// [`Self::shrink`], this keeps the used part of the capacity the same.
+    ///
+    /// For example, a bucket with 70 unspent of 100 has 170 of 200 after a raise, or 20 of 50 after a cut.
     pub(crate) fn resize(&mut self, rule: &Budget, old_capacity: Amount) {
-        let unspent = Amount::try_from(self.free(rule) + i128::from(self.outstanding)).unwrap_or(0);
+        let unspent = Amount::try_from(self.unspent(rule)).unwrap_or(0);
         let Some(minted) = &mut self.minted else { return };
         let new_capacity = base_capacity(rule);
         if new_capacity >= old_capacity {
@@ -140,24 +151,27 @@ impl Bucket {
     }
 
     /// Refills a rolling bucket for the time since its last refill, except for the parts that others refill.
-    /// `counted` is the part of the leased amount that already counts as spent.
+    ///
+    /// `exactly_leased` is the part of `outstanding` that is in exact leases (see `exact`). Their holders have not
+    /// reported it as spent yet, but requests are waiting to spend it, so it is refilled as if they had.
     pub(crate) fn mint(
         &mut self,
         rule: &Budget,
         elsewhere: RefilledElsewhere,
-        counted: Amount,
+        exactly_leased: Amount,
         now: Timestamp,
     ) {
         let Window::Rolling(rolling) = &rule.window else { return };
         let free = self.free(rule);
         let Some(minted) = &mut self.minted else { return };
 
-        // Leased amounts still count as content, so that the bucket and its leases together stay within the burst.
-        let headroom = i128::from(rolling.burst) - free - i128::from(self.outstanding - counted);
-        let headroom = Amount::try_from(headroom).unwrap_or(0);
+        // Other leases take up capacity, so that the free amount and the leases together stay within it.
+        let capacity = rolling.burst;
+        let leased = self.outstanding - exactly_leased;
+        let headroom = Amount::try_from(i128::from(capacity) - free - i128::from(leased)).unwrap_or(0);
         let own_part = BucketPart {
             limit: rule.limit.saturating_sub(elsewhere.ceded_rate),
-            capacity: rolling.burst.saturating_sub(elsewhere.delegated_capacity),
+            capacity: capacity.saturating_sub(elsewhere.delegated_capacity),
         };
         let fresh = rolling.mint_for(own_part, &mut minted.state, now, headroom);
         minted.total = minted.total.saturating_add(fresh);
@@ -165,7 +179,7 @@ impl Bucket {
 
     /// The amount by which the bucket would fall short of full if all leases were returned.
     pub(crate) fn missing(&self, rule: &Budget) -> Amount {
-        let missing = i128::from(base_capacity(rule)) - self.free(rule) - i128::from(self.outstanding);
+        let missing = i128::from(base_capacity(rule)) - self.unspent(rule);
         Amount::try_from(missing).unwrap_or(0)
     }
 

@@ -1,7 +1,11 @@
-//! Overruns and debts. An overrun is spend beyond a lease. The part that the bucket can pay for is ordinary spend, and
-//! the rest is a debt that the next window pays. A debt is dropped only if its budget is deleted, or if the bucket of a
-//! per-session budget closes because it is idle. Spend that was allowed at the time never becomes a debt, so neither
-//! lowering a limit nor a shadow budget creates one.
+//! Records spend beyond leases, and carries what a bucket cannot pay into its next window.
+//!
+//! An *overrun* is spend beyond a lease. The part that the bucket can pay for is ordinary spend, and the rest is a
+//! *debt*. For example, an overrun of 30 in a bucket with 10 free leaves a debt of 20, which the next window pays.
+//!
+//! A debt is dropped only if its budget is deleted, or if the bucket of a per-session budget closes because it is idle.
+//! Spend that was allowed at the time never becomes a debt, so neither lowering a limit nor a shadow budget, which only
+//! counts, creates one.
 
 use super::QuotaState;
 use crate::budget::{BucketName, Enforcement};

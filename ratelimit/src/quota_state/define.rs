@@ -12,6 +12,7 @@ use crate::budget::{Budget, BudgetId};
 use crate::fault::{self, PlantedFault};
 use crate::overrides::{self, BucketLimit, Overrides};
 use crate::time::Timestamp;
+use crate::unit::Amount;
 use crate::window::Window;
 
 impl QuotaState {
@@ -130,21 +131,12 @@ impl QuotaState {
             let old_override = old_overrides.get(&self.buckets[slot].key);
             let old_limit = old_override.copied().unwrap_or(old_default);
             if self.resizing == Resizing::KeepsSpend {
-                // A rolling bucket keeps its spend, so its content (what is unspent) changes along with its capacity.
-                // `old_rule` is reused for every bucket, and is given this bucket's old limit here.
+                // A rolling bucket keeps its spend, so its unspent amount changes along with its capacity. `old_rule`
+                // is reused for every bucket, and is given this bucket's old limit here.
                 old_limit.apply_to(&mut old_rule);
                 self.resize(slot, &old_rule);
-            } else if let Some(entry) = self.budgets.get(&id) {
-                // Up to data format 7, a rolling bucket keeps its content and only loses what exceeds a lower capacity.
-                // Its content follows the capacity only if its own override has changed.
-                let bucket = &mut self.buckets[slot];
-                let rule = entry.rule(&bucket.key);
-                let old_capacity = old_limit.capacity;
-                if old_override == overrides.get(&bucket.key) {
-                    bucket.shrink(rule, old_capacity.saturating_sub(BucketLimit::of(rule).capacity));
-                } else {
-                    bucket.resize(rule, old_capacity);
-                }
+            } else {
+                self.resize_in_format_7(slot, old_limit.capacity, old_override, overrides);
             }
             self.limit_changed(slot, notifications);
             // A rolling bucket without leases closes when it is full, and that time has changed.
@@ -152,6 +144,26 @@ impl QuotaState {
         }
         self.broadcast_terms(id);
         Outcome::BudgetSet { budget: id }
+    }
+
+    /// Fits a rolling bucket to its new capacity as data formats up to 7 do. The bucket keeps its unspent amount, and
+    /// only loses what exceeds a lower capacity. That amount follows the capacity only if the bucket's own override has
+    /// changed.
+    fn resize_in_format_7(
+        &mut self,
+        slot: u32,
+        old_capacity: Amount,
+        old_override: Option<&BucketLimit>,
+        new_overrides: &Overrides,
+    ) {
+        let bucket = &mut self.buckets[slot];
+        let Some(entry) = self.budgets.get(&bucket.budget) else { return };
+        let rule = entry.rule(&bucket.key);
+        if old_override == new_overrides.get(&bucket.key) {
+            bucket.shrink(rule, old_capacity.saturating_sub(BucketLimit::of(rule).capacity));
+        } else {
+            bucket.resize(rule, old_capacity);
+        }
     }
 
     /// Recalls leases if the bucket is overdrawn. Otherwise notifies denied sessions that more is available.

@@ -4,6 +4,7 @@
 //! - A session is *silent* if it has stopped responding, so that its leases cannot be recalled.
 //! - A lease's *outstanding* amount is neither spent nor returned. Its *idle* part is not reserved by a request either.
 //! - A bucket's *free* amount is neither spent nor leased. Advances and other regions' reserves are *withheld* from it.
+//! - An *exact* lease holds only what requests are waiting for, so its grants count as spent at once (see `exact`).
 //! - To *mint* is to refill a rolling bucket. A *slot* is the index of a lease or of a bucket.
 //!
 //! `group_state` is set only in the quota state of a regional group.
@@ -70,7 +71,7 @@ pub(super) struct Shortfall {
 pub(super) fn grant_size(request: GrantRequest, free: Amount, holders: u32) -> Amount {
     let portion = free / (PORTIONS_PER_HOLDER * u64::from(holders.max(1)));
     let asked = request.want.max(request.need);
-    // Nothing of an exact lease sits unused.
+    // No part of an exact lease sits unused, so it needs no cap.
     let cap = if request.is_exact { asked } else { request.need.max(portion) };
     let granted = asked.min(cap).min(free);
     if granted < request.need { 0 } else { granted }
@@ -144,34 +145,18 @@ impl QuotaState {
             return Decision::Grant(0); // Only a report: an earlier denial still stands.
         }
 
-        let now = self.now;
-        let lease = &mut self.leases[slot];
+        self.clear_denial(slot);
+        if let Some(verdict) = self.unconditional_denial(slot) {
+            return Decision::Deny(verdict);
+        }
+
+        let lease = &self.leases[slot];
         let bucket_slot = lease.bucket;
-        let denied_before = lease.denied_need > 0;
+        let session = lease.session;
         // A lease's granted total must not exceed `MAX_AMOUNT`. The holder closes such a lease when it is idle, and
         // opens another.
         let headroom = MAX_AMOUNT.saturating_sub(lease.granted);
-        // A session is superseded once its node has restarted. It can then only settle.
-        let is_superseded = is_superseded(self.sessions.get(&lease.session));
-        lease.denied_need = 0;
-        let bucket = &mut self.buckets[bucket_slot];
-        if denied_before {
-            bucket.denied -= 1;
-        }
-
-        if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
-            // `NotKept` tells the node that the budget was deleted.
-            return Decision::Deny(Verdict::NotKept);
-        }
-        if bucket.window.end <= now || is_superseded {
-            return Decision::Deny(Verdict::Exhausted { until: bucket.window.end });
-        }
-        let session = lease.session;
-        let mut holders = bucket.leases;
-        // A regional group that has been cut off for too long must stop granting.
-        if self.has_lost_grant_permit() {
-            return Decision::Deny(Verdict::Unreachable);
-        }
+        let mut holders = self.buckets[bucket_slot].leases;
 
         self.mint(bucket_slot);
         if self.group_state().is_some() {
@@ -191,6 +176,25 @@ impl QuotaState {
         } else {
             self.refuse(bucket_slot, request, shortfall)
         }
+    }
+
+    /// The reason that the lease at `slot` gets nothing however much its bucket has, if there is one.
+    fn unconditional_denial(&self, slot: u32) -> Option<Verdict> {
+        let lease = &self.leases[slot];
+        let bucket = &self.buckets[lease.bucket];
+        if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
+            // `NotKept` tells the node that the budget was deleted.
+            return Some(Verdict::NotKept);
+        }
+        // A session is superseded once its node has restarted. It can then only settle.
+        if bucket.window.end <= self.now || is_superseded(self.sessions.get(&lease.session)) {
+            return Some(Verdict::Exhausted { until: bucket.window.end });
+        }
+        // A regional group that has been cut off for too long must stop granting.
+        if self.has_lost_grant_permit() {
+            return Some(Verdict::Unreachable);
+        }
+        None
     }
 
     /// Determines why `request` gets nothing from the bucket at `slot`, checking the most permanent reason first. A
@@ -224,14 +228,14 @@ impl QuotaState {
         let idle = request.idle.min(own.returnable());
         let withheld = self.withheld(own.bucket, own.session);
         // The session's own running requests will also end.
-        let mut is_held = own.returnable() > idle;
+        let own_reserved = own.returnable() - idle;
+        let mut is_held = own_reserved > 0;
         let mut may_recall = withheld.advanced > 0;
         let mut silent = withheld.silent;
-        // `recoverable` is the most that could become available. It starts with the free amount, less what no recall
-        // can bring: the advances of silent groups and other regions' reserves. What this lease's running requests have
-        // reserved is added, because they may use less.
-        let mut recoverable =
-            self.free(own.bucket) - silent - withheld.reserved_unspent + i128::from(own.returnable() - idle);
+        // No recall can bring the advances of silent groups, or other regions' reserves.
+        let out_of_reach = withheld.silent + withheld.reserved_unspent;
+        // The most that could become available. The running requests may use less than they have reserved.
+        let mut recoverable = self.free(own.bucket) - out_of_reach + i128::from(own_reserved);
         for (slot, lease) in self.bucket_leases(&self.buckets[own.bucket]) {
             if slot == requester || lease.returnable() == 0 {
                 continue;
@@ -250,6 +254,7 @@ impl QuotaState {
                 // The holder has just replied to a recall, so it is using what it kept.
                 Recall::Acknowledged(at) if self.now.since(at) < RECALL_RETRY_MS => is_held = true,
                 Recall::No | Recall::Requested(_) | Recall::Acknowledged(_) => may_recall = true,
+                // An exact lease was skipped above, because nothing of it is returnable.
                 Recall::Needless => {}
             }
         }
@@ -270,6 +275,15 @@ impl QuotaState {
         lease.denied_need = need;
         if need > 0 {
             self.buckets[lease.bucket].denied += 1;
+        }
+    }
+
+    /// Forgets that the lease at `slot` was denied, if it was.
+    fn clear_denial(&mut self, slot: u32) {
+        let lease = &mut self.leases[slot];
+        if lease.denied_need > 0 {
+            lease.denied_need = 0;
+            self.buckets[lease.bucket].denied -= 1;
         }
     }
 

@@ -5,7 +5,8 @@
 //!  Reserve ─▶ counted as spent ─▶ Update (the provider's ID) ─▶ Settle: refund the rest, add the rows, mark the job
 //! ```
 //!
-//! A job is charged to the windows in which it was reserved. Every command is idempotent.
+//! A job has one *part* for each bucket that it reserves from, and is charged to the windows in which it was reserved.
+//! Every command is idempotent. `slot` is the index of a bucket, and to *mint* is to refill a rolling bucket up to now.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -127,7 +128,7 @@ impl BudgetEntry {
 }
 
 impl QuotaState {
-    /// Selects the effect that the cluster's data format has. Snapshots do not store it.
+    /// Sets how late refunds are handled, which depends on the cluster's data format. Snapshots do not store it.
     pub const fn set_late_refunds(&mut self, late_refunds: LateRefunds) {
         self.late_refunds = late_refunds;
     }
@@ -199,29 +200,41 @@ impl QuotaState {
             return Err(Rejected::full("running batches and background responses", MAX_OPEN_JOBS));
         }
 
-        // Buckets may have been opened even if this fails, so the loop below runs in any case to close them.
         let mut slots = Vec::new();
-        let opened = parts.iter().try_for_each(|(name, _)| {
-            slots.push(self.current_bucket(name)?);
-            Ok(())
-        });
+        let opened = self.open_job_buckets(parts, &mut slots);
         let funded = opened.and_then(|()| self.check_funds(&slots, parts, notifications));
+        if let Err(rejected) = funded {
+            // Close the buckets that were opened in vain, unless regional groups still have to return their advances.
+            for slot in slots {
+                if self.unclaimed(slot).next().is_none() {
+                    self.close_if_over(slot);
+                }
+            }
+            return Err(rejected);
+        }
 
         let mut reserved = Vec::new();
         for (slot, (bucket, amount)) in slots.into_iter().zip(parts) {
-            if funded.is_ok() {
-                self.buckets[slot].spent += amount;
-                self.touch_shared_session(slot);
-                let start = self.buckets[slot].window.start;
-                reserved.push(JobPart { bucket: bucket.clone(), start, amount: *amount });
-                self.send_availability(slot);
-            }
-            // The bucket of a refused job stays open while groups return their advances.
-            if funded.is_ok() || self.unclaimed(slot).next().is_none() {
-                self.close_if_over(slot);
-            }
+            self.buckets[slot].spent += amount;
+            self.touch_shared_session(slot);
+            let start = self.buckets[slot].window.start;
+            reserved.push(JobPart { bucket: bucket.clone(), start, amount: *amount });
+            self.send_availability(slot);
+            self.close_if_over(slot);
         }
-        funded.map(|()| reserved)
+        Ok(reserved)
+    }
+
+    /// Finds or opens the bucket of each part, and adds it to `slots`. After an error, `slots` has the buckets so far.
+    fn open_job_buckets(
+        &mut self,
+        parts: &[(BucketName, Amount)],
+        slots: &mut Vec<u32>,
+    ) -> Result<(), Rejected> {
+        for (name, _) in parts {
+            slots.push(self.current_bucket(name)?);
+        }
+        Ok(())
     }
 
     /// Fails unless every bucket can pay. If leases hold what is missing, recalls them.
@@ -231,9 +244,9 @@ impl QuotaState {
         parts: &[(BucketName, Amount)],
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
+        // The index and the bucket of each part that must wait for a recall.
         let mut leased = Vec::new();
         for (part, (&slot, (name, amount))) in (0..).zip(slots.iter().zip(parts)) {
-            // To mint is to refill a rolling bucket up to now.
             self.mint(slot);
             let is_shadow = self.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
             let bucket = &self.buckets[slot];
@@ -246,7 +259,8 @@ impl QuotaState {
             // A shadow budget never refuses. `is_leased` tells the caller that a recall may free the amount.
             if *amount > bucket.grantable(if is_shadow { i128::MAX } else { at_best }) {
                 return Err(Rejected::Unfunded { part, is_leased: false });
-            } else if !is_shadow && *amount > self.grantable(slot, NO_SESSION) {
+            }
+            if !is_shadow && *amount > self.grantable(slot, NO_SESSION) {
                 leased.push((part, slot));
             }
         }
@@ -268,45 +282,47 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let slot = self.find(&part.bucket, part.start);
-        let now = self.now;
         let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
-        // Work out how much goes back to the open bucket. `slot` is `None` if the bucket has closed.
-        let unused = match (&entry.budget.window, slot) {
-            // What has been refilled ("minted") since `at` is not returned a second time, and the refund does not fill
-            // the bucket beyond its capacity.
-            (Window::Rolling(rolling), Some(slot)) => {
-                let refilled = rolling.mint(
-                    entry.rule(&part.bucket.key).limit,
-                    &mut Minted { upto: at, remainder: 0 },
-                    now,
-                    unused,
-                );
-                self.mint(slot);
-                (unused - refilled).min(self.buckets[slot].missing(self.rule_of(slot)))
-            }
-            (Window::Rolling(_), None) => return, // The bucket closed because it was full again.
-            (Window::Fixed(_) | Window::Lifetime, Some(slot)) => {
-                // A regional group that reports spend late (a late claim) can reopen a closed bucket. The reservation
-                // is then in the closed totals.
-                let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
-                let beyond_bucket = unused.saturating_sub(self.buckets[slot].spent - forfeited);
-                if self.late_refunds == LateRefunds::Recorded {
-                    entry.refund_closed(part.start, beyond_bucket);
-                }
-                unused
-            }
-            (Window::Fixed(_) | Window::Lifetime, None) => {
-                // The bucket has closed, so correct the budget's history.
+        let Some(slot) = slot else {
+            // The bucket has closed, so correct the budget's history. A rolling bucket needs no refund, because it
+            // closed when it was full again.
+            if !matches!(entry.budget.window, Window::Rolling(_)) {
                 entry.refund_closed(part.start, unused);
-                return;
             }
+            return;
         };
-        let Some(slot) = slot else { return };
-        let forfeited = self.forfeited_in(slot);
-        self.buckets[slot].spent -= unused.min(self.buckets[slot].spent - forfeited);
+
+        let refund = if let Window::Rolling(rolling) = &entry.budget.window {
+            // What has been refilled since `at` is not returned a second time, and the refund does not fill the bucket
+            // beyond its capacity.
+            let limit = entry.rule(&part.bucket.key).limit;
+            let refilled = rolling.mint(limit, &mut Minted { upto: at, remainder: 0 }, self.now, unused);
+            self.mint(slot);
+            (unused - refilled).min(self.buckets[slot].missing(self.rule_of(slot)))
+        } else {
+            self.refund_if_reopened(slot, part, unused);
+            unused
+        };
+        self.buckets[slot].spent -= refund.min(self.refundable(slot));
         self.send_availability(slot);
         self.notify_all_denied(slot, notifications);
         self.close_if_over(slot);
+    }
+
+    /// Refunds to the window's closed total the part of `unused` that exceeds the open bucket's spend. There is such a
+    /// part if the bucket was closed and reopened; see [`LateRefunds`].
+    fn refund_if_reopened(&mut self, slot: u32, part: &JobPart, unused: Amount) {
+        let beyond_bucket = unused.saturating_sub(self.refundable(slot));
+        if self.late_refunds == LateRefunds::Recorded
+            && let Some(entry) = self.budgets.get_mut(&part.bucket.budget)
+        {
+            entry.refund_closed(part.start, beyond_bucket);
+        }
+    }
+
+    /// A bucket's spend without its forfeits, which are never refunded.
+    fn refundable(&self, slot: u32) -> Amount {
+        self.buckets[slot].spent - self.forfeited_in(slot)
     }
 
     /// Charges what a job cost beyond its reservation, as a debt if necessary.

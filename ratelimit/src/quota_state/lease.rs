@@ -1,4 +1,7 @@
 //! A lease: the part of a bucket that one session may spend. Its amounts are totals since it began and only grow.
+//!
+//! An *exact* lease holds only what requests are waiting for, so its grants count as spent at once (see `exact`). A
+//! *slot* is the index of a bucket or a lease in its table.
 
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +67,7 @@ impl Lease {
         self.granted - self.settled - self.returned
     }
 
-    /// The outstanding amount, unless the lease is exact and so counts as spent.
+    /// The most that a recall could bring: the outstanding amount, or 0 for an exact lease.
     pub(crate) const fn returnable(&self) -> Amount {
         if matches!(self.recall, Recall::Needless) { 0 } else { self.outstanding() }
     }

@@ -1,8 +1,18 @@
-//! Finds and opens buckets, and opens leases on them. A bucket opens on its first use. `close` has the other half of
-//! their lifecycle.
+//! Finds and opens buckets, and opens leases on them. A bucket opens on its first use, when a node's batch, a job or an
+//! adjustment names it. `close` has the other half of their lifecycle.
 //!
-//! A *slot* is the index of a bucket or a lease in its table. A *calendar* is the list of a budget's window boundaries.
-//! It is finite, so it can run out before the leader extends it.
+//! A bucket's name does not include its window, so the caller picks one:
+//!
+//! | function | window |
+//! | --- | --- |
+//! | `current_bucket` | the current one |
+//! | `next_bucket` | the next one, so that a node has a lease when it starts |
+//! | `bucket_ahead` | one of the next few, for windows that are too short for a round trip |
+//! | `bucket_to_charge` | the current one, or a provisional one if that is unknown |
+//!
+//! These functions return a *slot*: the index of the bucket in its table. A budget's windows come from its *calendar*,
+//! a finite list of boundaries such as the first of each month. If the calendar runs out before the leader extends it,
+//! the current window is unknown.
 
 use super::QuotaState;
 use super::bucket::Bucket;
@@ -18,7 +28,7 @@ use crate::time::{Span, Timestamp};
 
 /// Leases for the next window are available in the last tenth of a window.
 const PREFETCH_DIVISOR: u64 = 10;
-/// Shares of a window are available this long before it begins.
+/// `bucket_ahead` opens a window at most this long before it begins.
 const MAX_AHEAD_MS: u64 = 10_000;
 
 impl QuotaState {
@@ -28,8 +38,10 @@ impl QuotaState {
         self.bucket_in(name, window)
     }
 
-    /// The bucket to charge for spend that is reported only once and so cannot wait for a window. If the calendar has
-    /// run out, this is the bucket of the next window, which grants nothing before that window is known.
+    /// Finds or opens the bucket to charge for spend that has already happened, and that will not be reported again.
+    ///
+    /// Unlike `current_bucket`, this succeeds if the calendar has run out. It then uses a provisional window that
+    /// starts at the last boundary and ends at `Timestamp::NEVER`, until `resolve_window_end` sets the real end.
     pub(super) fn bucket_to_charge(&mut self, name: &BucketName) -> Result<u32, Rejected> {
         let window = match self.current_window(name) {
             Ok(window) => window,
@@ -42,12 +54,13 @@ impl QuotaState {
         self.bucket_in(name, window)
     }
 
-    /// Sets the end of a bucket's open-ended window, if the calendar now has it.
+    /// Replaces a bucket's provisional window (see `bucket_to_charge`) with the real one, if the calendar now has it.
     pub(super) fn resolve_window_end(&mut self, slot: u32) {
         let bucket = &self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
+        let is_open_ended = bucket.window.end == Timestamp::NEVER;
         if let Some(window) = entry.budget.window.span_at(bucket.window.start)
-            && bucket.window.end == Timestamp::NEVER
+            && is_open_ended
         {
             self.buckets[slot].window = window;
             self.schedule_check(slot, window.end);
@@ -59,7 +72,8 @@ impl QuotaState {
         let current = self.current_window(name)?;
         let length = current.end.since(current.start);
         let next = self.budgets[&name.budget].budget.window.span_after(current).ok_or(Rejected::NoWindow)?;
-        if current.end.since(self.now) > length / PREFETCH_DIVISOR {
+        let is_too_early = current.end.since(self.now) > length / PREFETCH_DIVISOR;
+        if is_too_early {
             return Err(Rejected::NoWindow);
         }
         self.bucket_in(name, next)
@@ -67,7 +81,8 @@ impl QuotaState {
 
     /// Finds or opens the named bucket in the window that begins at `start`, which must be current or begin soon.
     pub(super) fn bucket_ahead(&mut self, name: &BucketName, start: Timestamp) -> Result<u32, Rejected> {
-        self.current_window(name)?; // Fails unless the budget exists.
+        // Only the error is used. It makes sure that the budget exists.
+        self.current_window(name)?;
         let window = self.budgets[&name.budget].budget.window.span_at(start);
         let window = window.ok_or(Rejected::NoWindow)?;
         let has_ended = window.end <= self.now;
@@ -82,7 +97,8 @@ impl QuotaState {
     /// if this is a regional group that has not received the budget yet.
     pub(super) fn current_window(&self, name: &BucketName) -> Result<Span, Rejected> {
         if self.awaits_budget(name.budget) {
-            return Err(Rejected::NoWindow); // Temporary: the node reports its unleased spend again.
+            // Unlike `UnknownBudget`, this error is temporary, so the node will report its spend again.
+            return Err(Rejected::NoWindow);
         }
         let entry = self.budgets.get(&name.budget).filter(|entry| !entry.deleted);
         let entry = entry.ok_or(Rejected::UnknownBudget)?;
@@ -117,6 +133,7 @@ impl QuotaState {
         let bucket = Bucket::new(name.budget, entry.rule(&name.key), name.key.clone(), window, self.now);
         let slot = self.buckets.insert(bucket)?;
         entry.open_buckets += 1;
+        // The bucket may close at the end of its window or, in a budget per agent session, once it has been idle.
         let idle_at = entry.budget.idle_ms().map_or(Timestamp::NEVER, |idle_ms| self.now.plus(idle_ms));
         self.index.insert(slot, &self.buckets);
         self.schedule_check(slot, window.end.min(idle_at));
@@ -125,9 +142,9 @@ impl QuotaState {
         Some(slot)
     }
 
-    /// Opens a new lease on a bucket, and returns the lease's slot. A session only requests a lease by bucket name if it
-    /// has no active lease on that bucket. It may still have an older lease there, which stays open until its running
-    /// requests have settled.
+    /// Opens a new lease on a bucket, and returns the lease's slot. A session only requests a lease by bucket name if
+    /// it has no active lease on that bucket. It may still have an older lease there, which stays open until its
+    /// running requests have settled.
     pub(super) fn open_lease(&mut self, bucket_slot: u32, session: SessionId) -> Result<u32, Rejected> {
         // The new lease becomes the head of the bucket's linked list.
         let lease = Lease::new(bucket_slot, session, self.buckets[bucket_slot].first_lease);

@@ -1,4 +1,7 @@
-//! Finds the limit of a bucket, which is its override or else its budget's limit.
+//! Finds the limit of a bucket. An *override* gives one bucket, such as one user's, another limit than its budget has.
+//!
+//! Each override is stored as a copy of the budget with that limit, called the bucket's *rule*. Code that works on a
+//! bucket takes its rule, and so treats buckets with and without an override alike.
 
 use super::{BudgetEntry, QuotaState};
 use crate::budget::{BucketName, Budget, BudgetId, Key};
@@ -40,6 +43,7 @@ impl BudgetEntry {
         if overrides.is_empty() {
             return;
         }
+        // The copies leave out the selector and the window boundaries, which can be large.
         let mut template = Budget { covers: BudgetSelector::default(), ..self.budget.clone() };
         if let Window::Fixed(fixed) = &mut template.window {
             fixed.boundaries = Vec::new();

@@ -1,10 +1,14 @@
 //! Recovers the rows (usage totals for the ledger) that a regional group did not report before it ended. Since data
 //! format 4.
 //!
-//! They are in two places. A surviving voter's log has the rows that the group had received, and each node's journal
-//! has those that it had not. The voter also lists each session's last applied batch, so that a node can tell whether
-//! the group received the batch that it had in flight. Budgets are not affected: a lost group's leases count as spent,
-//! because no log proves otherwise.
+//! The unreported rows are in two places:
+//!
+//! - A surviving voter's log has the rows that the group had received from its nodes.
+//! - Each node's journal has the rows that the group had not received. The voter lists each node session's last applied
+//!   batch of rows, so that a node can tell whether the group received the batch that it had in flight.
+//!
+//! Both sources send their rows in numbered *parts*, so that each part is applied once. Budgets are not affected: a
+//! lost group's leases count as spent, because no log proves otherwise.
 
 use std::collections::BTreeMap;
 

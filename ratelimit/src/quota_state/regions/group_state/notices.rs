@@ -2,7 +2,8 @@
 //!
 //! A budget's *terms* are its definition and the group's advance. A bucket's `minted.total` is what the group has
 //! borrowed, and its *unlent* amount is the part that no node has leased. Its *availability* is the global quota
-//! state's last estimate of how much more the group could get.
+//! state's last estimate of how much more the group could get. The group *claims* an advance by reporting that it
+//! took it.
 //!
 //! `slot` is the index of a bucket. `rules` is set once the cluster has data format 4. Until then, notices must have
 //! the effect that they have in older releases.
@@ -24,6 +25,24 @@ pub(super) const IN_USE_MS: u64 = 3_000;
 /// Time allowed for nodes to reply to a recall.
 const RECALL_MS: u64 = 1_000;
 
+/// What a batch of notices has changed, as far as it needs more work after the last notice.
+#[derive(Default)]
+struct NoticeChanges {
+    /// The budgets with open buckets whose terms have changed.
+    budgets: BTreeSet<BudgetId>,
+    /// The buckets of which the group has received a new share.
+    resized_buckets: BTreeSet<u32>,
+}
+
+/// What the global quota state adds to one of the group's buckets.
+#[derive(Clone, Copy)]
+struct Loan {
+    /// The amount that is newly lent.
+    granted: Amount,
+    /// The amount that pays for earlier spend beyond what the group had borrowed.
+    covered: Amount,
+}
+
 impl QuotaState {
     /// Applies the next notices, and drafts a report if one is due.
     pub(in crate::quota_state::regions) fn apply_notices(
@@ -39,70 +58,85 @@ impl QuotaState {
             return Ok(()); // Another leader already applied these notices.
         }
 
-        // The budgets whose terms change, and the buckets whose shares do. Both are handled after the last notice.
-        let mut changed_budgets = BTreeSet::new();
-        let mut resized_buckets = BTreeSet::new();
+        let mut changes = NoticeChanges::default();
         for Notice(kind) in &batch.notices {
             self.group_state_mut().notices_applied += 1;
             self.group_state_mut().is_behind = !batch.is_complete;
-            match kind {
-                NoticeKind::ReportApplied { at } => {
-                    // The group's time never lags behind that of the global quota state.
-                    self.now = self.now.max(*at);
-                    let now = self.now;
-                    let group_state = self.group_state_mut();
-                    group_state.report = None;
-                    group_state.confirmed_reports += 1;
-                    group_state.confirmed_at = now;
-                }
-                NoticeKind::Terms { id, budget, advance } => {
-                    self.apply_terms(*id, budget.as_deref(), &Overrides::new(), *advance);
-                    if self.has_open_buckets(*id) {
-                        changed_budgets.insert(*id);
-                    }
-                }
-                // The same, for a budget with overrides.
-                NoticeKind::Defined { id, definition, advance } => {
-                    self.apply_terms(*id, Some(&definition.budget), &definition.overrides, *advance);
-                    if self.has_open_buckets(*id) {
-                        changed_budgets.insert(*id);
-                    }
-                }
-                NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
-                NoticeKind::Lent { bucket, window, granted, covered, availability } => {
-                    if let Some(slot) = self.find(bucket, window.start) {
-                        self.apply_grant(slot, (*granted, *covered), *availability, notifications);
-                    }
-                }
-                NoticeKind::Recall { bucket, window, urgency, keep } => {
-                    // Opening the bucket takes the advance, so that the group can claim it and return a part of it.
-                    if let Some(slot) =
-                        self.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window))
-                    {
-                        self.apply_recall(slot, *urgency, *keep, notifications);
-                    }
-                }
-                NoticeKind::Close => self.group_state_mut().is_closing = true,
-                NoticeKind::Rules(rules) => self.rules = Some(*rules),
-                NoticeKind::Share { bucket, window, share } => {
-                    if let Some(slot) = self.find(bucket, window.start)
-                        && self.has_shares(slot)
-                    {
-                        self.shares.set_borrowed(slot, *share);
-                        resized_buckets.insert(slot);
-                    }
-                }
-            }
+            self.apply_notice(kind, &mut changes, notifications);
         }
 
         // `notify_denied` also divides the group's new share among its nodes.
-        for slot in resized_buckets {
+        for slot in changes.resized_buckets {
             self.notify_denied(slot, notifications);
         }
-        if !changed_budgets.is_empty() {
-            self.apply_changed_terms(&changed_budgets, notifications);
+        if !changes.budgets.is_empty() {
+            self.apply_changed_terms(&changes.budgets, notifications);
         }
+        self.draft_report_if_due();
+        Ok(())
+    }
 
+    /// Applies one notice, and adds to `changes` what must wait until the last one has been applied.
+    fn apply_notice(
+        &mut self,
+        kind: &NoticeKind,
+        changes: &mut NoticeChanges,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        match kind {
+            NoticeKind::ReportApplied { at } => self.confirm_pending_report(*at),
+            NoticeKind::Terms { id, budget, advance } => {
+                self.apply_terms(*id, budget.as_deref(), &Overrides::new(), *advance);
+                if self.has_open_buckets(*id) {
+                    changes.budgets.insert(*id);
+                }
+            }
+            // Like `Terms`, for a budget with overrides.
+            NoticeKind::Defined { id, definition, advance } => {
+                self.apply_terms(*id, Some(&definition.budget), &definition.overrides, *advance);
+                if self.has_open_buckets(*id) {
+                    changes.budgets.insert(*id);
+                }
+            }
+            NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
+            NoticeKind::Lent { bucket, window, granted, covered, availability } => {
+                if let Some(slot) = self.find(bucket, window.start) {
+                    let loan = Loan { granted: *granted, covered: *covered };
+                    self.apply_grant(slot, loan, *availability, notifications);
+                }
+            }
+            NoticeKind::Recall { bucket, window, urgency, keep } => {
+                // Opening the bucket takes the advance, so that the group can claim it and return a part of it.
+                let slot = self.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window));
+                if let Some(slot) = slot {
+                    self.apply_recall(slot, *urgency, *keep, notifications);
+                }
+            }
+            NoticeKind::Close => self.group_state_mut().is_closing = true,
+            NoticeKind::Rules(rules) => self.rules = Some(*rules),
+            NoticeKind::Share { bucket, window, share } => {
+                if let Some(slot) = self.find(bucket, window.start)
+                    && self.has_shares(slot)
+                {
+                    self.shares.set_borrowed(slot, *share);
+                    changes.resized_buckets.insert(slot);
+                }
+            }
+        }
+    }
+
+    /// Records that the global quota state has applied the group's pending report at `applied_at`.
+    fn confirm_pending_report(&mut self, applied_at: Timestamp) {
+        // The group's time never lags behind that of the global quota state.
+        self.now = self.now.max(applied_at);
+        let now = self.now;
+        let group_state = self.group_state_mut();
+        group_state.report = None;
+        group_state.confirmed_reports += 1;
+        group_state.confirmed_at = now;
+    }
+
+    fn draft_report_if_due(&mut self) {
         // A closing group does not wait for the report interval. If a wrong clock has moved the group's time ahead,
         // that time stands still, and the interval might never pass. `Timestamp::NEVER` is the latest possible time, so
         // `is_due` sees the interval as over.
@@ -111,7 +145,6 @@ impl QuotaState {
         if self.group_state_mut().is_due(now) {
             self.draft_report();
         }
-        Ok(())
     }
 
     fn has_open_buckets(&self, budget: BudgetId) -> bool {
@@ -164,12 +197,11 @@ impl QuotaState {
         }
     }
 
-    /// Adds two amounts to a bucket: `granted` is newly lent, and `covered` pays for earlier spend beyond what the
-    /// group had borrowed. Also stores the new availability, and notifies or recalls nodes accordingly.
+    /// Adds a loan to a bucket, stores the new availability, and notifies or recalls nodes accordingly.
     fn apply_grant(
         &mut self,
         slot: u32,
-        (granted, covered): (Amount, Amount),
+        Loan { granted, covered }: Loan,
         availability: Availability,
         notifications: &mut Vec<LeaseNotification>,
     ) {

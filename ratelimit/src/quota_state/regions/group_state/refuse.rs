@@ -40,40 +40,48 @@ impl QuotaState {
         local: Shortfall,
     ) -> Decision {
         let now = self.now;
-        let global = self.current_availability(slot);
         let own = self.borrowed_mut(slot);
         own.smallest_new_denial =
             Some(own.smallest_new_denial.map_or(request.need, |smallest| smallest.min(request.need)));
 
-        // Unlike `local.missing`, this is what the group lacks right now, before any node has returned anything.
-        let lacking = request.need.saturating_sub(self.unlent(slot));
-        let is_partitioned = self.group_state_mut().is_partitioned(now);
-        let verdict = match global {
-            // The request would not even fit into a full bucket. `need` is only what the node asks for on top of the
-            // unreserved balance that it has (`idle`), so the request's size is their sum.
-            Some(Availability { capacity, .. }) if request.need.saturating_add(local.idle) > capacity => {
-                Verdict::TooLarge { limit: capacity }
-            }
-            // The bucket would lack the amount even if every holder in every region returned its part.
-            Some(global) if local.missing > global.at_best => self.exhausted(slot, local, global),
-            // The group is cut off, but its own nodes hold enough, or it will refill enough.
-            _ if is_partitioned && (local.missing == 0 || self.can_refill(slot, local.missing)) => {
-                Verdict::Held
-            }
-            _ if is_partitioned => Verdict::Unreachable,
-            // The amount exists, but is in use, so a recall would not bring enough.
-            Some(global) if lacking > global.soon => Verdict::Held,
-            // The global quota state can probably lend it, or has not been asked recently.
-            Some(_) | None => Verdict::Wait,
-        };
-
-        // The other verdicts are final. `Wait` (the amount can be fetched) and `Held` (it comes back as running
-        // requests end) are temporary, so for both the group asks for more at once and recalls its nodes' leases.
-        if !matches!(verdict, Verdict::Wait | Verdict::Held) {
+        if let Some(verdict) = self.final_denial(slot, request, local) {
             return Decision::Deny(verdict);
         }
+        let verdict = if self.group_state_mut().is_partitioned(now) {
+            // The group is cut off. The request can wait only if its own nodes hold enough, or it will refill enough.
+            let has_enough_in_region = local.missing == 0 || self.can_refill(slot, local.missing);
+            if has_enough_in_region { Verdict::Held } else { Verdict::Unreachable }
+        } else {
+            // Unlike `local.missing`, this is what the group lacks right now, before any node has returned anything.
+            let lacking = request.need.saturating_sub(self.unlent(slot));
+            // The amount exists. Unless it is known to be in use, the global quota state can probably lend it.
+            let is_in_use = self.current_availability(slot).is_some_and(|global| lacking > global.soon);
+            if is_in_use { Verdict::Held } else { Verdict::Wait }
+        };
+
+        if verdict == Verdict::Unreachable {
+            return Decision::Deny(verdict);
+        }
+
+        // `Wait` (the amount can be fetched) and `Held` (it comes back as running requests end) are temporary, so for
+        // both the group asks for more at once and recalls its nodes' leases.
         self.mark_urgent(slot);
         if local.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
+    }
+
+    /// The denial of a request that the global quota state is known to be unable to help with.
+    fn final_denial(&self, slot: u32, request: GrantRequest, local: Shortfall) -> Option<Verdict> {
+        let global = self.current_availability(slot)?;
+        // `need` is only what the node asks for on top of the unreserved balance that it has (`idle`).
+        let request_size = request.need.saturating_add(local.idle);
+        if request_size > global.capacity {
+            return Some(Verdict::TooLarge { limit: global.capacity });
+        }
+        // The bucket would lack the amount even if every holder in every region returned its part.
+        if local.missing > global.at_best {
+            return Some(self.exhausted(slot, local, global));
+        }
+        None
     }
 
     /// The denial of a request that neither the group nor the global quota state can pay for.

@@ -141,7 +141,13 @@ impl QuotaState {
             return BucketRequest::Share { demand, need: self.total_need(slot) };
         }
 
-        // Ask for what the denied requests lack: `need` serves all of them, and `min_need` the smallest.
+        self.request_for_more(slot, smallest_new_denial)
+    }
+
+    /// Asks for a restock, and for what the denied requests lack: `need` serves all of them, and `min_need` the
+    /// smallest.
+    fn request_for_more(&mut self, slot: u32, smallest_new_denial: Option<Amount>) -> BucketRequest {
+        let bucket = &self.buckets[slot];
         let free = self.free(slot); // Negative if the bucket is overdrawn.
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
         let total_denied =

@@ -33,8 +33,10 @@ impl QuotaState {
         Some(RegionCommand::RestoreForfeits { group, report, forfeits })
     }
 
-    /// Takes back the part of a forfeit that is in a report already. Returns `false` if too many are waiting.
+    /// Takes back the part of a forfeit that the group has already reported for the bucket with the index `slot`.
+    /// Returns `false`, and leaves the forfeit reported, if too many restores are waiting for a confirmation.
     pub(in crate::quota_state) fn unreport_forfeit(&mut self, slot: u32, forfeit: Forfeit) -> bool {
+        // `borrowed` has the bucket's totals as of the last report.
         let unreported = self.forfeited_in(slot) - self.borrowed_mut(slot).forfeited;
         let reported = forfeit.amount.saturating_sub(unreported);
         if reported == 0 {
