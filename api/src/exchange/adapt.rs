@@ -83,6 +83,7 @@ pub(super) fn adapt(
         turn_order::demote_later_system(&mut request.turns);
     }
 
+    // OpenAI rejects `strict` on a tool whose schema is not closed.
     if rules.is(Family::OpenAi) && (is_chat || wire == Wire::Responses) {
         for tool in &mut request.tools {
             if tool.schema.as_ref().is_some_and(|schema| !is_closed(schema)) {
@@ -179,9 +180,11 @@ fn is_plain(ch: char) -> bool {
 /// release, because providers' prompt caches depend on it.
 fn stable_hash(text: &str) -> String {
     const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-    // The two hex constants are FNV's 64-bit prime and offset basis. The hash is then written in base 36.
-    let hash = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    let mut remaining = text.as_bytes().iter().fold(0xcbf2_9ce4_8422_2325, hash);
+    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const FNV_PRIME: u64 = 0x0100_0000_01b3;
+    let add_byte = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
+    let mut remaining = text.as_bytes().iter().fold(FNV_OFFSET_BASIS, add_byte);
+    // The hash is written in base 36, with the lowest digit first.
     let digits = (0..12).map(|_| {
         let digit = LETTERS[usize::try_from(remaining % 36).unwrap_or_default()];
         remaining /= 36;
@@ -241,8 +244,8 @@ fn add_json_instruction(turns: &mut Vec<Turn>) {
     }
 }
 
-/// Puts a note between adjacent thinking blocks. No other API can carry the search that Claude ran between them, and
-/// Claude takes blocks that have moved together for modified ones.
+/// Inserts a placeholder text between adjacent signed thinking blocks. Claude ran a web search between them, which the
+/// client's API could not carry. If the blocks were sent back next to each other, Claude would treat them as modified.
 fn separate_thinking(turns: &mut [Turn]) {
     let is_thinking = |part: &Part| matches!(part.content, Content::Thinking { signature: Some(_), .. });
     for turn in turns.iter_mut().filter(|turn| turn.role == Role::Assistant) {
@@ -269,7 +272,7 @@ fn tool_calls_to_text(turns: &mut [Turn]) {
     for turn in turns {
         let parts = std::mem::take(&mut turn.parts);
         for Part { content, cache, is_breakpoint, detail, path } in parts {
-            let (text, rest) = match content {
+            let (text, result_parts) = match content {
                 Content::ToolCall { name, arguments, .. } => {
                     (format!("[tool {name} was called with {arguments}]"), None)
                 }
@@ -288,7 +291,7 @@ fn tool_calls_to_text(turns: &mut [Turn]) {
                 }
             };
             turn.parts.push(Part::new(Content::Text(text), path));
-            turn.parts.extend(rest.into_iter().flatten());
+            turn.parts.extend(result_parts.into_iter().flatten());
             // The part's cache marker moves to the last of the parts that replace it.
             if let Some(last) = turn.parts.last_mut() {
                 last.cache = cache.or(last.cache.take());

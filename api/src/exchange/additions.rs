@@ -28,9 +28,10 @@ pub struct Additions {
     pub reasoning_content: bool,
     /// `extra_content` and `reasoning_details` of earlier turns.
     pub signatures: bool,
-    /// The markers for Claude's prompt cache that the client has not written in the upstream's spelling.
+    /// Markers for Claude's prompt cache that the gateway added or converted from another format.
     pub cache_markers: bool,
-    /// The client's optional fields. They count as the gateway's if it chose the model or the API.
+    /// The client's optional fields, such as `temperature`. They count as additions if the gateway chose the model or
+    /// the API, because the client could not know what the upstream accepts.
     pub hints: Hints,
 }
 
@@ -89,8 +90,8 @@ impl Additions {
         }
     }
 
-    /// The fields of this set that an upstream's error response rejects. Apart from Bedrock's refusal of caching, only a
-    /// 400 or 422 that names the field counts.
+    /// The fields of this set that an upstream's error response rejects. Apart from Bedrock's refusal of caching, only
+    /// a 400 or 422 that names the field counts.
     #[must_use]
     pub fn named_in(self, status: StatusCode, body: &[u8]) -> Self {
         let mentions = |field: &str| memchr::memmem::find(body, field.as_bytes()).is_some();
@@ -134,12 +135,10 @@ impl Additions {
     /// The field for the output cap, given that the upstream rejects this set. `None` if it rejects both.
     fn cap_field(self, rules: &ModelRules) -> Option<MaxTokensField> {
         let prefers_newer = matches!(rules.cap_field, Some(CapField::MaxCompletionTokens | CapField::Either));
-        // A set flag means that the field is rejected. If the preferred field is, the other one is used.
-        match (prefers_newer, self.max_completion_tokens, self.max_tokens) {
-            (_, true, true) => None,
-            (true, false, _) | (false, false, true) => Some(MaxTokensField::MaxCompletionTokens),
-            (true, true, false) | (false, _, false) => Some(MaxTokensField::MaxTokens),
-        }
+        let newer = (!self.max_completion_tokens).then_some(MaxTokensField::MaxCompletionTokens);
+        let older = (!self.max_tokens).then_some(MaxTokensField::MaxTokens);
+        // If the preferred field is rejected, the other one is used.
+        if prefers_newer { newer.or(older) } else { older.or(newer) }
     }
 }
 

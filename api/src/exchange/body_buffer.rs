@@ -22,12 +22,12 @@ impl BodyBuffer {
         self.parts.push(chunk.clone());
         if self.is_over_limit() {
             // Only the last chunks that together cover the tail are kept.
-            let mut length = 0;
-            let first = self.parts.iter().rposition(|part| {
-                length += part.len();
-                length >= MAX_TAIL_BYTES
+            let mut tail_bytes = 0;
+            let first_tail_part = self.parts.iter().rposition(|part| {
+                tail_bytes += part.len();
+                tail_bytes >= MAX_TAIL_BYTES
             });
-            self.parts.drain(..first.unwrap_or(0));
+            self.parts.drain(..first_tail_part.unwrap_or(0));
         }
     }
 

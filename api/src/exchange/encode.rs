@@ -1,5 +1,8 @@
-//! Writes a new body for the upstream, where the client's own cannot be forwarded. A [`Wire`] is the format of one
-//! endpoint's bodies.
+//! Builds the upstream's request body when the client's body cannot be forwarded as it is.
+//!
+//! Embeddings and token counting requests have their own translators. A chat request is decoded into the canonical
+//! model, adapted to the upstream's model, and encoded again. Each translation also returns [`Retained`], the data that
+//! is needed later to translate the response. A [`Wire`] is the format of one endpoint's bodies.
 
 use bytes::Bytes;
 
@@ -31,11 +34,9 @@ pub(super) fn encode_body(
             let request =
                 if wire == Wire::GoogleEmbeddings { request } else { request.without_google_fields()? };
             let body = (codec.encode_request)(&request, &embeddings_target)?;
-            Ok((
-                Bytes::from(body),
-                Retained { dropped: request.dropped, ..Retained::default() },
-                if peek.keeps_vectors { Encoding::Unscaled } else { request.encoding },
-            ))
+            let encoding = if peek.keeps_vectors { Encoding::Unscaled } else { request.encoding };
+            let retained = Retained { dropped: request.dropped, ..Retained::default() };
+            Ok((Bytes::from(body), retained, encoding))
         }));
     }
     // Only token counting requests have an envelope.
@@ -58,8 +59,8 @@ pub(super) fn translate(
 ) -> Option<Result<(Bytes, Retained), Untranslatable>> {
     let from = dialects::codec(client)?;
     let to = dialects::codec(wire)?;
-    // A Converse request is only being adapted here. The gateway will decode the result again, so the fields are chosen
-    // to keep all thinking and signatures.
+    // A Converse request is first converted for one of the gateway's own endpoints (see `adapter`), before a backend is
+    // chosen. The gateway will decode the result again, so the fields are chosen to keep all thinking and signatures.
     let fields = if client == Wire::Converse {
         ChatFields::for_gateway(target.chat_fields())
     } else {
@@ -75,21 +76,16 @@ pub(super) fn translate(
         if client != Wire::Converse {
             apply_rules(&mut request, wire, &rules, target.rejected_hints())?;
         }
-        // The client of an adapted request has used Converse, which caches only on request.
-        cache_markers::place(
-            &mut request,
-            if peek.is_adapted { Wire::Converse } else { client },
-            wire,
-            body,
-            target,
-        );
+        // `is_adapted` means that the client originally sent Converse, whose clients expect no automatic caching.
+        let original_client = if peek.is_adapted { Wire::Converse } else { client };
+        cache_markers::place(&mut request, original_client, wire, body, target);
         adapt(&mut request, wire, &rules, target.model)?;
         if client == Wire::Messages && peek.stream {
             // Anthropic's first event reports the input tokens, so an estimate is kept in case the upstream's does not.
             request.retained.input_tokens = rough_input_tokens(&request);
         }
         let extensions = extensions::supported(&request.extensions, wire, &mut request.retained.dropped)?;
-        let encode = EncodeTarget {
+        let encode_target = EncodeTarget {
             model: target.model,
             rules,
             output_cap: target.output_cap,
@@ -98,7 +94,7 @@ pub(super) fn translate(
             // A guess at the encoded size, to avoid reallocation: 6% more, 64 bytes per turn, and 512 for settings.
             capacity: body.len() + body.len() / 16 + 64 * request.turns.len() + 512,
         };
-        let encoded = (to.encode_request)(&request, &encode)?;
+        let encoded = (to.encode_request)(&request, &encode_target)?;
         drop(request.turns); // Frees memory before `extensions::apply` copies the encoded body.
         let body = extensions::apply(encoded, &extensions);
         dropped_hints::record_missing(&requested_hints, &body, &mut request.retained.dropped);
@@ -106,7 +102,7 @@ pub(super) fn translate(
     }))
 }
 
-/// Takes out of a request what the model does not accept. `rejected` are the optional fields among that.
+/// Removes what the model does not accept: the `rejected` optional fields, excess stop sequences, and web search.
 pub(crate) fn apply_rules(
     request: &mut Request,
     wire: Wire,

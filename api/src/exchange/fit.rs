@@ -1,4 +1,7 @@
-//! Fits a request that is not translated to a model that the gateway chose. Its client cannot know that model's rules.
+//! Edits a request that is forwarded without translation, so that the model which the gateway chose accepts it.
+//!
+//! A route can send a request to another model than the client named. The client cannot know which settings that model
+//! rejects, so the gateway corrects or removes them. A [`Fitting`] is the JSON body with pending edits.
 
 use super::{Additions, Target, hints, stop_sequences};
 use crate::dialects::fitting::Fitting;
@@ -37,19 +40,20 @@ pub(super) fn take_stop_sequences(body: &mut Fitting<'_>, wire: Wire, target: &T
     if wire != Wire::ChatCompletions || body.is_set_by_operator("stop") {
         return Vec::new();
     }
+    // `stop` is a list or a single string.
     let written = body.read(&["stop"]).or_else(|| body.read(&["stop"]).map(|one: String| vec![one]));
     let Some(mut stop) = written else { return Vec::new() };
-    // A translated response has one choice and no audio.
+    // To apply stop sequences, the gateway translates the response, which works only for one choice and no audio.
     if body.read::<u64>(&["n"]).is_some_and(|choices| choices > 1) || body.json(&["audio"]).is_some() {
         return Vec::new();
     }
 
-    let count = stop.len();
-    let applied = stop_sequences::take(&mut stop, wire, &target.rules(), target.rejected_hints());
-    if stop.is_empty() && count > 0 {
+    let requested_count = stop.len();
+    let for_gateway = stop_sequences::take(&mut stop, wire, &target.rules(), target.rejected_hints());
+    if stop.is_empty() && requested_count > 0 {
         body.draft.remove("stop");
-    } else if stop.len() < count {
+    } else if stop.len() < requested_count {
         body.set(&["stop"], &stop);
     }
-    applied.unwrap_or_default()
+    for_gateway.unwrap_or_default()
 }

@@ -42,7 +42,7 @@ fn may_need_repair(body: &[u8]) -> bool {
         });
         values.any(is_foreign)
     };
-    // Another provider's citations follow its searches, whose results have a `tool_use_id`.
+    // Foreign citations need no check of their own. They follow a foreign search, whose result has a `tool_use_id`.
     is_any(SIGNATURE, is_foreign_signature)
         || is_any(CALL_ID, |id| renamed(id).is_some() || is_foreign_search(id))
 }
@@ -75,39 +75,46 @@ struct Repaired {
 /// Repairs a JSON array of messages. Returns `None` if nothing changes or `text` is not such an array.
 fn repair(text: &Bytes) -> Option<Repaired> {
     let mut splice = Splice::new(text);
-    // Whether the last assistant message lost a thinking block, and whether the last message has tool results.
-    let mut lost = false;
-    let mut has_results = false;
-    // `retain` removes each element for which its closure returns false: here messages, and below their blocks.
+    let mut last_assistant_lost_thinking = false;
+    let mut last_message_has_results = false;
+    // `retain` removes each message for which the closure returns false.
     splice.retain(scan::elements(text), |splice, message| {
-        let first = |name| scan::members(message).find(|member| member.is(name)).map(|member| member.value);
-        let Some(content) = first("content").filter(|content| content.starts_with(b"[")) else { return true };
-        let has = |is_match: fn(Block<'_>) -> bool| scan::elements(content).map(Block::read).any(is_match);
-        let has_foreign = has(|block| block == Block::ForeignThinking);
-        if first("role").is_some_and(|role| role == b"\"assistant\"") {
-            lost = has_foreign;
+        let member = |name| scan::members(message).find(|member| member.is(name)).map(|member| member.value);
+        let Some(content) = member("content").filter(|content| content.starts_with(b"[")) else {
+            return true;
+        };
+        let blocks = || scan::elements(content).map(Block::read);
+        if member("role").is_some_and(|role| role == b"\"assistant\"") {
+            last_assistant_lost_thinking = blocks().any(|block| block == Block::ForeignThinking);
         }
-        has_results = has(|block| matches!(block, Block::ToolResult(_)));
-        // Claude rejects a message with empty content.
-        let is_empty = scan::elements(content).next().is_none();
-        if !is_empty && scan::elements(content).map(Block::read).all(Block::is_removed) {
+        last_message_has_results = blocks().any(|block| matches!(block, Block::ToolResult(_)));
+
+        // Claude rejects a message with empty content, so a message that would lose all its blocks is removed.
+        let has_blocks = scan::elements(content).next().is_some();
+        if has_blocks && blocks().all(Block::is_removed) {
             return false;
         }
-        splice.retain(scan::elements(content), |splice, json| {
-            let block = Block::read(json);
-            if block == Block::ForeignCitations {
-                splice.retain(scan::members(json), |_, member| !member.is("citations"));
-            }
-            if let Block::ToolCall(Some(id)) | Block::ToolResult(Some(id)) = block
-                && let Some(plain) = renamed(id)
-            {
-                splice.replace(id, plain.into());
-            }
-            !block.is_removed()
-        });
+        repair_blocks(splice, content);
         true
     });
-    Some(Repaired { text: splice.changed()?, lost_last_thinking: lost && has_results })
+    let lost_last_thinking = last_assistant_lost_thinking && last_message_has_results;
+    Some(Repaired { text: splice.changed()?, lost_last_thinking })
+}
+
+/// Removes foreign blocks and citations from a message's `content`, and rewrites invalid tool call IDs.
+fn repair_blocks(splice: &mut Splice<'_>, content: &[u8]) {
+    splice.retain(scan::elements(content), |splice, json| {
+        let block = Block::read(json);
+        if block == Block::ForeignCitations {
+            splice.retain(scan::members(json), |_, member| !member.is("citations"));
+        }
+        if let Block::ToolCall(Some(id)) | Block::ToolResult(Some(id)) = block
+            && let Some(plain) = renamed(id)
+        {
+            splice.replace(id, plain.into());
+        }
+        !block.is_removed()
+    });
 }
 
 /// A content block, classified by the repair that it may need.

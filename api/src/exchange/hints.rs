@@ -1,5 +1,5 @@
-//! Removes the hints that a model rejects, and recognizes such a rejection. A *hint* is an optional field that only tunes
-//! a request. A `Wire` is the format of one API's requests.
+//! Removes the hints that a model rejects, and recognizes such a rejection. A *hint* is an optional field that only
+//! tunes a request. A `Wire` is the format of one API's requests.
 //!
 //! Stop sequences count as a hint here, but they are never just removed: see [`super::stop_sequences`].
 
@@ -37,22 +37,23 @@ const ONLY_DEFAULT: &str = "only the default";
 /// Only the start of an error is read, because some servers append the whole request.
 const MAX_MESSAGE_BYTES: usize = 2_048;
 
-/// Those of `hints` that the client's `body` has.
+/// Returns the subset of `hints` that the client's `body` sets.
 pub fn hints_in(endpoint: Endpoint, body: &Bytes, hints: Hints) -> Hints {
     let draft = Draft::read(body.clone());
     let is_set = |path: &String| fitting::json_at(&draft, &path.split('.').collect::<Vec<_>>()).is_some();
     hints.iter().filter(|hint| paths(*hint, Wire::of(endpoint)).iter().any(is_set)).collect()
 }
 
-/// Those of `sent` that an error calls unsupported.
+/// Returns the hints in `sent` that the upstream's error names as unsupported.
 pub(super) fn called_unsupported(sent: Hints, error: &ApiError) -> Hints {
     let message = error.message[..error.message.floor_char_boundary(MAX_MESSAGE_BYTES)].to_ascii_lowercase();
     let says = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
-    if !message.contains(ONLY_DEFAULT) && (!says(&UNSUPPORTED) || says(&ABOUT_VALUE)) {
+    let rejects_field = message.contains(ONLY_DEFAULT) || (says(&UNSUPPORTED) && !says(&ABOUT_VALUE));
+    if !rejects_field {
         return Hints::NONE;
     }
 
-    // An error that has a `param` may name other fields in its advice.
+    // `param` is preferred, because the message may also name other fields, as advice.
     let subject = error.param.as_deref().unwrap_or(&message);
     let words: Vec<String> =
         subject.split(|ch: char| !ch.is_ascii_alphanumeric() && ch != '_').map(dropped::normalize).collect();
@@ -73,7 +74,7 @@ pub(super) fn remove_from_request(request: &mut Request, hints: Hints) {
             Hint::FrequencyPenalty => request.sampling.frequency_penalty = None,
             Hint::PresencePenalty => request.sampling.presence_penalty = None,
             Hint::Seed => request.sampling.seed = None,
-            // A translation sends either field of the client as `user`.
+            // `user` holds the client's `user` or `safety_identifier`.
             Hint::User => request.user = None,
             Hint::ParallelToolCalls => request.parallel_tool_calls = None,
             Hint::ReasoningEffort => request.reasoning = Reasoning::default(),

@@ -56,25 +56,25 @@ pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, rules: &ModelRu
 fn parse_markdown(parts: &mut Vec<Part>, short_images: &mut usize) {
     for mut part in std::mem::take(parts) {
         if let Content::Text(text) = &mut part.content {
-            let mut rest = text.as_str();
+            let mut unscanned = text.as_str();
             // The text before this offset has been moved to new parts.
-            let mut done = 0;
-            while let Some((before, image, after)) = Image::split_markdown(rest) {
-                let is_short = image.data.len() < MIN_IMAGE_BYTES;
-                if is_short {
+            let mut moved_bytes = 0;
+            while let Some((before, image, after)) = Image::split_markdown(unscanned) {
+                let image_start = text.len() - unscanned.len() + before.len();
+                unscanned = after;
+                if image.data.len() < MIN_IMAGE_BYTES {
                     *short_images += 1;
+                    if *short_images > MAX_SHORT_IMAGES {
+                        continue; // The image stays in the text.
+                    }
                 }
-                if !is_short || *short_images <= MAX_SHORT_IMAGES {
-                    let image_start = text.len() - rest.len() + before.len();
-                    let before = &text[done..image_start];
-                    parts.push(Part::new(Content::Text(before.to_owned()), part.path.clone()));
-                    parts.push(Part::new(image.into(), part.path.clone()));
-                    done = text.len() - after.len();
-                }
-                rest = after;
+                let preceding_text = text[moved_bytes..image_start].to_owned();
+                parts.push(Part::new(Content::Text(preceding_text), part.path.clone()));
+                parts.push(Part::new(image.into(), part.path.clone()));
+                moved_bytes = text.len() - after.len();
             }
-            if done > 0 {
-                *text = text[done..].to_owned();
+            if moved_bytes > 0 {
+                *text = text[moved_bytes..].to_owned();
             }
         }
         parts.push(part);

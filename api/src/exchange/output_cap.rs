@@ -32,39 +32,44 @@ pub(super) fn cap_output(draft: &mut Draft, wire: Wire, fields: ChatFields, cap:
     }
     // The cap fields are listed by endpoint, so a format that no endpoint uses has none.
     let Some(endpoint) = wire.endpoint() else { return };
-    let is_given = |draft: &Draft, field: &str| draft.value(field).is_some_and(|value| *value != *b"null");
-
-    // Move the cap to `max_tokens` if the upstream may ignore `max_completion_tokens`.
-    let cap_field = default_cap_field(wire, fields);
-    let newer = MaxTokensField::MaxCompletionTokens.name();
-    let older = MaxTokensField::MaxTokens.name();
-    if wire == Wire::ChatCompletions
-        && cap_field == Some(older)
-        && is_given(draft, newer)
-        && !is_given(draft, older)
-    {
-        let client_cap = draft.value(newer).unwrap_or_default();
-        draft.remove(newer);
-        draft.set(older, client_cap);
+    let default_field = default_cap_field(wire, fields);
+    if wire == Wire::ChatCompletions && default_field == Some(MaxTokensField::MaxTokens.name()) {
+        move_cap_to_max_tokens(draft);
     }
 
-    let names = output_cap_fields(endpoint);
-    // The fields to set to `cap`: those in which the client asks for more, or the default field if it set none.
-    let lowered: Vec<_> = if names.iter().any(|field| is_given(draft, field)) {
-        names
+    let cap_fields = output_cap_fields(endpoint);
+    let has_client_cap = cap_fields.iter().any(|field| is_given(draft, field));
+    let fields_to_set: Vec<_> = if has_client_cap {
+        cap_fields
             .iter()
             .copied()
             .filter(|field| is_given(draft, field) && exceeds_cap(draft, field, cap))
             .collect()
     } else {
-        cap_field.into_iter().collect()
+        default_field.into_iter().collect()
     };
-    if wire == Wire::Messages && !lowered.is_empty() {
+    if wire == Wire::Messages && !fields_to_set.is_empty() {
         fit_thinking(draft, cap);
     }
-    for field in lowered {
+    for field in fields_to_set {
         draft.set(field, Bytes::from(cap.to_string()));
     }
+}
+
+/// Renames `max_completion_tokens`, which the upstream may ignore, to `max_tokens`, unless the client set both.
+fn move_cap_to_max_tokens(draft: &mut Draft) {
+    let newer = MaxTokensField::MaxCompletionTokens.name();
+    let older = MaxTokensField::MaxTokens.name();
+    if is_given(draft, newer) && !is_given(draft, older) {
+        let client_cap = draft.value(newer).unwrap_or_default();
+        draft.remove(newer);
+        draft.set(older, client_cap);
+    }
+}
+
+/// Whether `field` is present and not null.
+fn is_given(draft: &Draft, field: &str) -> bool {
+    draft.value(field).is_some_and(|value| *value != *b"null")
 }
 
 /// Whether the request is an interaction with one of Google's agents, which take no output cap.
@@ -74,7 +79,8 @@ pub(super) fn is_for_agent(draft: &Draft, wire: Wire) -> bool {
 
 /// Caps the output in Gemini's `generationConfig`. Google accepts both camel case and snake case.
 fn cap_generation(draft: &mut Draft, wire: Wire, cap: u64) {
-    // A member that is added gets the spelling of the API's reference.
+    // An existing member keeps its spelling. A new one is spelled as in the API's reference, which for the
+    // Interactions API is snake case.
     let spelling = |object: &Draft, [camel, snake]: gemini::Spellings| {
         if wire == Wire::Interactions && object.value(camel).is_none() {
             snake

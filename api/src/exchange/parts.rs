@@ -40,9 +40,12 @@ pub fn parts(
     body: &Bytes,
     target: &Target<'_>,
 ) -> Result<Option<Vec<Bytes>>, Untranslatable> {
-    // The format in which this kind of provider serves embeddings. Requests to other endpoints are never split.
-    let wire = (provider(target.schema).wire)(endpoint).filter(|_| endpoint == Endpoint::Embeddings);
-    let Some(batch) = wire.and_then(|wire| batch_limits(wire, target)) else { return Ok(None) };
+    if endpoint != Endpoint::Embeddings {
+        return Ok(None);
+    }
+    // The format in which this kind of provider serves embeddings.
+    let Some(wire) = (provider(target.schema).wire)(endpoint) else { return Ok(None) };
+    let Some(batch) = batch_limits(wire, target) else { return Ok(None) };
     // A body this short cannot exceed either limit, so it is not parsed.
     if body.len() / MIN_TEXT_BYTES <= batch.texts && body.len() / BYTES_PER_TOKEN <= batch.tokens {
         return Ok(None);
@@ -51,17 +54,33 @@ pub fn parts(
     let other_bytes = body.len() - input.len();
     // For a translated request, `input` may also have objects with a `content` and settings. Each of their texts
     // becomes its own element, so that the list can be split anywhere.
-    let has_items = wire != Some(Wire::Embeddings)
-        && std::str::from_utf8(&input).is_ok_and(embeddings::openai::has_items);
+    let has_items =
+        wire != Wire::Embeddings && std::str::from_utf8(&input).is_ok_and(embeddings::openai::has_items);
     let input = if has_items { embeddings::openai::single_items(body)?.into() } else { input };
     // Anything but an array of inputs, such as one string or one token array, is left for the upstream to validate.
-    let list = input.starts_with(b"[").then(|| serde_json::from_slice::<Vec<&RawValue>>(&input));
-    let Some(Ok(texts)) = list else { return Ok(None) };
+    if !input.starts_with(b"[") {
+        return Ok(None);
+    }
+    let Ok(texts) = serde_json::from_slice::<Vec<&RawValue>>(&input) else { return Ok(None) };
     if !has_items && texts.iter().any(|text| !text.get().starts_with(['"', '['])) {
         return Ok(None);
     }
     let batches = into_batches(&texts, batch);
-    if batches.len() > MAX_PARTS {
+    if batches.len() <= 1 {
+        return Ok(None);
+    }
+    check_split_limits(&texts, &batches, other_bytes)?;
+    Ok(Some(part_bodies(body, batches)))
+}
+
+/// Fails if a split needs too many calls, or would repeat too much. Each call repeats `other_bytes` of the body.
+fn check_split_limits(
+    texts: &[&RawValue],
+    batches: &[Vec<&str>],
+    other_bytes: usize,
+) -> Result<(), Untranslatable> {
+    let calls = batches.len();
+    if calls > MAX_PARTS {
         let message = format!(
             "`input` has {} texts, which need {} calls to this model; the limit is {MAX_PARTS} calls.",
             texts.len(),
@@ -69,23 +88,27 @@ pub fn parts(
         );
         return Err(Untranslatable::at("input", message));
     }
-    if (batches.len().saturating_sub(1)).saturating_mul(other_bytes) > MAX_REPEATED_BYTES {
-        let calls = batches.len();
+    if calls.saturating_sub(1).saturating_mul(other_bytes) > MAX_REPEATED_BYTES {
         return Err(Untranslatable::new(format!(
             "the fields besides `input` are too long to repeat in {calls} calls to this model; the limit is \
              {MAX_REPEATED_BYTES} bytes in total."
         )));
     }
-    // The parts are cut from a body without the input, so that each does not scan it again.
-    let mut settings = Draft::read(body.clone());
-    settings.set("input", Bytes::from_static(b"[]"));
-    let settings = settings.finish().concat();
+    Ok(())
+}
+
+/// Builds a copy of `body` for each batch, with that batch as its `input`.
+fn part_bodies(body: &Bytes, batches: Vec<Vec<&str>>) -> Vec<Bytes> {
+    // The template has no input, so that each part does not scan it again.
+    let mut template = Draft::read(body.clone());
+    template.set("input", Bytes::from_static(b"[]"));
+    let template = template.finish().concat();
     let part = |texts: Vec<&str>| {
-        let mut part = Draft::read(settings.clone());
+        let mut part = Draft::read(template.clone());
         part.set("input", json_list(texts.into_iter().map(str::as_bytes)));
         part.finish().concat()
     };
-    Ok((batches.len() > 1).then(|| batches.into_iter().map(part).collect()))
+    batches.into_iter().map(part).collect()
 }
 
 fn batch_limits(wire: Wire, target: &Target<'_>) -> Option<BatchLimit> {

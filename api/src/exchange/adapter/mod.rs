@@ -7,6 +7,9 @@
 //! | Anthropic at Vertex AI, Bedrock's `InvokeModel` | Messages, or embeddings for Titan |
 //! | Bedrock's Converse | Messages for Claude, otherwise Chat Completions |
 //! | Gemini's embeddings | embeddings |
+//!
+//! [`Adapter::of_path`] recognizes such a request by its path. [`Adapter::request`] then rewrites the body, for example
+//! by moving the model from the path into it, and [`Adapter::response`] converts the response back.
 
 mod embeddings;
 mod response;
@@ -70,43 +73,50 @@ const DEPLOYED: [Endpoint; 8] = [
 impl Adapter {
     /// Returns `None` if no cloud SDK uses the path.
     pub fn of_path(path: &str) -> Option<Self> {
-        // The three forms are Azure's `/openai/deployments/{name}/…`, Bedrock's `/model/{id}/{operation}`, and Google's
-        // `…/models/{id}:{verb}`.
-        let (model, client, endpoint, stream) = if let Some(rest) = path.strip_prefix("/openai/deployments/")
-        {
-            let (deployment, rest) = rest.split_at(rest.find('/')?);
-            (deployment, Client::Azure, DEPLOYED.into_iter().find(|endpoint| endpoint.path() == rest)?, false)
+        if let Some(rest) = path.strip_prefix("/openai/deployments/") {
+            Self::of_azure_path(rest)
         } else if let Some(rest) = path.strip_prefix("/model/") {
-            let (model, operation) = rest.rsplit_once('/')?;
-            let (client, endpoint) = match operation {
-                "invoke" if model.contains("titan-embed") => (Client::Titan, Endpoint::Embeddings),
-                "invoke" | "invoke-with-response-stream" => (Client::Invoke, Endpoint::Messages),
-                "converse" | "converse-stream" if model.contains("claude") => {
-                    (Client::Converse, Endpoint::Messages)
-                }
-                "converse" | "converse-stream" => (Client::Converse, Endpoint::ChatCompletions),
-                _ => return None,
-            };
-            (model, client, endpoint, operation.ends_with("stream"))
+            Self::of_bedrock_path(rest)
         } else {
-            let (resource, verb) = path.rsplit_once(':')?;
-            let (parent, model) = resource.split_once("/models/")?;
-            let is_anthropic = parent.ends_with("/publishers/anthropic");
-            let (client, endpoint) = match (verb, is_anthropic) {
-                ("rawPredict", true) if model == "count-tokens" => (Client::Vertex, Endpoint::CountTokens),
-                ("rawPredict" | "streamRawPredict", true) => (Client::Vertex, Endpoint::Messages),
-                ("embedContent", false) => (Client::GeminiEmbedding, Endpoint::Embeddings),
-                ("batchEmbedContents", false) => (Client::GeminiEmbeddings, Endpoint::Embeddings),
-                _ => return None,
-            };
-            (model, client, endpoint, verb == "streamRawPredict")
+            Self::of_google_path(path)
+        }
+    }
+
+    /// Parses `{deployment}/{endpoint path}`.
+    fn of_azure_path(path: &str) -> Option<Self> {
+        let (deployment, endpoint_path) = path.split_at(path.find('/')?);
+        let endpoint = DEPLOYED.into_iter().find(|endpoint| endpoint.path() == endpoint_path)?;
+        Some(Self { endpoint, client: Client::Azure, model: decode_model(deployment), stream: false })
+    }
+
+    /// Parses `{model}/{operation}`.
+    fn of_bedrock_path(path: &str) -> Option<Self> {
+        let (model, operation) = path.rsplit_once('/')?;
+        let (client, endpoint) = match operation {
+            "invoke" if model.contains("titan-embed") => (Client::Titan, Endpoint::Embeddings),
+            "invoke" | "invoke-with-response-stream" => (Client::Invoke, Endpoint::Messages),
+            "converse" | "converse-stream" if model.contains("claude") => {
+                (Client::Converse, Endpoint::Messages)
+            }
+            "converse" | "converse-stream" => (Client::Converse, Endpoint::ChatCompletions),
+            _ => return None,
         };
-        Some(Self {
-            endpoint,
-            client,
-            model: percent_decode_str(model).decode_utf8_lossy().into_owned(),
-            stream,
-        })
+        Some(Self { endpoint, client, model: decode_model(model), stream: operation.ends_with("stream") })
+    }
+
+    /// Parses `…/models/{model}:{verb}`.
+    fn of_google_path(path: &str) -> Option<Self> {
+        let (resource, verb) = path.rsplit_once(':')?;
+        let (parent, model) = resource.split_once("/models/")?;
+        let is_anthropic = parent.ends_with("/publishers/anthropic");
+        let (client, endpoint) = match (verb, is_anthropic) {
+            ("rawPredict", true) if model == "count-tokens" => (Client::Vertex, Endpoint::CountTokens),
+            ("rawPredict" | "streamRawPredict", true) => (Client::Vertex, Endpoint::Messages),
+            ("embedContent", false) => (Client::GeminiEmbedding, Endpoint::Embeddings),
+            ("batchEmbedContents", false) => (Client::GeminiEmbeddings, Endpoint::Embeddings),
+            _ => return None,
+        };
+        Some(Self { endpoint, client, model: decode_model(model), stream: verb == "streamRawPredict" })
     }
 
     /// Converts the client's request into one for `endpoint`, and records the fields that this drops.
@@ -117,8 +127,10 @@ impl Adapter {
         dropped: &mut Dropped,
     ) -> Result<Bytes, Untranslatable> {
         let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        if let Some(content_type) =
-            content_type.filter(|text| self.client == Client::Azure && form::is_form(text))
+        // Azure's audio and image endpoints can have a multipart form instead of JSON.
+        if self.client == Client::Azure
+            && let Some(content_type) = content_type
+            && form::is_form(content_type)
         {
             let form = Form::read(content_type, &body).map_err(|error| Untranslatable::new(error.message))?;
             let mut draft = FormDraft::new(&form, &body);
@@ -192,8 +204,8 @@ impl Adapter {
         *dropped = retained.dropped;
         let mut translated = Draft::read(translated);
         let original = Draft::read(body.clone());
-        if let Some(additional) =
-            original.value("additionalModelRequestFields").filter(|_| self.endpoint == Endpoint::Messages)
+        if self.endpoint == Endpoint::Messages
+            && let Some(additional) = original.value("additionalModelRequestFields")
         {
             // Only the `anthropic-beta` header is wanted here, so the edited draft is discarded.
             move_to_headers(&mut Draft::read(additional), headers)?;
@@ -206,6 +218,10 @@ impl Adapter {
         }
         Ok(translated.finish().concat())
     }
+}
+
+fn decode_model(path_segment: &str) -> String {
+    percent_decode_str(path_segment).decode_utf8_lossy().into_owned()
 }
 
 /// Moves Anthropic's beta flags from the body, where Bedrock and Vertex AI have them, to the `anthropic-beta` header.

@@ -1,4 +1,7 @@
 //! Converts the gateway's response into the one that a cloud SDK expects.
+//!
+//! Bedrock's SDKs need their own error format, and a binary event stream instead of server-sent events. Titan and
+//! Gemini embeddings have their own bodies. The responses for Azure and Vertex AI need no change.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -39,11 +42,7 @@ impl Adapter {
         let is_stream = content_type.and_then(Framing::of).is_some();
         let is_bedrock = matches!(self.client, Client::Invoke | Client::Titan | Client::Converse);
         if is_bedrock && !status.is_success() {
-            // AWS's SDKs retry `ThrottlingException`, but not `ServiceQuotaExceededException`.
-            let is_final = headers.get("x-should-retry").is_some_and(|value| value == "false");
-            let is_quota = status == StatusCode::PAYMENT_REQUIRED
-                || (status == StatusCode::TOO_MANY_REQUESTS && is_final);
-            let name = if is_quota { "ServiceQuotaExceededException" } else { exception(status) };
+            let name = error_type(status, headers);
             headers.insert("x-amzn-errortype", HeaderValue::from_static(name));
         } else if is_bedrock && is_stream {
             headers
@@ -81,7 +80,7 @@ impl ResponseAdapter {
             None => body,
         };
         // A stream continues below, where each server-sent event becomes a frame of Bedrock's binary stream.
-        let Some(events) = &mut self.events else { return self.whole(body) };
+        let Some(events) = &mut self.events else { return self.convert_complete_body(body) };
         let mut frames = Vec::new();
         let mut at = 0;
         while let Some(event) = events.next(&body, &mut at)? {
@@ -91,7 +90,7 @@ impl ResponseAdapter {
     }
 
     /// Converts the body of a successful response that is not streamed.
-    fn whole(&self, body: Bytes) -> Result<Bytes, Malformed> {
+    fn convert_complete_body(&self, body: Bytes) -> Result<Bytes, Malformed> {
         let reply = || serde_json::from_slice::<Reply<'_>>(&body).ok();
         let converted = match self.client {
             Client::Titan => reply().and_then(|reply| reply.to_titan()),
@@ -122,9 +121,10 @@ impl ResponseAdapter {
 /// Encodes a server-sent event as a frame of Bedrock's binary stream. Returns no bytes for a comment or a ping, which
 /// that stream does not have.
 fn to_frame(client: Client, event: &Event<'_>) -> Vec<u8> {
-    let json = (":content-type", "application/json");
-    let of_type =
-        |name, payload: &[u8]| frame(&[(":event-type", name), json, (":message-type", "event")], payload);
+    let content_type = (":content-type", "application/json");
+    let event_frame = |name, payload: &[u8]| {
+        frame(&[(":event-type", name), content_type, (":message-type", "event")], payload)
+    };
     match event.name {
         None | Some("ping") => Vec::new(),
         Some("error") => {
@@ -136,13 +136,25 @@ fn to_frame(client: Client, event: &Event<'_>) -> Vec<u8> {
                 _ => "internalServerException",
             };
             let payload = json!({"message": error.message}).to_string();
-            frame(&[(":exception-type", name), json, (":message-type", "exception")], payload.as_bytes())
+            frame(
+                &[(":exception-type", name), content_type, (":message-type", "exception")],
+                payload.as_bytes(),
+            )
         }
-        Some(name) if client == Client::Converse => of_type(name, &event.data),
+        Some(name) if client == Client::Converse => event_frame(name, &event.data),
         Some(_) => {
-            of_type("chunk", json!({"bytes": BASE64_STANDARD.encode(&event.data)}).to_string().as_bytes())
+            event_frame("chunk", json!({"bytes": BASE64_STANDARD.encode(&event.data)}).to_string().as_bytes())
         }
     }
+}
+
+/// The value of `x-amzn-errortype` for an error response.
+fn error_type(status: StatusCode, headers: &HeaderMap) -> &'static str {
+    // AWS's SDKs retry `ThrottlingException`, but not `ServiceQuotaExceededException`.
+    let is_final = headers.get("x-should-retry").is_some_and(|value| value == "false");
+    let is_quota =
+        status == StatusCode::PAYMENT_REQUIRED || (status == StatusCode::TOO_MANY_REQUESTS && is_final);
+    if is_quota { "ServiceQuotaExceededException" } else { exception(status) }
 }
 
 /// The exceptions of `bedrock-runtime` in botocore.
