@@ -78,7 +78,7 @@ impl ApiError {
         Self { code: Some(GENERATION_FAILED.to_owned()), ..error }
     }
 
-    /// Whether one generation failed, which a prompt can cause, and not the service.
+    /// Whether only this generation failed. A prompt can cause that, so it does not mean that the service is down.
     pub fn is_generation_failure(&self) -> bool {
         self.code.as_deref() == Some(GENERATION_FAILED)
     }
@@ -262,7 +262,8 @@ mod tests {
     fn parses_stream_error_events() {
         #[rustfmt::skip]
         let cases = [
-            // event                                                                                     kind            message
+            // event                                                                                     kind           
+            // message
             (r#"{"type":"error","error":{"type":"overloaded_error","message":"busy"}}"#,                 Overloaded,     "busy"),
             (r#"{"error":{"message":"too long","type":"invalid_request_error","code":"context_length_exceeded"}}"#, InvalidRequest, "too long"),
             (r#"{"error":{"message":"slow","type":"tokens","code":"rate_limit_exceeded"}}"#,             RateLimited,    "slow"),

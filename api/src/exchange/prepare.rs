@@ -5,6 +5,7 @@
 //!
 //! A request is *translated* if the client's and the upstream's formats differ. It is *adapted* if the client used
 //! Bedrock's Converse API, and the gateway has already converted the body to the format of one of its own endpoints.
+//! It is *fitted* if the gateway chose the model or the API, and so corrects the settings that the model would reject.
 
 use std::borrow::Cow;
 
@@ -191,13 +192,13 @@ pub fn prepare(
     }
 
     // `added` lists the fields that come from the gateway, so that a retry can leave out one that is rejected.
-    let mut added = if is_encoded { added_by_translation(wire, peek, fields) } else { Additions::default() };
-    added.cache_markers = retained.has_added_markers;
-    if is_fitted && !is_encoded {
-        let mut body = Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped };
-        added = fit::settings(&mut body, wire, target);
-        retained.stop_sequences = fit::take_stop_sequences(&mut body, wire, target);
-    }
+    let mut added = if is_encoded {
+        Additions { cache_markers: retained.has_added_markers, ..added_by_translation(wire, peek, fields) }
+    } else if is_fitted {
+        fit_passthrough(&mut draft, &mut retained, wire, target)
+    } else {
+        Additions { cache_markers: retained.has_added_markers, ..Additions::NONE }
+    };
     if is_fitted {
         added.hints = Hints::ALL.without(target.rejected_hints());
     }
@@ -211,7 +212,7 @@ pub fn prepare(
     }
 
     // The gateway applies stop sequences by translating the response.
-    let translated = translated || !retained.stop_sequences.is_empty();
+    let translates_response = translated || !retained.stop_sequences.is_empty();
     let response_context = ResponseContext::new(client, wire, wants_usage)
         .with_retained(retained)
         .with_encoding(encoding)
@@ -223,12 +224,20 @@ pub fn prepare(
         path: (provider.path)(&address)?,
         headers: (provider.headers)(forwarded_headers),
         body: draft.finish(),
-        translated,
+        translated: translates_response,
         response_context,
         may_fall_back_to_chat: matches!(wire, Wire::Responses | Wire::Compact),
         added,
         output_cap: default_cap.or(target.output_cap),
     })
+}
+
+/// Corrects the settings of an untranslated body for the model. Returns the fields that this added.
+fn fit_passthrough(draft: &mut Draft, retained: &mut Retained, wire: Wire, target: &Target<'_>) -> Additions {
+    let mut body = Fitting { draft, edits: target.edits, dropped: &mut retained.dropped };
+    let added = fit::settings(&mut body, wire, target);
+    retained.stop_sequences = fit::take_stop_sequences(&mut body, wire, target);
+    added
 }
 
 /// Requests usage and writes the gateway's output cap. Returns the fields that this added.
@@ -270,7 +279,8 @@ fn passthrough_draft(
         draft.set(field, json_string(target.model));
     }
     if matches!(wire, Wire::Messages | Wire::CountTokens) {
-        // Bedrock and Vertex AI reject the field, with an error that does not make clients fall back.
+        // `thread` names a conversation stored at Anthropic. Bedrock and Vertex AI reject the field, but with an error
+        // that does not make clients resend the whole conversation.
         if target.schema != Schema::Anthropic && draft.value("thread").is_some_and(|thread| thread != "null")
         {
             return Err(Untranslatable::unsupported("thread", NO_THREADS));

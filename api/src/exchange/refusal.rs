@@ -12,8 +12,8 @@ use crate::failure::{CONTEXT_OVERFLOW, OVERFLOW_MESSAGES, PROMPT_TOO_LONG, is_ov
 /// The max number of characters of a non-JSON error body that are passed to the client.
 const EXCERPT_CHARS: usize = 400;
 
-/// Corrects the status of an error about the provider account: 402 for a spend limit, and 401 for Gemini's invalid key,
-/// which is a 400.
+/// Corrects the status of an error about the provider account. A spend limit becomes 402, and Gemini's 400 for an
+/// invalid API key becomes 401.
 pub fn effective_status(status: StatusCode, body: &[u8]) -> StatusCode {
     if status.is_client_error() && ApiError::from_response(status, body).is_account_limit() {
         StatusCode::PAYMENT_REQUIRED
@@ -74,8 +74,9 @@ pub(super) fn render(dialects: DialectPair, status: StatusCode, body: Bytes, req
     let Ok(json) = serde_json::from_slice::<Value>(&body) else {
         return from_non_json(status, &body).render(dialects.client, request_id);
     };
-    let is_known = dialects.upstream == Some(dialects.client) && matches_dialect(dialects.client, &json);
-    if is_known && !is_unrecognized_overflow(dialects.client, &json) {
+    let is_in_client_format =
+        dialects.upstream == Some(dialects.client) && matches_dialect(dialects.client, &json);
+    if is_in_client_format && !is_unrecognized_overflow(dialects.client, &json) {
         return body;
     }
     ApiError::classify(&json, Some(status)).for_dialect(dialects.client).render(dialects.client, request_id)
@@ -95,12 +96,12 @@ fn matches_dialect(dialect: Dialect, json: &Value) -> bool {
 /// Whether the error reports an exceeded context window in a form that this dialect's clients do not recognize.
 fn is_unrecognized_overflow(dialect: Dialect, json: &Value) -> bool {
     let message = json["error"]["message"].as_str().unwrap_or_default();
-    let is_known = match dialect {
+    let is_recognized = match dialect {
         Dialect::OpenAi => json["error"]["code"] == CONTEXT_OVERFLOW,
         Dialect::Anthropic => message.contains(PROMPT_TOO_LONG),
         Dialect::Gemini | Dialect::Cohere => true,
     };
-    !is_known && is_overflow(message)
+    !is_recognized && is_overflow(message)
 }
 
 fn from_non_json(status: StatusCode, body: &[u8]) -> ApiError {

@@ -1,4 +1,8 @@
 //! Processes an upstream response chunk by chunk, and ends it on success, failure or truncation.
+//!
+//! [`ResponseContext::begin`] creates a [`ResponseProcessor`]. The caller passes each chunk to `feed`, and ends with
+//! `finish`, `fail` or `truncate`. Each of these appends the bytes for the client to `out`. On the way, the processor
+//! reads the usage into [`ResponseStats`], and translates the response if the client uses another format.
 
 mod collected;
 mod context;
@@ -207,7 +211,8 @@ impl ResponseProcessor {
         if self.finished {
             return Ok(());
         }
-        if let Some(frames) = self.frames.as_ref().filter(|_| !self.stats.complete && !self.stats.failed) {
+        let has_ended = self.stats.complete || self.stats.failed;
+        if !has_ended && let Some(frames) = &self.frames {
             frames.finish()?;
         }
         match &mut self.body {

@@ -12,8 +12,10 @@ use crate::wire::Wire;
 const MAX_SEQUENCES: usize = 32;
 const MAX_SEQUENCE_BYTES: usize = 256;
 
-/// Leaves in `stop` the sequences that the model takes. If that is not all of them, returns those that the gateway must
-/// apply. `rejected` are the hints that the model rejects.
+/// Reduces `stop` to the sequences that the model accepts, and returns the sequences that the gateway must apply.
+///
+/// If the model accepts all of them, the result is empty. Otherwise the gateway applies every non-empty sequence.
+/// `rejected` has the optional fields that the model rejects.
 pub(super) fn take(
     stop: &mut Vec<String>,
     wire: Wire,
@@ -47,16 +49,20 @@ pub(super) fn apply(sequences: &[String], reply: &mut Reply) {
     for choice in &mut reply.other_choices {
         apply(sequences, choice);
     }
-    let found = reply.blocks.iter_mut().enumerate().find_map(|(index, block)| {
-        let Block::Text(text) = block else { return None };
-        let (start, sequence) = first_match(sequences, text)?;
+    for (index, block) in reply.blocks.iter_mut().enumerate() {
+        let Block::Text(text) = block else { continue };
+        let Some((start, sequence)) = first_match(sequences, text) else { continue };
         let removed_bytes = text.len() - start;
         text.truncate(start);
-        Some((index, sequence, removed_bytes))
-    });
-    let Some((index, sequence, mut removed_bytes)) = found else { return };
-    reply.blocks.truncate(index + 1);
-    reply.stop = stopped_by(sequence);
+        reply.blocks.truncate(index + 1);
+        reply.stop = stopped_by(sequence);
+        remove_last_logprobs(reply, removed_bytes);
+        return;
+    }
+}
+
+/// Removes the logprobs of the tokens in the last `removed_bytes` of the text.
+fn remove_last_logprobs(reply: &mut Reply, mut removed_bytes: usize) {
     while removed_bytes > 0
         && let Some(last) = reply.logprobs.pop()
     {
@@ -102,12 +108,14 @@ impl StopFilter {
             self.held.truncate(start);
             return self.release(start, emit);
         }
+        // An ending that could be the start of a sequence is held back. For the sequence `END`, the text `the EN`
+        // releases `the ` and holds `EN`.
         let earliest = self.held.len().saturating_sub(MAX_SEQUENCE_BYTES);
-        let may_begin = |start: &usize| {
+        let may_begin_sequence = |start: &usize| {
             let rest = self.held.get(*start..);
             rest.is_some_and(|rest| sequences.iter().any(|sequence| sequence.starts_with(rest)))
         };
-        let safe_bytes = (earliest..self.held.len()).find(may_begin).unwrap_or(self.held.len());
+        let safe_bytes = (earliest..self.held.len()).find(may_begin_sequence).unwrap_or(self.held.len());
         self.release(safe_bytes, emit);
     }
 
@@ -119,7 +127,7 @@ impl StopFilter {
     }
 }
 
-/// The sequence that is complete first in `text`, and the offset at which it starts.
+/// Finds the match that ends first in `text`. Returns its start offset and its sequence.
 fn first_match<'a>(sequences: &'a [String], text: &str) -> Option<(usize, &'a str)> {
     let matches = sequences.iter().filter_map(|sequence| Some((text.find(sequence)?, sequence.as_str())));
     matches.min_by_key(|(start, sequence)| (start + sequence.len(), *start))

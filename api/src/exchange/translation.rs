@@ -89,12 +89,12 @@ impl TranslatedStream {
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
         // Terminate a last event that lacks its blank line. An event that was cut short fails to parse.
-        let rest = self.feed(&Bytes::from_static(b"\n\n"), stats, out);
+        let last_event = self.feed(&Bytes::from_static(b"\n\n"), stats, out);
         if stats.complete || stats.failed {
             return Ok(());
         }
         // A failure to parse matters only if the stream has not already ended.
-        rest?;
+        last_event?;
         if self.stopped && self.is_end_optional() {
             out.push(self.write([Event::Ended]));
             stats.complete = true;
@@ -156,39 +156,46 @@ impl TranslatedStream {
             modalities::record(self.upstream, &event.data, &mut stats.modalities);
             usage_reader::record_if_present(self.upstream, &event.data, stats);
             self.decoder.decode(event.name, &event.data, &mut self.events)?;
-            let before = stats.output_bytes;
+            let output_bytes_before = stats.output_bytes;
             // The buffer is moved out, so that encoding can borrow `self`.
             let mut events = std::mem::take(&mut self.events);
             for mut event in events.drain(..) {
                 self.stopped |= matches!(event, Event::Stopped(_));
                 record_event(&event, stats);
-                if let Event::Started { id, model, usage, .. } = &mut event {
-                    set_if_empty(id, &self.id);
-                    set_if_empty(model, &self.model);
-                    // Clients that display context usage read it from the first event. If the upstream reports none
-                    // there, the gateway's estimate of the input is sent. It is not metered.
-                    let input = self.retained.input_tokens;
-                    usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
-                }
-                if self.retained.is_text_quoted
-                    && let Event::Text(text) = &mut event
-                {
-                    self.unquoter.decode(text);
-                }
-                // A tool that was renamed for the upstream gets the client's name back.
-                if let Event::ToolCallStarted { name, .. } = &mut event {
-                    self.retained.restore_tool_name(name);
-                }
-                if let (Event::Failed(error), Some(dialect)) = (&mut event, self.client.dialect()) {
-                    *error = error.clone().for_dialect(dialect);
-                }
+                self.adapt_for_client(&mut event);
                 self.encode(event, text);
             }
             self.events = events;
             // An upstream event counts as output if `record_event` added to `output_bytes` for it.
-            stats.output_events += u64::from(stats.output_bytes > before);
+            stats.output_events += u64::from(stats.output_bytes > output_bytes_before);
         }
         Ok(())
+    }
+
+    /// Fills in what the upstream omitted, undoes the adaptations of the request, and rewords errors for the client.
+    fn adapt_for_client(&mut self, event: &mut Event) {
+        if let Event::Started { id, model, usage, .. } = event {
+            set_if_empty(id, &self.id);
+            set_if_empty(model, &self.model);
+            // Clients that display context usage read it from the first event. If the upstream reports none there, the
+            // gateway's estimate of the input is sent. It is not metered.
+            let input = self.retained.input_tokens;
+            usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
+        }
+        if self.retained.is_text_quoted
+            && let Event::Text(text) = event
+        {
+            self.unquoter.decode(text);
+        }
+        // A tool that was renamed for the upstream gets the client's name back.
+        if let Event::ToolCallStarted { name, .. } = event {
+            self.retained.restore_tool_name(name);
+        }
+        if let Event::Failed(error) = event
+            && let Some(dialect) = self.client.dialect()
+        {
+            *error = error.clone().for_dialect(dialect);
+        }
     }
 }
 

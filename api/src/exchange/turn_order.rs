@@ -9,34 +9,50 @@ use crate::canonical::{Content, Part, Role, Turn};
 /// be followed by tool messages". Gemini needs as many responses in one content as there were calls.
 pub(super) fn group_tool_results(turns: &mut Vec<Turn>) {
     let is_call = |part: &Part| matches!(part.content, Content::ToolCall { .. });
-    let is_result = |part: &Part| matches!(part.content, Content::ToolResult { .. });
     let mut ordered: Vec<Turn> = Vec::with_capacity(turns.len());
-    // The index of the last assistant turn, if it called tools, and whether only system turns have followed it.
-    let mut caller = None::<usize>;
-    let mut only_system_since = false;
+    // The index in `ordered` of the last assistant turn, if that turn called tools.
+    let mut calling_turn = None::<usize>;
+    // Whether a user turn has followed the last assistant turn.
+    let mut has_user_replied = false;
     for mut turn in std::mem::take(turns) {
-        only_system_since &= turn.role != Role::User;
-        match (turn.role, caller) {
-            // No user turn has followed the calls yet, so this turn continues the one that made them.
-            (Role::Assistant, Some(at)) if only_system_since => ordered[at].parts.append(&mut turn.parts),
-            (Role::Assistant, _) => {
-                caller = turn.parts.iter().any(is_call).then_some(ordered.len());
-                only_system_since = true;
-                ordered.push(turn);
-            }
-            // The results go first in their turn, and that turn goes directly after the calls.
-            (Role::User, Some(at)) if turn.parts.iter().any(is_result) => {
-                turn.parts.sort_by_key(|part| !is_result(part));
-                // If an earlier turn of results already follows the calls, this one joins it.
-                match ordered.get_mut(at + 1).filter(|next| next.parts.first().is_some_and(is_result)) {
-                    Some(results) => results.parts.append(&mut turn.parts),
-                    None => ordered.insert(at + 1, turn),
+        match turn.role {
+            Role::System => ordered.push(turn),
+            Role::Assistant => {
+                if !has_user_replied && let Some(at) = calling_turn {
+                    // This turn continues the one that made the calls.
+                    ordered[at].parts.append(&mut turn.parts);
+                } else {
+                    calling_turn = turn.parts.iter().any(is_call).then_some(ordered.len());
+                    has_user_replied = false;
+                    ordered.push(turn);
                 }
             }
-            (Role::User | Role::System, _) => ordered.push(turn),
+            Role::User => {
+                has_user_replied = true;
+                match calling_turn {
+                    Some(at) if turn.parts.iter().any(is_result) => {
+                        insert_results(&mut ordered, at + 1, turn);
+                    }
+                    Some(_) | None => ordered.push(turn),
+                }
+            }
         }
     }
     *turns = ordered;
+}
+
+/// Inserts a user turn with tool results at `position`, with the results as its first parts. If a turn of results is
+/// already there, the two are merged.
+fn insert_results(turns: &mut Vec<Turn>, position: usize, mut turn: Turn) {
+    turn.parts.sort_by_key(|part| !is_result(part));
+    match turns.get_mut(position).filter(|next| next.parts.first().is_some_and(is_result)) {
+        Some(results) => results.parts.append(&mut turn.parts),
+        None => turns.insert(position, turn),
+    }
+}
+
+const fn is_result(part: &Part) -> bool {
+    matches!(part.content, Content::ToolResult { .. })
 }
 
 /// Moves images out of tool results, to the end of the same turn.

@@ -1,4 +1,8 @@
-//! Decodes a JSON string that arrives in pieces. Gemini writes a text that must match a regular expression as one.
+//! Decodes a JSON string that arrives in pieces.
+//!
+//! When a request constrains the output with a regular expression, Gemini generates the text as a JSON string, with
+//! quotes and escapes. The client expects plain text. A piece can end inside an escape, so that ending is held back:
+//! the pieces `"a\u00` and `e9"` decode to `a` and `é`.
 
 /// The longest escape is a surrogate pair.
 const MAX_ESCAPE_BYTES: usize = 12;

@@ -22,16 +22,18 @@ pub fn needs_translation(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -
         return false;
     }
 
-    // Besides a different format, four cases can decode the body: Gemini's token count, which is wrapped anew, a
-    // compaction at a server that cannot compact, a chat request that was converted from Converse, and a chat
-    // request that may need the Responses API.
-    wire != Wire::of(endpoint)
-        || wire == Wire::CountContents
-        || is_stateless(wire, target)
-        || (wire == Wire::ChatCompletions && peek.is_adapted)
-        || (has_both_apis(wire, target)
-            && (openai_chat::may_need_responses(&target.rules(), || peek.has_modalities)
-                || moves_chat_search(peek, target)))
+    let is_other_format = wire != Wire::of(endpoint);
+    // Gemini's token count is always rebuilt, because Google's two APIs wrap it differently.
+    let is_gemini_count = wire == Wire::CountContents;
+    let is_chat_from_converse = wire == Wire::ChatCompletions && peek.is_adapted;
+    // A stateless server cannot compact a conversation, so such a request is translated to Chat Completions.
+    if is_other_format || is_gemini_count || is_stateless(wire, target) || is_chat_from_converse {
+        return true;
+    }
+    // A chat request is decoded to find out whether it needs the Responses API.
+    has_both_apis(wire, target)
+        && (openai_chat::may_need_responses(&target.rules(), || peek.has_modalities)
+            || chat_search_needs_responses(peek, target))
 }
 
 /// The upstream's format for a request to `endpoint`, or `None` if the upstream does not support the endpoint.
@@ -52,7 +54,7 @@ pub(super) fn upstream_wire(
     let rules = target.rules();
     let may_search = || {
         if client == Wire::ChatCompletions {
-            moves_chat_search(peek, target)
+            chat_search_needs_responses(peek, target)
         } else {
             openai_chat::may_search(&rules, body)
         }
@@ -60,6 +62,7 @@ pub(super) fn upstream_wire(
     let needs_responses = has_both_apis(wire, target)
         && (openai_chat::may_need_responses(&rules, has_modalities) || may_search())
         && openai_chat::needs_responses(&rules, client, body);
+    // A stateless server cannot compact a conversation, so the gateway asks for a summary through Chat Completions.
     if is_stateless(wire, target) && summary::is_requested(body) {
         return Some(Wire::ChatCompletions);
     }
@@ -69,17 +72,14 @@ pub(super) fn upstream_wire(
 /// The upstream's format, unless the body needs the Responses API.
 fn default_wire(endpoint: Endpoint, target: &Target<'_>) -> Option<Wire> {
     let wire = (providers::provider(target.schema).wire)(endpoint)?;
-    // A token count that must be translated picks its API by the model. A Responses request falls back to Chat
-    // Completions if the upstream has only that.
-    Some(if endpoint.only_counts() && wire != Wire::of(endpoint) {
-        counting::openai_wire(wire, target.model)
-    } else if (target.api_support == ApiSupport::ChatOnly && matches!(wire, Wire::Responses | Wire::Compact))
-        || (wire == Wire::Compact && target.rules().stores_responses == Some(false))
-    {
-        Wire::ChatCompletions
-    } else {
-        wire
-    })
+    // A token count that must be translated picks its API by the model.
+    if endpoint.only_counts() && wire != Wire::of(endpoint) {
+        return Some(counting::openai_wire(wire, target.model));
+    }
+    let lacks_responses_api =
+        target.api_support == ApiSupport::ChatOnly && matches!(wire, Wire::Responses | Wire::Compact);
+    let cannot_compact = wire == Wire::Compact && target.rules().stores_responses == Some(false);
+    Some(if lacks_responses_api || cannot_compact { Wire::ChatCompletions } else { wire })
 }
 
 /// Whether `wire` is Chat Completions, and the upstream has the Responses API too.
@@ -89,9 +89,9 @@ fn has_both_apis(wire: Wire, target: &Target<'_>) -> bool {
         && (providers::provider(target.schema).wire)(Endpoint::Responses) == Some(Wire::Responses)
 }
 
-/// Whether a chat request's search needs the Responses API. Only OpenAI's search models search through Chat Completions,
-/// which a client that names the model knows.
-fn moves_chat_search(peek: &Peek, target: &Target<'_>) -> bool {
+/// Whether a chat request with `web_search_options` must move to the Responses API. In Chat Completions, only OpenAI's
+/// dedicated search models can search. A request whose client named the model itself is left as it is.
+fn chat_search_needs_responses(peek: &Peek, target: &Target<'_>) -> bool {
     peek.has_search_options
         && !fit::names_model(peek, target.model)
         && !always_searches(target.model)

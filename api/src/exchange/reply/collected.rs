@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use super::ResponseContext;
-use crate::canonical::{Block, Usage};
+use crate::canonical::{Block, Reply, Usage};
 use crate::dialects::{self, embeddings, openai_responses};
 use crate::error::{ApiError, Malformed};
 use crate::exchange::counting::envelope;
@@ -42,7 +42,27 @@ impl ResponseContext {
             return Ok(Bytes::copy_from_slice(body)); // It only had to be validated.
         }
 
-        // The gateway supplies what the upstream did not report.
+        self.fill_in_defaults(&mut reply);
+        self.undo_adaptations(&mut reply);
+        stop_sequences::apply(&self.retained.stop_sequences, &mut reply);
+        if !self.retained.has_search {
+            reply.blocks.retain(|block| !matches!(block, Block::Search(_)));
+            reply.citations.clear();
+        }
+        // In a compaction, the client asked for a summary of the conversation.
+        if self.retained.is_compaction {
+            openai_responses::keep_summary(&mut reply);
+            // The response of `/responses/compact` has no status field for a missing summary, so it becomes an error.
+            if reply.blocks.is_empty() && self.client == Wire::Compact {
+                stats.fail(|| ApiError::generation_failed("it wrote no complete summary"));
+                return Ok(Bytes::new());
+            }
+        }
+        Ok(Bytes::from((to.encode_reply)(&reply, &self.retained)))
+    }
+
+    /// Supplies the creation time, ID and model if the upstream did not report them.
+    fn fill_in_defaults(&self, reply: &mut Reply) {
         if reply.created_s == 0 {
             reply.created_s = self.now_s;
         }
@@ -52,9 +72,11 @@ impl ResponseContext {
         if reply.model.is_empty() {
             reply.model.clone_from(&self.model);
         }
+    }
 
-        // Two adaptations of the request are undone: tools that were renamed for the upstream get their names back, and
-        // a text that had to be generated as a JSON string loses its quotes.
+    /// Undoes two adaptations of the request. Tools that were renamed for the upstream get their names back, and a text
+    /// that had to be generated as a JSON string loses its quotes.
+    fn undo_adaptations(&self, reply: &mut Reply) {
         let others = reply.other_choices.iter_mut().flat_map(|choice| &mut choice.blocks);
         for block in reply.blocks.iter_mut().chain(others) {
             if let Block::ToolCall { name, .. } = block {
@@ -65,20 +87,6 @@ impl ResponseContext {
                 Unquoter::default().decode(text);
             }
         }
-        stop_sequences::apply(&self.retained.stop_sequences, &mut reply);
-        if !self.retained.has_search {
-            reply.blocks.retain(|block| !matches!(block, Block::Search(_)));
-            reply.citations.clear();
-        }
-        if self.retained.is_compaction {
-            openai_responses::keep_summary(&mut reply);
-            // This endpoint's response has no status that could say so.
-            if reply.blocks.is_empty() && self.client == Wire::Compact {
-                stats.fail(|| ApiError::generation_failed("it wrote no complete summary"));
-                return Ok(Bytes::new());
-            }
-        }
-        Ok(Bytes::from((to.encode_reply)(&reply, &self.retained)))
     }
 
     /// Converts a response that was aggregated from the upstream's stream to the client's format.

@@ -186,23 +186,8 @@ impl ResponseContext {
 
     /// Starts processing a successful response. `streaming` means that its content type is `text/event-stream`.
     pub fn begin(&self, streaming: bool) -> ResponseProcessor {
-        // `None` means that the body is not handled as a stream, so it is passed on or collected.
-        let body = match streaming {
-            true if self.gathers => {
-                Gather::new(self.upstream).map(|gather| BodyState::Gather(Box::new(gather)))
-            }
-            true => self.stream(),
-            false => None,
-        };
-        let body = body.unwrap_or_else(|| {
-            if self.is_forwarded() && !self.is_validated {
-                // An audio body contains no usage, so it is not buffered.
-                let max_bytes = if self.upstream == Wire::Speech { 0 } else { MAX_BUFFERED_BYTES };
-                BodyState::Pass(BodyBuffer::with_limit(max_bytes))
-            } else {
-                BodyState::Collect(BodyBuffer::with_limit(MAX_BUFFERED_BYTES))
-            }
-        });
+        let stream_state = if streaming { self.stream_state() } else { None };
+        let body = stream_state.unwrap_or_else(|| self.unstreamed_state());
         // Token counting requests are not billed.
         let free = self.client.endpoint().is_some_and(Endpoint::only_counts);
         let passes_failed_stops = self.is_last_choice && self.is_forwarded();
@@ -227,8 +212,22 @@ impl ResponseContext {
         self.client == self.upstream && self.retained.stop_sequences.is_empty()
     }
 
-    /// Returns `None` if the format does not support streaming.
-    fn stream(&self) -> Option<BodyState> {
+    /// The state for a body that is not handled as a stream, which is either passed on or collected.
+    fn unstreamed_state(&self) -> BodyState {
+        if self.is_forwarded() && !self.is_validated {
+            // An audio body contains no usage, so it is not buffered.
+            let max_bytes = if self.upstream == Wire::Speech { 0 } else { MAX_BUFFERED_BYTES };
+            BodyState::Pass(BodyBuffer::with_limit(max_bytes))
+        } else {
+            BodyState::Collect(BodyBuffer::with_limit(MAX_BUFFERED_BYTES))
+        }
+    }
+
+    /// The state for a streamed body. Returns `None` if the format does not support streaming.
+    fn stream_state(&self) -> Option<BodyState> {
+        if self.gathers {
+            return Gather::new(self.upstream).map(|gather| BodyState::Gather(Box::new(gather)));
+        }
         if self.is_forwarded() {
             return Some(BodyState::Stream(PassthroughStream::new(self.observer(self.client)?)));
         }
