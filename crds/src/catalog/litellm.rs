@@ -1,5 +1,8 @@
-//! Reads LiteLLM's `model_prices_and_context_window.json`: <https://github.com/BerriAI/litellm>. Its prices are per
-//! token, under keys such as `input_cost_per_token_above_272k_tokens_priority`.
+//! Converts LiteLLM's `model_prices_and_context_window.json` to catalog entries: <https://github.com/BerriAI/litellm>.
+//!
+//! The file has one member per model, with a key such as `azure/gpt-4o`. A model's prices are per token. The name of a
+//! price, such as `input_cost_per_token_above_272k_tokens_priority`, gives the kind of token, then optionally the input
+//! length above which it applies, and then optionally a service tier.
 
 use std::collections::BTreeMap;
 
@@ -56,9 +59,11 @@ const TOKEN_KEYS: [(&str, &str); 13] = [
     ("output_cost_per_image_token", "imageOutput"),
 ];
 
-/// The end of a price key, and its service tier. The standard tier has an empty name.
+const STANDARD_TIER: &str = "";
+
+/// The end of a price key, and its service tier.
 const TIER_SUFFIXES: [(&str, &str); 5] = [
-    ("", ""),
+    ("", STANDARD_TIER),
     ("_batches", "batch"),
     ("_flex", "flex"),
     ("_priority", "priority"),
@@ -69,23 +74,25 @@ const TIER_SUFFIXES: [(&str, &str); 5] = [
 pub(super) fn read(all: &Map<String, Value>) -> Import {
     let rank = |model: &Value| PROVIDERS.iter().position(|(name, _)| model["litellm_provider"] == *name);
     let mut models: Vec<_> = all.iter().filter(|(_, model)| model["litellm_provider"].is_string()).collect();
+    // The first model with a given name wins, so the models are read in the order of `PROVIDERS`.
     models.sort_by_key(|(_, model)| rank(model));
     let mut import = Import::default();
     for (key, model) in models {
         let preset = || Vendor::of_preset(model["litellm_provider"].as_str()?);
         let vendor = rank(model).map(|index| PROVIDERS[index].1).or_else(preset);
         import.add(vendor, |vendor| {
-            let mut read = read_model(vendor, key, model)?;
-            for (region, factor) in surcharges(all, vendor, key, &read.patterns[0]) {
-                read.entries[0].add_surcharge(region, factor);
+            let name = model_name(key, model);
+            let mut entry = read_entry(vendor, name, model)?.for_vendor(vendor, name);
+            for (region, factor) in surcharges(all, vendor, key, name) {
+                entry.add_surcharge(region, factor);
             }
-            Some(read)
+            Some(Model { vendor, patterns: vec![name.to_owned()], entries: vec![entry] })
         });
     }
     import
 }
 
-/// The regions in which the model `name` costs more than under `key`, each with its factor.
+/// The regions with their own prices for the model `name`, each with its factor on the prices under `key`.
 fn surcharges(all: &Map<String, Value>, vendor: Vendor, key: &str, name: &str) -> Vec<(&'static str, f64)> {
     let number = |key: &str, member: &str| all.get(key)?[member].as_f64();
     let factor = |region: &str| {
@@ -107,31 +114,40 @@ fn surcharges(all: &Map<String, Value>, vendor: Vendor, key: &str, name: &str) -
     found
 }
 
-/// Converts one model. Returns `None` for a variant of a model, or if its prices are unknown or incomplete.
-fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
-    // A key may start with the provider, as in `azure/gpt-4o`. That prefix is not part of the model's name.
-    let prefix = key.split_once('/').filter(|(prefix, _)| {
-        model["litellm_provider"].as_str().is_some_and(|provider| provider.starts_with(prefix))
-    });
-    let name = prefix.map_or(key, |(_, name)| name);
-    // Except at resellers, a further slash marks a region, an image size or a commitment.
-    let is_plain = !name.contains('/') || vendor.is_reseller();
-    // A transcription model without token prices is billed by the length of the audio.
-    if model["mode"] == "audio_transcription" && model["input_cost_per_token"].is_null() {
-        let price = decimal(model["input_cost_per_second"].as_f64()? * 60.0)?;
-        if price == "0" || !is_plain {
-            return None;
-        }
-        let entry = Entry { per_audio_minute: Some(price), ..Entry::default() };
-        return Some(Model {
-            vendor,
-            patterns: vec![name.to_owned()],
-            entries: vec![entry.for_vendor(vendor, name)],
-        });
+/// The model's name, which is its key without a leading provider: `azure/gpt-4o` gives `gpt-4o`.
+fn model_name<'k>(key: &'k str, model: &Value) -> &'k str {
+    if let Some((prefix, name)) = key.split_once('/')
+        && model["litellm_provider"].as_str().is_some_and(|provider| provider.starts_with(prefix))
+    {
+        return name;
     }
+    key
+}
+
+/// Converts one model. Returns `None` for a variant of a model, or if its prices are unknown or incomplete.
+fn read_entry(vendor: Vendor, name: &str, model: &Value) -> Option<Entry> {
+    // Except at resellers, a slash in the name marks a variant: a region, an image size or a commitment.
+    if name.contains('/') && !vendor.is_reseller() {
+        return None;
+    }
+    let is_billed_by_duration =
+        model["mode"] == "audio_transcription" && model["input_cost_per_token"].is_null();
+    if is_billed_by_duration { duration_entry(model) } else { token_entry(vendor, name, model) }
+}
+
+/// The entry of a model that is billed by the length of the audio.
+fn duration_entry(model: &Value) -> Option<Entry> {
+    let price = decimal(model["input_cost_per_second"].as_f64()? * 60.0)?;
+    if price == "0" {
+        return None;
+    }
+    Some(Entry { per_audio_minute: Some(price), ..Entry::default() })
+}
+
+/// The entry of a model that is billed by tokens.
+fn token_entry(vendor: Vendor, name: &str, model: &Value) -> Option<Entry> {
     let mut tiers = token_prices(model.as_object()?)?;
-    // `tiers` are the service tiers. The one with the empty name has the standard prices.
-    let tokens = tiers.remove("")?;
+    let tokens = tiers.remove(STANDARD_TIER)?;
     let mode = model["mode"].as_str()?;
     let has = |kind: &str| tokens.per_million_tokens.contains_key(kind);
     let is_chat = ["chat", "responses", "completion", "realtime"].contains(&mode);
@@ -144,7 +160,7 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
     // LiteLLM also writes 0 where it has no price.
     let is_unpriced =
         tokens.per_million_tokens.values().all(|price| price == "0") && !name.ends_with(":free");
-    if !is_plain || !is_covered || is_unpriced {
+    if !is_covered || is_unpriced {
         return None;
     }
     let tiers =
@@ -155,24 +171,29 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
         per_thousand_calls.insert("webSearch".to_owned(), price);
     }
 
-    let can_reason =
-        model["supports_reasoning"] == true || model.get("output_cost_per_reasoning_token").is_some();
-    // `supports_reasoning` is often missing by mistake, so its absence is trusted only for `NON_REASONING` families.
-    let is_flag_reliable =
-        matches!(vendor, Vendor::OpenAi | Vendor::Azure | Vendor::Anthropic | Vendor::Cohere)
-            && NON_REASONING.iter().any(|family| name.trim_start_matches("ft:").starts_with(family));
-    let entry = Entry {
+    Some(Entry {
         service_tiers: tiers.collect(),
         per_thousand_calls,
         context_window: super::limit(&model["max_input_tokens"]),
         max_output_tokens: if is_chat { super::limit(&model["max_output_tokens"]) } else { None },
-        // A model that can reason may bill reasoning that it does not stream. `None` means that this is unknown.
-        hidden_reasoning: if is_chat && (can_reason || is_flag_reliable) { Some(can_reason) } else { None },
+        // A model that can reason may bill reasoning that it does not stream.
+        hidden_reasoning: if is_chat { can_reason(vendor, name, model) } else { None },
         off_peak: off_peak(model).unwrap_or_default(),
         tokens,
         ..Entry::default()
-    };
-    Some(Model { vendor, patterns: vec![name.to_owned()], entries: vec![entry.for_vendor(vendor, name)] })
+    })
+}
+
+/// Whether the model can reason, or `None` if that is unknown.
+fn can_reason(vendor: Vendor, name: &str, model: &Value) -> Option<bool> {
+    if model["supports_reasoning"] == true || model.get("output_cost_per_reasoning_token").is_some() {
+        return Some(true);
+    }
+    // `supports_reasoning` is often missing by mistake, so its absence is trusted only for `NON_REASONING` families.
+    let is_non_reasoning =
+        matches!(vendor, Vendor::OpenAi | Vendor::Azure | Vendor::Anthropic | Vendor::Cohere)
+            && NON_REASONING.iter().any(|family| name.trim_start_matches("ft:").starts_with(family));
+    is_non_reasoning.then_some(false)
 }
 
 /// The off-peak periods, if they are whole hours in which all prices fall by the same factor.
@@ -214,16 +235,16 @@ fn off_peak(model: &Value) -> Option<Vec<OffPeak>> {
 
 /// The prices of each service tier that has an input price. Returns `None` if a price is invalid.
 fn token_prices(model: &Map<String, Value>) -> Option<BTreeMap<&'static str, TokenPrices>> {
-    // The prices by service tier, and then by the input length above which they apply.
+    // The prices by service tier, and then by the input length above which they apply. Length 0 has the base prices.
     let mut tiers: BTreeMap<&str, BTreeMap<u32, PriceMap>> = BTreeMap::new();
     for (key, price) in model.iter().filter(|(_, price)| !price.is_null()) {
-        let Some((kind, over, tier)) = parse_key(key) else { continue };
-        let prices = tiers.entry(tier).or_default().entry(over).or_default();
+        let Some(PriceKey { kind, over_input_tokens, tier }) = parse_key(key) else { continue };
+        let prices = tiers.entry(tier).or_default().entry(over_input_tokens).or_default();
         // Convert the price per token to a price per million tokens.
         prices.insert(kind.to_owned(), decimal(price.as_f64()? * 1e6)?);
     }
     tiers.retain(|_, steps| steps.get(&0).is_some_and(|base| base.contains_key("input")));
-    let standard = tiers.get("")?.get(&0)?.clone();
+    let standard = tiers.get(STANDARD_TIER)?.get(&0)?.clone();
     let tiers = tiers.into_iter().map(|(tier, mut steps)| {
         let base = steps.entry(0).or_default();
         // If a tier omits an output price, use the standard price. Otherwise that output would be free.
@@ -245,15 +266,26 @@ fn token_prices(model: &Map<String, Value>) -> Option<BTreeMap<&'static str, Tok
     Some(tiers.collect())
 }
 
-/// Splits a price key into the kind of token, the input length above which it applies, and the service tier.
-fn parse_key(key: &str) -> Option<(&'static str, u32, &'static str)> {
+/// The parts of a price's name.
+struct PriceKey {
+    /// The kind of token, as a PriceList names it.
+    kind: &'static str,
+    /// The input length above which the price applies, or 0 for a base price.
+    over_input_tokens: u32,
+    tier: &'static str,
+}
+
+/// Returns `None` if `key` does not name a known token price.
+fn parse_key(key: &str) -> Option<PriceKey> {
     let (kind, rest) =
         TOKEN_KEYS.into_iter().find_map(|(start, kind)| Some((kind, key.strip_prefix(start)?)))?;
-    let (over, rest) = match rest.strip_prefix("_above_").and_then(|rest| rest.split_once("k_tokens")) {
-        Some((thousands, rest)) => (thousands.parse::<u32>().ok()?.checked_mul(1_000)?, rest),
-        None => (0, rest),
-    };
-    TIER_SUFFIXES.into_iter().find(|(suffix, _)| *suffix == rest).map(|(_, tier)| (kind, over, tier))
+    let (over_input_tokens, rest) =
+        match rest.strip_prefix("_above_").and_then(|rest| rest.split_once("k_tokens")) {
+            Some((thousands, rest)) => (thousands.parse::<u32>().ok()?.checked_mul(1_000)?, rest),
+            None => (0, rest),
+        };
+    let (_, tier) = TIER_SUFFIXES.into_iter().find(|(suffix, _)| *suffix == rest)?;
+    Some(PriceKey { kind, over_input_tokens, tier })
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! The model IDs for model lists. The patterns of `models.txt` cannot be listed: they also match spellings that no
-//! vendor accepts. `names.txt` therefore has LiteLLM's IDs of those models.
+//! The IDs of the built-in catalog's models, for the model lists that clients request.
+//!
+//! The name patterns in `models.txt` cannot be listed, because they also match spellings that no vendor accepts. The
+//! generated file `names.txt` therefore has the exact IDs, which come from LiteLLM.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +18,13 @@ impl Vendor {
 }
 
 impl Catalog {
-    /// The lines of `names.txt`: the IDs in `source` that this catalog covers. A model that `source` lacks is either
-    /// retired or very new. It is taken to be new if it has a cache price, and is then listed by its first pattern.
+    /// Generates the lines of `names.txt`: the model IDs in `source`, LiteLLM's data, that this catalog has prices for.
+    ///
+    /// A model of this catalog that `source` lacks is either retired or very new. It is taken to be new if it has a
+    /// cache price, and is then listed by its first pattern.
     pub fn names(&self, source: &Self) -> Vec<String> {
         let mut names = BTreeSet::new();
+        // The models of this catalog that `source` has an ID for, each by its vendor and first pattern.
         let mut covered = BTreeSet::new();
         for Model { vendor, patterns, .. } in &source.models {
             if let Some(own) = self.find(*vendor, &patterns[0]) {

@@ -1,5 +1,8 @@
-//! Finds the changes in imported data that nobody should apply unseen. A wrong price either lets a team spend without
-//! limit, or uses up its budget in minutes.
+//! Holds back implausible prices from a scheduled import, which no operator reviews. A wrong price either lets a team
+//! spend without limit, or uses up its budget in minutes.
+//!
+//! A price is implausible if it changes by more than `MAX_FACTOR`, if it is new and above `MAX_NEW_PRICE`, or if it is
+//! an input or output price that disappears. Prices are compared by their *path*, such as `input` or `flex output`.
 
 use super::entry::Entry;
 use super::{Catalog, Model};
@@ -14,7 +17,7 @@ const LIMITS: [&str; 3] = ["contextWindow", "maxOutputTokens", "offPeak periods"
 impl Catalog {
     /// Removes the models whose prices are implausible, given the catalogs in effect. Returns one line for each.
     pub(super) fn hold_back(&mut self, imported: &Self, built_in: &Self) -> Vec<String> {
-        let in_effect = Self { models: imported.models.iter().chain(&built_in.models).cloned().collect() };
+        let in_effect = imported.followed_by(built_in);
         let mut held_back = Vec::new();
         self.models.retain(|model| {
             let doubt = model.patterns.iter().find_map(|pattern| {
@@ -29,7 +32,7 @@ impl Catalog {
     }
 }
 
-/// The first implausible price of `model`, which would replace `old`.
+/// Describes the first implausible price of `model`, as in `input 2 -> 20`. `old` is the model that it would replace.
 fn doubt_about(model: &Model, old: Option<&Model>) -> Option<String> {
     let before = old.map(|old| prices(&old.entries[0])).unwrap_or_default();
     for entry in &model.entries {
@@ -43,7 +46,7 @@ fn doubt_about(model: &Model, old: Option<&Model>) -> Option<String> {
                 Some(_) | None => {}
             }
         }
-        // Tokens without a price are free.
+        // Tokens without a price would be free, so an input or output price must not disappear.
         let is_lost = |path: &String| after.iter().all(|(kept, _)| kept != path);
         let mut main =
             before.iter().filter(|(path, old)| matches!(&**path, "input" | "output") && *old > 0.0);
@@ -54,7 +57,7 @@ fn doubt_about(model: &Model, old: Option<&Model>) -> Option<String> {
     None
 }
 
-/// An entry's prices and factors by their paths, whenever the entry starts.
+/// An entry's prices and factors by their paths. The start date is cleared, because it would be part of each path.
 fn prices(entry: &Entry) -> Vec<(String, f64)> {
     let values = Entry { not_before: None, ..entry.clone() }.values();
     let values = values.into_iter().filter(|(path, _)| !LIMITS.contains(&path.as_str()));

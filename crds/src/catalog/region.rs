@@ -19,7 +19,8 @@ pub enum PriceRegion {
 }
 
 impl PriceRegion {
-    /// Each region with its name, which is also that of its service tier in a PriceList.
+    /// Each region with its name, in the order of the variants. A PriceList has the region's surcharge as a service
+    /// tier of that name.
     pub(crate) const ALL: [(&str, Self); 5] = [
         ("global", Self::Global),
         ("us", Self::Us),
@@ -33,7 +34,8 @@ impl PriceRegion {
         if matches!(self, Self::Global) { "" } else { Self::ALL[self as usize].0 }
     }
 
-    /// Azure's factor for a model without one of its own. It is the most frequent one in LiteLLM 1.115.1.
+    /// Azure's price factor for a model without one of its own, in billionths: `1_100_000_000` is 1.1. It is the
+    /// region's most frequent factor in LiteLLM 1.115.1.
     pub(crate) const fn usual_azure_factor(self) -> Option<Factor> {
         match self {
             Self::Global => None,

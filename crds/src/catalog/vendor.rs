@@ -1,4 +1,7 @@
 //! The vendors that the model catalog has prices for.
+//!
+//! A *preset* is a provider that a backend can select by name (see `providers`). Several presets can bill as the same
+//! vendor.
 
 use std::borrow::Cow;
 
@@ -57,13 +60,13 @@ impl Vendor {
     ];
 
     pub(crate) fn name(self) -> &'static str {
-        let Self::Preset(name) = self else {
-            return self.position().map_or("", |position| Self::ALL[position].1);
-        };
-        name
+        if let Self::Preset(name) = self {
+            return name;
+        }
+        Self::ALL.into_iter().find(|(vendor, ..)| *vendor == self).map_or("", |(_, name, _)| name)
     }
 
-    /// The vendor's position in [`Self::ALL`].
+    /// The vendor's position in [`Self::ALL`], or `None` for a `Preset`.
     pub(crate) fn position(self) -> Option<usize> {
         Self::ALL.iter().position(|(vendor, ..)| *vendor == self)
     }

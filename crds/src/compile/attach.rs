@@ -191,11 +191,10 @@ fn attach<'a, Spec: Attachable>(
 
 /// Adds attachments to a Gateway's entry in `parents`, which is created if it is missing.
 fn add<'a>(parents: &mut Vec<AttachedParent<'a>>, gateway: &'a CompiledGateway, added: Vec<Attachment>) {
-    let i = parents.iter().position(|parent| parent.gateway.name == gateway.name);
-    let i = i.unwrap_or_else(|| {
+    let i = parents.iter().position(|parent| parent.gateway.name == gateway.name).unwrap_or(parents.len());
+    if i == parents.len() {
         parents.push(AttachedParent { gateway, attachments: Vec::new() });
-        parents.len() - 1
-    });
+    }
     let attachments = &mut parents[i].attachments;
     attachments.extend(added);
     attachments.sort();
@@ -283,17 +282,16 @@ impl<'a> ListenerIndex<'a> {
         };
         // A request goes to the listener with the most specific hostname. So a listener for `*.example.com` never gets
         // `api.example.com` if another listener on the port has that name.
-        let others = self.hostnames.get(&port_key(&entry.listener)).into_iter().flatten();
-        let narrower: Vec<&HostPattern> = others
-            .copied()
-            .filter(|other| {
-                listener_host
-                    .is_none_or(|listener_host| listener_host != *other && listener_host.covers(other))
-            })
-            .collect();
+        let is_more_specific = |other: &HostPattern| match listener_host {
+            Some(own) => own != other && own.covers(other),
+            None => true,
+        };
+        let on_same_port = self.hostnames.get(&port_key(&entry.listener)).into_iter().flatten().copied();
+        let more_specific: Vec<&HostPattern> = on_same_port.filter(|other| is_more_specific(other)).collect();
+        let is_taken = |host: &HostPattern| more_specific.iter().any(|other| other.covers(host));
         shared
             .into_iter()
-            .filter(|host| host.as_ref().is_none_or(|host| !narrower.iter().any(|other| other.covers(host))))
+            .filter(|host| !host.as_ref().is_some_and(is_taken))
             .map(|host| Attachment { host, listener_id: entry.id })
             .collect()
     }

@@ -33,11 +33,11 @@ pub(super) fn read(
         (Some(AwsCredentialsFile { secret_ref, profile }), None) => {
             let field = "spec.awsCredentials.credentialsFile.secretRef";
             let parse = |file: &str| profile_source(file, profile, index.is_tenant(loaded));
-            let (source, ignored) =
+            let ProfileSource { source, role_problem } =
                 read_secret(index, loaded, field, secret_ref, problems, |secret, problems| {
                     certificates::parse_text(secret, SECRET_KEY, problems, parse)
                 })?;
-            if let Some(expected) = ignored {
+            if let Some(expected) = role_problem {
                 let expected = format!("{expected}; the profile's own access key signs instead");
                 let problem =
                     loaded.problem("spec.awsCredentials.credentialsFile.profile", profile, expected);
@@ -62,20 +62,31 @@ pub(super) fn read(
     Some(Aws { region: region.clone(), service: None, source })
 }
 
-/// Reads a profile from a Secret's file. Also returns why its keys are used although it asks for something else.
-/// A tenant's role must be assumed with the tenant's own keys.
-fn profile_source(file: &str, profile: &str, is_tenant: bool) -> Result<(AwsSource, Option<String>), String> {
+/// The credentials that a profile provides.
+struct ProfileSource {
+    source: AwsSource,
+    /// Why the profile's role cannot be used, if `source` has fallen back to the profile's own keys.
+    role_problem: Option<String>,
+}
+
+/// Reads a profile from a credentials file. Its role is used if it has a valid one, and otherwise its keys. An error
+/// completes the phrase "expected …".
+fn profile_source(file: &str, profile: &str, is_tenant: bool) -> Result<ProfileSource, String> {
     let role = aws_profiles::role(&[file], profile).and_then(|role| match role {
+        // A tenant's role must be assumed with the tenant's own keys, not with the node's identity.
         Some(role) if is_tenant && !matches!(role.first_caller(), AwsCaller::Keys(_)) => {
             Err(super::tenants::OWN_CREDENTIALS.to_owned())
         }
         role => Ok(role),
     });
-    match (role, aws_profiles::keys(file, profile)) {
-        (Ok(Some(role)), _) => Ok((AwsSource::Role(Box::new(role)), None)),
-        (Ok(None), keys) => Ok((AwsSource::Keys(keys?), None)),
-        (Err(expected), Ok(keys)) => Ok((AwsSource::Keys(keys), Some(expected))),
-        (Err(expected), Err(_)) => Err(expected),
+    let keys = aws_profiles::keys(file, profile);
+    match role {
+        Ok(Some(role)) => Ok(ProfileSource { source: AwsSource::Role(Box::new(role)), role_problem: None }),
+        Ok(None) => Ok(ProfileSource { source: AwsSource::Keys(keys?), role_problem: None }),
+        Err(problem) => match keys {
+            Ok(keys) => Ok(ProfileSource { source: AwsSource::Keys(keys), role_problem: Some(problem) }),
+            Err(_) => Err(problem),
+        },
     }
 }
 

@@ -42,6 +42,7 @@ pub fn role(files: &[&str], profile: &str) -> Result<Option<AwsRole>, String> {
     role_within(files, profile, MAX_ROLES)
 }
 
+/// Like [`role`], but fails if the chain of source profiles has more than `roles_left` roles.
 fn role_within(files: &[&str], profile: &str, roles_left: usize) -> Result<Option<AwsRole>, String> {
     let merged: Settings<'_> =
         files.iter().rev().filter_map(|file| settings(file, profile)).flatten().collect();
@@ -77,7 +78,8 @@ fn role_within(files: &[&str], profile: &str, roles_left: usize) -> Result<Optio
     }))
 }
 
-/// The keys of a source profile come before its role, so a profile can be its own source.
+/// The credentials of a `source_profile`, with which another role is assumed. The profile's keys take precedence over
+/// its role, so a profile can be its own source.
 fn source_profile(files: &[&str], profile: &str, roles_left: usize) -> Result<AwsCaller, String> {
     if let Some(keys) = files.iter().find_map(|file| keys(file, profile).ok()) {
         return Ok(AwsCaller::Keys(keys));
