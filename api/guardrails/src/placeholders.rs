@@ -84,14 +84,15 @@ impl Placeholder<'_> {
 /// Finds each run of exactly 12 hex digits, with its label and brackets.
 pub fn find(text: &str) -> impl Iterator<Item = Placeholder<'_>> {
     let bytes = text.as_bytes();
-    // Only every twelfth byte needs a look, because a run covers one of them.
+    // Any run of 12 digits includes one of every twelfth byte, so only those are probed. From a probed byte, the run's
+    // start is found by reading backward.
     (HASH_DIGITS - 1..bytes.len()).step_by(HASH_DIGITS).filter_map(move |at| {
         let behind =
             bytes[..=at].iter().rev().take(HASH_DIGITS + 1).take_while(|byte| byte.is_ascii_hexdigit());
         let start = at + 1 - behind.count();
         let is_word_start = !bytes[..start].last().is_some_and(u8::is_ascii_alphanumeric);
-        let is_covered = start <= at && at < start + HASH_DIGITS;
-        if !is_word_start || !is_covered {
+        let includes_probe = start <= at && at < start + HASH_DIGITS;
+        if !is_word_start || !includes_probe {
             return None;
         }
         let hash = Hash::at(text, start)?;
@@ -133,6 +134,7 @@ fn is_bracketed_label(text: &str) -> bool {
 
 /// If the end of `text` may be an incomplete placeholder with one of `labels`, returns the offset at which that starts.
 pub(crate) fn unfinished<'l>(text: &str, mut labels: impl Iterator<Item = &'l str>) -> Option<usize> {
+    // The tail is as long as the longest placeholder, whose closing bracket takes up to three bytes (`%5D`).
     let tail = &text[text.ceil_char_boundary(text.len().saturating_sub(MAX_START_BYTES + HASH_DIGITS + 3))..];
     let is_in_word = |c: char| is_in_label(c) || "[%-".contains(c);
     let mut start = tail.trim_end_matches(is_in_word).len();

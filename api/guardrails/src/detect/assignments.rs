@@ -57,13 +57,13 @@ impl Assignment {
         Candidate { before, text }: Candidate<'_>,
         may_be_value: fn(&str) -> bool,
     ) -> Option<Self> {
-        let name_end =
-            if text.get(..IDENTIFIED_BY.len()).is_some_and(|start| start.eq_ignore_ascii_case(IDENTIFIED_BY))
-            {
-                IDENTIFIED_BY.len()
-            } else {
-                text.find(|c: char| SEPARATORS.contains(&c) || c == '\n')?
-            };
+        let is_identified_by =
+            text.get(..IDENTIFIED_BY.len()).is_some_and(|start| start.eq_ignore_ascii_case(IDENTIFIED_BY));
+        let name_end = if is_identified_by {
+            IDENTIFIED_BY.len()
+        } else {
+            text.find(|c: char| SEPARATORS.contains(&c) || c == '\n')?
+        };
         let keyword = &text[..name_end];
         let is_variable = keyword.starts_with(char::is_uppercase)
             && !keyword.contains(char::is_lowercase)
@@ -113,6 +113,7 @@ fn measure(gap: &str, rest: &str, is_variable: bool) -> Option<(usize, Style)> {
     if gap.contains("===") || (gap.contains(',') && !gap.ends_with(QUOTES)) {
         return None;
     }
+    // The gap has an assignment sign, the parenthesis of a call, or a filler word such as `is`.
     let assigns = gap.contains([':', '=', '(']) || gap.contains(char::is_alphabetic);
     if let Some(quote) = gap.chars().next_back().filter(|last| QUOTES.contains(last)) {
         // If no closing quote follows, the gap's quote ended a string or the value has spaces. Neither is a credential.
@@ -129,6 +130,7 @@ fn measure(gap: &str, rest: &str, is_variable: bool) -> Option<(usize, Style)> {
     let style = if gap.contains('(') || !assigns {
         Style::Loose
     } else if is_variable && matches!(gap, "=" | ": ") && !rest.ends_with(',') {
+        // A line of an environment file or of YAML. With a trailing comma, it would be part of a program.
         Style::Literal
     } else {
         Style::Bare

@@ -61,6 +61,7 @@ fn values(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
         let content = without_prefix(whole_line);
         let line = Line::read(content);
         let is_separator = content.starts_with("---") || matches!(content.trim_end(), "+---" | " ---");
+        // The entries of `data` end at a line that is not indented below it.
         if object.data_indent.is_some_and(|indent| line.indent <= indent || is_separator) {
             object.data_indent = None;
         }
@@ -73,11 +74,12 @@ fn values(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
         } else if is_separator || (line.name == "apiVersion" && object.has_data()) {
             // The next object starts here.
             found.extend(std::mem::take(&mut object).into_credentials());
-        } else if line.name == "kind" && (line.value == "Secret" || !object.has_data()) {
+        } else if line.name == "kind" {
             if line.value == "Secret" {
                 object.is_secret = true;
-            } else if line.indent == 0 {
-                // An indented `kind` may belong to a nested member, so only one at the top level rules out a Secret.
+            } else if line.indent == 0 && !object.has_data() {
+                // Another kind counts only at the top level and before the data. Elsewhere it may belong to a nested
+                // member or to the next object.
                 object.is_secret = false;
             }
         } else if line.name == "data" || line.name == "stringData" {
@@ -118,6 +120,7 @@ fn is_credential(line: &Line<'_>, is_encoded: bool) -> bool {
 }
 
 impl Object {
+    /// Whether any possible credential has been collected.
     const fn has_data(&self) -> bool {
         !self.values.is_empty()
     }

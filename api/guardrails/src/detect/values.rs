@@ -82,8 +82,10 @@ pub(super) fn is_stand_in(text: &str) -> bool {
         || EXAMPLES.iter().any(|example| lowercase.contains(example))
 }
 
-/// Whether an unquoted `text` starts like an expression of a program, such as `args.pw2` or `sha256(text)`.
+/// Whether an unquoted `text` starts like an expression of a program, such as `args.pw2` or `sha256(text)`, rather than
+/// like a password, such as `Summer2024!`.
 pub(super) fn is_code(text: &str) -> bool {
+    // After any prefix operators, the text is split into a leading identifier, `name`, and the `rest`.
     let text = text.trim_start_matches(['&', '*', '$', '!', '@', '(', '[', '+', '~', '?']);
     let length = text.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'_').count();
     let (name, rest) = text.split_at(length);
@@ -92,19 +94,25 @@ pub(super) fn is_code(text: &str) -> bool {
         return true;
     }
     let is_generated = |text: &str| text.len() >= 10 && is_random(text);
-    if is_generated(name) || (is_generated(text) && !rest.starts_with(['.', '(', '[', ':', ']', '<'])) {
+    let is_accessed = rest.starts_with(['.', '(', '[', ':', ']', '<']);
+    if is_generated(name) || (is_generated(text) && !is_accessed) {
         return false;
     }
-    // People end their passwords with a year or a symbol, and programs end their names with a number of bits.
-    let word = name.trim_end_matches(|c: char| c.is_ascii_digit());
-    let number = &name[word.len()..];
-    let ends_like_password = number.len() >= 2
-        && !["16", "32", "64", "128", "256", "384", "512"].contains(&number)
-        && !word.contains('_');
-    let has_only_symbols_after_name = rest.bytes().all(|byte| PASSWORD_SYMBOLS.contains(&byte));
+
     let continues_expression = rest.starts_with(['.', '(', '[', '<', ':', '?', '/', '-', ')', ']', '=', '|'])
         || ["!(", "![", "!."].iter().any(|start| rest.starts_with(start));
-    continues_expression || (has_only_symbols_after_name && !ends_like_password)
+    // With nothing but symbols after it, the name is taken for a variable, unless it ends as passwords do.
+    let stands_alone = rest.bytes().all(|byte| PASSWORD_SYMBOLS.contains(&byte));
+    continues_expression || (stands_alone && !ends_like_password(name))
+}
+
+/// Whether `name` ends with a number such as a year, as in `Summer2024`. The names of variables have underscores, or
+/// end with one digit or a number of bits, as in `sha256`.
+fn ends_like_password(name: &str) -> bool {
+    let word = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    let number = &name[word.len()..];
+    let is_bit_count = ["16", "32", "64", "128", "256", "384", "512"].contains(&number);
+    number.len() >= 2 && !is_bit_count && !word.contains('_')
 }
 
 fn is_name(text: &str) -> bool {

@@ -1,4 +1,4 @@
-//! What a model's rules mean for Gemini's API.
+//! Decides from a model's rules which parts of a Gemini request must carry a signature.
 //!
 //! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
 

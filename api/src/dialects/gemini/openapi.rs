@@ -1,5 +1,7 @@
-//! Converts Gemini's schemas to the JSON Schema that other providers use. They are a subset of OpenAPI 3.0, and Google
-//! also accepts that subset's spellings in its fields for JSON Schema.
+//! Converts the schemas of a Gemini request to the JSON Schema that other providers use.
+//!
+//! Gemini's schemas are a subset of OpenAPI 3.0. For example, `{"type": "STRING", "nullable": true}` becomes `{"type":
+//! ["string", "null"]}`. Google also accepts these spellings in its fields for JSON Schema, so those are converted too.
 
 use std::borrow::Cow;
 
@@ -33,51 +35,73 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
         name == "type"
             && [r#""integer""#, r#""number""#].iter().any(|numeric| kind.eq_ignore_ascii_case(numeric))
     });
-    // Adding a type to `type` is not enough if another keyword rejects null.
+    // Adding null to `type` is not enough if another keyword rejects null. Such a schema is wrapped as
+    // `{"anyOf": [{…}, {"type": "null"}]}`.
     let is_wrapped =
         is_nullable && members.iter().any(|(name, _)| ["enum", "anyOf", "$ref"].contains(&&*keyword(name)));
+    let conversion = Conversion { adds_null_type: is_nullable && !is_wrapped, is_numeric };
 
-    // Such a schema is wrapped as `{"anyOf": [{…}, {"type": "null"}]}`.
     out.push_str(if is_wrapped { r#"{"anyOf":[{"# } else { "{" });
-    for (name, value) in members.each().take_while(|_| depth > 0) {
-        let name = keyword(name);
-        // `text` is the value without its quotes, if the value is a string.
-        let text = value.json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        if matches!(
-            (&*name, text),
-            // JSON Schema has no `propertyOrdering`, and expresses `nullable` in `type`.
-            ("nullable" | "propertyOrdering", _)
-                | ("type", Some("TYPE_UNSPECIFIED"))
-                | ("format", Some("enum"))
-        ) {
-            continue;
-        }
-        write_name(&name, out);
-        match (&*name, text) {
-            // Google writes types in upper case. A nullable `"STRING"` becomes `["string","null"]`.
-            ("type", Some(kind)) if is_nullable && !is_wrapped && !kind.eq_ignore_ascii_case("null") => {
-                out.extend(["[", &value.json.to_ascii_lowercase(), r#","null"]"#]);
+    if depth > 0 {
+        for (name, value) in members.each() {
+            let name = keyword(name);
+            if !is_dropped(&name, value.json) {
+                write_name(&name, out);
+                conversion.write_value(&name, value, depth - 1, out);
             }
-            ("type", _) if !value.json.starts_with('{') => out.push_str(&value.json.to_ascii_lowercase()),
-            ("$ref", Some(_)) => out.push_str(&value.json.replacen("#/defs/", "#/$defs/", 1)),
+        }
+    }
+    out.push_str(if is_wrapped { r#"},{"type":"null"}]}"# } else { "}" });
+}
+
+/// What the conversion of a member needs to know about the other members of its schema.
+#[derive(Clone, Copy)]
+struct Conversion {
+    /// Whether `"null"` is added to the schema's `type`.
+    adds_null_type: bool,
+    /// Whether the schema's type is `integer` or `number`.
+    is_numeric: bool,
+}
+
+impl Conversion {
+    /// Appends the converted value of the keyword `name`. `depth` applies to the schemas within the value.
+    fn write_value(self, name: &str, value: Slice<'_>, depth: usize, out: &mut String) {
+        let json = value.json;
+        match (name, unquoted(json)) {
+            // Google writes types in upper case. A nullable `"STRING"` becomes `["string","null"]`.
+            ("type", Some(kind)) if self.adds_null_type && !kind.eq_ignore_ascii_case("null") => {
+                out.extend(["[", &json.to_ascii_lowercase(), r#","null"]"#]);
+            }
+            ("type", _) if !json.starts_with('{') => out.push_str(&json.to_ascii_lowercase()),
+            ("$ref", Some(_)) => out.push_str(&json.replacen("#/defs/", "#/$defs/", 1)),
             // Google's enums are lists of strings, also for numbers.
-            ("enum", None) if is_numeric => {
-                out.push_str(&numbers(value.json).unwrap_or_else(|| value.json.to_owned()));
+            ("enum", None) if self.is_numeric => {
+                out.push_str(&numbers(json).unwrap_or_else(|| json.to_owned()));
             }
             // Google encodes 64-bit integers as strings.
             (
                 "minItems" | "maxItems" | "minLength" | "maxLength" | "minProperties" | "maxProperties",
                 Some(number),
             ) if number.parse::<u64>().is_ok() => out.push_str(number),
-            (name, _) if MAPS.contains(&name) => write_named(value, depth - 1, out),
-            (name, _) if SUBSCHEMAS.contains(&name) && value.json.starts_with('[') => {
-                write_list(value, depth - 1, out);
-            }
-            (name, _) if SUBSCHEMAS.contains(&name) => write(value, depth - 1, out),
-            (_, _) => out.push_str(value.json),
+            _ if MAPS.contains(&name) => write_named(value, depth, out),
+            _ if SUBSCHEMAS.contains(&name) && json.starts_with('[') => write_list(value, depth, out),
+            _ if SUBSCHEMAS.contains(&name) => write(value, depth, out),
+            _ => out.push_str(json),
         }
     }
-    out.push_str(if is_wrapped { r#"},{"type":"null"}]}"# } else { "}" });
+}
+
+/// Whether a member has no counterpart in JSON Schema. `nullable` is expressed in `type` or `anyOf` instead.
+fn is_dropped(name: &str, json: &str) -> bool {
+    matches!(
+        (name, unquoted(json)),
+        ("nullable" | "propertyOrdering", _) | ("type", Some("TYPE_UNSPECIFIED")) | ("format", Some("enum"))
+    )
+}
+
+/// A JSON string without its quotes, or `None` for any other value.
+fn unquoted(json: &str) -> Option<&str> {
+    json.strip_prefix('"')?.strip_suffix('"')
 }
 
 /// The JSON Schema spelling of one of Google's keywords.

@@ -1,4 +1,7 @@
-//! Google's forms of web search: the tool, and the `groundingMetadata` of a candidate.
+//! Decodes and encodes web search in Gemini's format: the `googleSearch` tool, and a response's `groundingMetadata`.
+//!
+//! *Grounding* is Google's word for basing a response on search results. Its *chunks* are the pages that were found.
+//! Each *support* links a *segment*, which is a passage of the response, to the indexes of the chunks that it cites.
 
 use std::collections::BTreeMap;
 
@@ -77,27 +80,28 @@ impl Grounding {
         citations: &'a [Citation],
     ) -> Option<Self> {
         let mut grounding = Self::default();
-        let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut index_of = |page: &'a Page| {
-            *indexes.entry(&page.url).or_insert_with(|| {
-                grounding
-                    .chunks
-                    .push(Chunk { web: Web { uri: page.url.clone(), title: page.title.clone() } });
-                grounding.chunks.len() - 1
-            })
-        };
+        let mut chunk_by_url = BTreeMap::new();
         for Citation { page, passage, bytes, .. } in citations {
             let segment = Segment { start_index: bytes.start, end_index: bytes.end, text: passage.clone() };
-            grounding.supports.push(Support { segment, grounding_chunk_indices: vec![index_of(page)] });
+            let chunk = grounding.add_page(page, &mut chunk_by_url);
+            grounding.supports.push(Support { segment, grounding_chunk_indices: vec![chunk] });
         }
         for search in searches {
             grounding.web_search_queries.push(search.query.clone());
             for page in &search.results {
-                index_of(page);
+                grounding.add_page(page, &mut chunk_by_url);
             }
         }
         let is_empty = grounding.web_search_queries.is_empty() && grounding.supports.is_empty();
         (!is_empty).then_some(grounding)
+    }
+
+    /// Adds a chunk for `page`, unless its URL has one already. Returns the chunk's index.
+    fn add_page<'a>(&mut self, page: &'a Page, chunk_by_url: &mut BTreeMap<&'a str, usize>) -> usize {
+        *chunk_by_url.entry(page.url.as_str()).or_insert_with(|| {
+            self.chunks.push(Chunk { web: Web { uri: page.url.clone(), title: page.title.clone() } });
+            self.chunks.len() - 1
+        })
     }
 
     /// One search for each query. Google does not say which query found a page, so the first has them all.

@@ -1,5 +1,8 @@
-//! Encodes and decodes `thoughtSignature`. Google's signatures are unchanged, and other vendors' signatures are wrapped
-//! (see `signature_envelope`).
+//! Encodes and decodes Gemini's `thoughtSignature`.
+//!
+//! A *signature* is opaque data that a provider returns with a model's thinking, and expects back in the next request.
+//! In the canonical model, Google's signatures have a prefix that tells them from other vendors'. On the wire they are
+//! unchanged, and other vendors' signatures are wrapped (see `signature_envelope`).
 
 use std::borrow::Cow;
 

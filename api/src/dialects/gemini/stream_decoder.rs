@@ -95,6 +95,7 @@ impl Decoder {
         Ok(())
     }
 
+    /// Emits the searches and citations, and then the stop reason. Only the first call has an effect.
     fn stop(&mut self, reason: StopReason, out: &mut Vec<Event>) {
         if !self.stopped {
             self.stopped = true;
