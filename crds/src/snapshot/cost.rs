@@ -245,6 +245,24 @@ fn check_complexity(text: &str) -> Result<(), String> {
     if text.len() > MAX_EXPRESSION_BYTES {
         return Err(format!("the expression has {} bytes, the limit is {MAX_EXPRESSION_BYTES}", text.len()));
     }
+    let Complexity { max_depth, operators } = measure_complexity(text);
+    if max_depth * BRACKET_COMPLEXITY + operators > MAX_COMPLEXITY {
+        return Err(format!(
+            "the expression is too complex: {operators} operators plus {BRACKET_COMPLEXITY} for each of {max_depth} bracket levels exceed the limit of {MAX_COMPLEXITY}"
+        ));
+    }
+    Ok(())
+}
+
+/// The parts of an expression that make the parser recurse.
+struct Complexity {
+    /// The deepest nesting of brackets.
+    max_depth: usize,
+    operators: usize,
+}
+
+/// Counts brackets and operators in one pass over the text, without parsing it.
+fn measure_complexity(text: &str) -> Complexity {
     // Characters inside string literals are not counted, but only if the literals are easy to delimit: the text has no
     // escapes or triple quotes. Otherwise every character counts.
     let skips_literals = !text.contains('\\') && !text.contains("\"\"\"") && !text.contains("'''");
@@ -278,12 +296,7 @@ fn check_complexity(text: &str) -> Result<(), String> {
     }
     // `in` is the only operator that is a word.
     operators += text.split_ascii_whitespace().filter(|word| *word == "in").count();
-    if max_depth * BRACKET_COMPLEXITY + operators > MAX_COMPLEXITY {
-        return Err(format!(
-            "the expression is too complex: {operators} operators plus {BRACKET_COMPLEXITY} for each of {max_depth} bracket levels exceed the limit of {MAX_COMPLEXITY}"
-        ));
-    }
-    Ok(())
+    Complexity { max_depth, operators }
 }
 
 /// Visits the nodes of an expression without recursion.

@@ -150,12 +150,19 @@ pub(crate) type NewHttpEntry = (HttpMatch, Arc<HttpRule>, Arc<[Attachment]>);
 /// The precedence of a match. The fields are compared in order, and the greater rank wins.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct MatchRank {
-    /// 2 for an exact path, 1 for a pattern and 0 for a prefix.
-    path_kind: u8,
+    path_kind: PathKind,
     path_length: usize,
     has_method: bool,
     header_count: usize,
     query_count: usize,
+}
+
+/// The kinds of path conditions, from the lowest precedence to the highest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum PathKind {
+    Prefix,
+    Pattern,
+    Exact,
 }
 
 impl HttpTable {
@@ -223,9 +230,9 @@ impl HttpMatch {
 
     fn rank(&self) -> MatchRank {
         let (path_kind, path_length) = match &self.path {
-            PathCondition::Exact(path) => (2, path.len()),
-            PathCondition::Pattern(pattern) => (1, pattern.as_str().len()),
-            PathCondition::Prefix(prefix) => (0, prefix.len()),
+            PathCondition::Exact(path) => (PathKind::Exact, path.len()),
+            PathCondition::Pattern(pattern) => (PathKind::Pattern, pattern.as_str().len()),
+            PathCondition::Prefix(prefix) => (PathKind::Prefix, prefix.len()),
         };
         MatchRank {
             path_kind,

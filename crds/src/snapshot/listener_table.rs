@@ -1,5 +1,8 @@
 //! Selects the listener for a request: among the listeners on its port, the one with the most specific hostname. Routes
 //! attached only to other listeners are not considered.
+//!
+//! A node opens a port for each listener, and also has a listen address of its own, the *node address*. If no listener
+//! uses the port of the node address, that address serves the listeners of all ports.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -54,14 +57,18 @@ impl ListenerTable {
             let Some(port) = listener.node_port() else { continue };
             let by_host = table.by_port.entry((port, *protocol)).or_default();
             by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
-            // The node's own address serves a listener only if it has no Service of its own, and is not a tenant's
-            // listener that would take requests from an earlier one.
-            let shadows =
-                |one: &Listener| one.address == ListenerAddress::Shared && listener.would_shadow(one);
-            if listener.address != ListenerAddress::Shared
-                || (listener_id >= first_tenant && listeners[..listener_id].iter().any(shadows))
-            {
-                continue; // It is reachable only at its own port.
+
+            // A listener behind its Gateway's own Service is reachable only at its own port.
+            if listener.address != ListenerAddress::Shared {
+                continue;
+            }
+            // So is a tenant's listener that would take requests from an earlier listener at the node address.
+            let is_tenant = listener_id >= first_tenant;
+            let is_shadowed = |earlier: &Listener| {
+                earlier.address == ListenerAddress::Shared && listener.would_shadow(earlier)
+            };
+            if is_tenant && listeners[..listener_id].iter().any(is_shadowed) {
+                continue;
             }
             let by_host = table.node_address.entry(*protocol).or_default();
             by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
@@ -71,11 +78,11 @@ impl ListenerTable {
 
     /// Returns the listener that serves `host` (lowercase, without a port).
     pub fn find(&self, inbound: InboundPort, host: &str) -> Option<ListenerId> {
-        self.at(inbound)?.matching(host).find_map(|(_, listener_id)| *listener_id)
+        self.listeners_at(inbound)?.matching(host).find_map(|(_, listener_id)| *listener_id)
     }
 
-    /// The listeners that serve a connection: those of its port, or else those of the node's own address.
-    fn at(
+    /// The listeners that serve a connection, by host. The listeners on its port win over those of the node address.
+    fn listeners_at(
         &self,
         InboundPort { port, protocol, is_node_address }: InboundPort,
     ) -> Option<&HostMap<Option<ListenerId>>> {
@@ -96,7 +103,7 @@ impl Listener {
         }
     }
 
-    /// How a connection to that port arrives.
+    /// The `InboundPort` of a connection to the listener's `node_port`.
     pub fn inbound(&self) -> Option<InboundPort> {
         Some(InboundPort { port: self.node_port()?, protocol: self.protocol, is_node_address: false })
     }
@@ -128,7 +135,9 @@ impl Snapshot {
     pub fn is_reachable(&self, listener: ListenerId, port: u16, own_port: Option<u16>) -> bool {
         let Listener { protocol, hostname, .. } = &self.listeners[listener];
         let inbound = InboundPort { port, protocol: *protocol, is_node_address: own_port == Some(port) };
-        self.listener_table.at(inbound).and_then(|by_host| *by_host.get(hostname.as_ref())?) == Some(listener)
+        let Some(by_host) = self.listener_table.listeners_at(inbound) else { return false };
+        let selected = by_host.get(hostname.as_ref()).copied().flatten();
+        selected == Some(listener)
     }
 }
 

@@ -27,9 +27,11 @@ pub struct ModelOverride {
 impl ModelOverride {
     /// Compiles the override `name`. `conditions` are the rule's matches.
     pub(crate) fn new(name: &str, conditions: &[Vec<HeaderMatch>]) -> Self {
-        let is_needed = |header: &&HeaderMatch| header.name == MODEL_HEADER && name.contains('*');
-        let mut matches: Vec<_> =
-            conditions.iter().flatten().filter(is_needed).map(|header| &header.value).collect();
+        if !name.contains('*') {
+            return Self { name: name.to_owned(), matches: Vec::new() };
+        }
+        let on_model = conditions.iter().flatten().filter(|header| header.name == MODEL_HEADER);
+        let mut matches: Vec<_> = on_model.map(|header| &header.value).collect();
         matches.sort_by_key(|value| Reverse(Specificity::literals(value)));
         Self { name: name.to_owned(), matches: matches.into_iter().map(with_groups).collect() }
     }
@@ -48,15 +50,9 @@ impl ModelOverride {
         else {
             return Vec::new();
         };
-        // A pattern has the text `^(?:START(?<star1>.*?)END)$`. This builds the name `START`, `middle`, `END`.
-        let fill = |value: &ValueMatch| {
-            let ValueMatch::Pattern(pattern) = value else { return None };
-            let (start, rest) = pattern.as_str().strip_prefix("^(?:")?.split_once("(?<star1>")?;
-            let (_, end) = rest.strip_suffix(")$")?.split_once(')')?;
-            Some([&start.replace('\\', ""), middle, &end.replace('\\', "")].concat())
-        };
         // A `*` may also stand for the whole requested name. Each guess is verified by applying the override to it.
-        let guesses = self.matches.iter().filter_map(fill).chain([middle.to_owned()]);
+        let filled = self.matches.iter().filter_map(|value| fill_wildcard(value, middle));
+        let guesses = filled.chain([middle.to_owned()]);
         guesses.filter(|requested| self.apply(requested) == upstream).collect()
     }
 
@@ -84,7 +80,19 @@ impl ModelOverride {
     }
 }
 
-/// Wraps each wildcard in a named group. The groups are lazy, so `*/*` splits `vendor/org/model` at the first slash.
+/// The name that a pattern from `with_groups` matches if its first wildcard stands for `middle`. For example,
+/// `^(?:openai/(?<star1>.*?))$` and `gpt-5` give `openai/gpt-5`.
+fn fill_wildcard(value: &ValueMatch, middle: &str) -> Option<String> {
+    let ValueMatch::Pattern(pattern) = value else { return None };
+    let (start, rest) = pattern.as_str().strip_prefix("^(?:")?.split_once("(?<star1>")?;
+    let (_wildcard, end) = rest.strip_suffix(")$")?.split_once(')')?;
+    // Dropping the backslashes turns escaped characters back into plain ones.
+    Some([&start.replace('\\', ""), middle, &end.replace('\\', "")].concat())
+}
+
+/// Wraps each wildcard in a named group: `star1`, `star2` and so on.
+///
+/// The groups are lazy, so `*/*` splits `vendor/org/model` at the first slash.
 fn with_groups(value: &ValueMatch) -> ValueMatch {
     let ValueMatch::Pattern(pattern) = value else { return value.clone() };
     let mut index = 0;

@@ -1,4 +1,7 @@
-//! Finds the known models behind a rule's wildcards, and describes a model with its limits and prices.
+//! The data for the list of models that clients see (`/v1/models`).
+//!
+//! A rule that matches a pattern such as `gpt-*` names no models itself, so they are taken from the price catalog and
+//! the PriceLists. The same sources give each model's limits and prices.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +9,7 @@ use tollgate_api_types::models::{ModelDetails, TokenPrices};
 
 use super::{Candidate, Rule, Snapshot};
 
-/// A name that no pattern of a model family matches.
+/// A probe that no pattern such as `gpt-*` matches. A rule that routes this name accepts any name.
 const ARBITRARY_MODEL: &str = "?";
 
 impl Snapshot {
@@ -20,19 +23,23 @@ impl Snapshot {
 
         for candidate in first_choices(rule) {
             // Finds a name that a client can request so that `upstream` is sent to this candidate.
-            let requested = |upstream: &str| {
-                let names = candidate.model_override.as_ref().map(|name| name.sources(upstream));
-                names.unwrap_or_else(|| vec![upstream.to_owned()]).into_iter().find(|name| is_routed(name))
+            let client_name = |upstream: &str| {
+                let names = match &candidate.model_override {
+                    Some(model_override) => model_override.sources(upstream),
+                    None => vec![upstream.to_owned()],
+                };
+                names.into_iter().find(|name| is_routed(name))
             };
             let prices = &self.quota.prices;
             // If the rule accepts any name, it says nothing about the backend, so only the models that the backend
             // certainly has are listed. A pattern such as `gpt-*` suggests that the backend has the models that match.
-            let known = if requested(ARBITRARY_MODEL).is_some() {
+            let accepts_any_name = client_name(ARBITRARY_MODEL).is_some();
+            let known = if accepts_any_name {
                 prices.certain_models(&candidate.backend)
             } else {
                 prices.possible_models(&candidate.backend)
             };
-            models.extend(known.into_iter().filter_map(requested));
+            models.extend(known.into_iter().filter_map(client_name));
         }
         models
     }

@@ -6,6 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use http::{HeaderMap, HeaderName};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
+/// The number of bits before the IPv4 address in an IPv4-mapped IPv6 address.
+const IPV4_MAPPED_PREFIX_BITS: u8 = 96;
 
 /// An IP address range in CIDR notation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,11 +50,12 @@ impl Network {
         }
 
         // Clients' addresses are compared in their canonical form, so a range such as `::ffff:10.0.0.0/104` becomes
-        // `10.0.0.0/8`. The IPv4 address starts after 96 bits.
-        Some(match address.to_canonical() {
-            mapped if mapped != address && bits >= 96 => Self { address: mapped, prefix_len: bits - 96 },
-            IpAddr::V4(_) | IpAddr::V6(_) => Self { address, prefix_len: bits },
-        })
+        // `10.0.0.0/8`.
+        let canonical = address.to_canonical();
+        if canonical != address && bits >= IPV4_MAPPED_PREFIX_BITS {
+            return Some(Self { address: canonical, prefix_len: bits - IPV4_MAPPED_PREFIX_BITS });
+        }
+        Some(Self { address, prefix_len: bits })
     }
 
     /// Whether the address is in this range.
@@ -98,7 +101,7 @@ impl AddressDetection {
     }
 }
 
-/// The entries of `X-Forwarded-For`, the nearest proxy's first. One that is no address becomes `0.0.0.0`, so that it
+/// The entries of `X-Forwarded-For`, from right to left. An entry that is not an address becomes `0.0.0.0`, so that it
 /// passes no allow-list.
 fn forwarded_for(headers: &HeaderMap) -> impl Iterator<Item = IpAddr> {
     let lines = headers.get_all(FORWARDED_FOR).into_iter().rev();

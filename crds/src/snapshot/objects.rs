@@ -1,4 +1,7 @@
 //! A route's settings for stored objects and for session affinity.
+//!
+//! A stored object is something that a provider keeps for later requests, such as a file. The gateway can give clients
+//! its own ID for an object instead of the provider's, so that the object has an owner.
 
 /// How a route treats objects that providers store, and the conversations that use them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,7 +39,7 @@ pub enum ObjectSharing {
 /// Whether a conversation stays on one backend and key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SessionAffinity {
-    /// It stays while they are healthy.
+    /// A conversation stays on its backend and key while they are healthy.
     #[default]
     Enabled,
     /// All requests of a consumer or team go to the account that stores its files.

@@ -7,7 +7,7 @@ use super::{AwsSource, Backend, Endpoint};
 pub const CLIENT_IDENTITY: &str = "(client)";
 /// OpenAI and Anthropic show this many of a key's last characters in their lists of keys.
 const SHOWN_CHARS: usize = 4;
-/// Nothing is shown of a shorter key.
+/// An API key that is shorter than this gets no identity, so that no part of it is shown.
 const MIN_KEY_BYTES: usize = 20;
 
 impl Backend {
@@ -41,9 +41,8 @@ impl Backend {
         if let Some(aws) = &self.aws {
             return match &aws.source {
                 AwsSource::Keys(keys) => key_identity(&keys.access_key_id),
-                // arn:aws:iam::ACCOUNT:role/NAME
-                AwsSource::Federated(role) => role.role_arn.split(':').nth(4).map(str::to_owned),
-                AwsSource::Role(role) => role.arn.split(':').nth(4).map(str::to_owned),
+                AwsSource::Federated(role) => aws_account(&role.role_arn),
+                AwsSource::Role(role) => aws_account(&role.arn),
                 AwsSource::DefaultChain => None,
             };
         }
@@ -68,6 +67,11 @@ impl Backend {
         let Endpoint::Host { host, .. } = self.endpoints.first()? else { return None };
         host.strip_suffix(".azure.com")?.split('.').next()
     }
+}
+
+/// The `ACCOUNT` in `arn:aws:iam::ACCOUNT:role/NAME`.
+fn aws_account(role_arn: &str) -> Option<String> {
+    role_arn.split(':').nth(4).map(str::to_owned)
 }
 
 /// The identity of a key, or of the masked form in which a provider lists it: `key-` and its last four characters.

@@ -36,8 +36,8 @@ impl ReferenceSet {
         Self { names: [("Secret", names)].into(), ..Self::default() }
     }
 
-    /// Adds the names of `other`, and replaces the Pod lookups with its own. Unlike `extend`, it visits every name, so
-    /// it suits a small set that was not cloned from this one.
+    /// Adds the names of `other`, and takes over its Pod lookups in place of this set's.
+    /// Unlike `extend`, it visits every name, so it suits a small set that was not cloned from this one.
     pub(crate) fn include(&mut self, other: &Self) {
         for (kind, names) in &other.names {
             self.names

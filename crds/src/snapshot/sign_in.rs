@@ -95,19 +95,27 @@ pub struct Authorization {
     pub teams: Vec<String>,
 }
 
+/// A role that a rule gives a person, and the team in which they have it.
+struct TeamRole {
+    role: Role,
+    team: Option<String>,
+}
+
 impl Snapshot {
     /// The SignIn whose rules apply to the tokens of `issuer`, if any. An error means that the rules are unknown,
     /// because the SignIn is invalid. It is a message for the person.
     pub fn sign_in_for(&self, issuer: &str) -> Result<Option<&SignIn>, &'static str> {
         let is_same = |other: &str| other.trim_end_matches('/') == issuer.trim_end_matches('/');
-        match &self.sign_in {
-            Some(sign_in) if is_same(&sign_in.issuer) => Ok(Some(sign_in)),
-            // An invalid SignIn names this issuer, or has an unreadable issuer that might be this one.
-            _ if self.sign_in_issuers.iter().any(|other| other.as_deref().is_none_or(is_same)) => {
-                Err("the SignIn of its issuer is invalid; see its status")
-            }
-            _ => Ok(None),
+        if let Some(sign_in) = &self.sign_in
+            && is_same(&sign_in.issuer)
+        {
+            return Ok(Some(sign_in));
         }
+        // An invalid SignIn names this issuer, or has an unreadable issuer that might be this one.
+        if self.sign_in_issuers.iter().any(|other| other.as_deref().is_none_or(is_same)) {
+            return Err("the SignIn of its issuer is invalid; see its status");
+        }
+        Ok(None)
     }
 }
 
@@ -184,58 +192,71 @@ impl SignIn {
     /// Applies the rules to find the role and the team in which the person acts. An error is a message for the person.
     pub fn authorize(&self, person: &Person) -> Result<Authorization, String> {
         let Person { user, organization, chosen_team, .. } = person;
-        let mut all: Vec<_> = self.rules.iter().flat_map(|rule| rule.roles_of(person)).collect();
+        let mut roles: Vec<TeamRole> = self.rules.iter().flat_map(|rule| rule.roles_of(person)).collect();
         // The highest role comes first. Among equal roles, one with a team comes first.
-        all.sort_by_key(|(role, team)| (Reverse(*role), team.is_none()));
-        let Some((highest, _)) = all.first() else {
+        roles.sort_by_key(|given| (Reverse(given.role), given.team.is_none()));
+        let Some(highest_role) = roles.first().map(|given| given.role) else {
             return Err(format!(
                 "{user} matches no rule in spec.roles of the SignIn; ask an admin for access"
             ));
         };
-        let mut teams: Vec<String> = all.iter().filter_map(|(_, team)| team.clone()).collect();
+
+        // The person acts for the team that they chose, or else for the team of their highest role that has one.
+        let mut teams: Vec<String> = roles.iter().filter_map(|given| given.team.clone()).collect();
         let team = chosen_team.clone().or_else(|| teams.first().cloned());
         teams.sort();
         teams.dedup();
+        if let Some(chosen) = chosen_team
+            && !teams.contains(chosen)
+        {
+            return Err(format!("{user} is not in the team {chosen}"));
+        }
 
-        // The person's roles in the team that they act for, highest first.
-        let in_team = || all.iter().filter(|(_, other)| *other == team).map(|(role, _)| *role);
+        // The person's highest role in that team, other than read-only.
+        let active_role = roles
+            .iter()
+            .find(|given| given.team == team && given.role != Role::ReadOnly)
+            .map(|given| given.role);
         // Normally the highest role applies. But a person who chooses a team acts in their role in that team, even if
         // they are also read-only, which ranks higher. An admin always stays an admin.
-        let role = match chosen_team {
-            Some(chosen) if !teams.contains(chosen) => {
-                return Err(format!("{user} is not in the team {chosen}"));
-            }
-            Some(_) if *highest != Role::Admin => {
-                in_team().find(|role| *role != Role::ReadOnly).unwrap_or(Role::ReadOnly)
-            }
-            Some(_) | None => *highest,
+        let role = if chosen_team.is_some() && highest_role != Role::Admin {
+            active_role.unwrap_or(Role::ReadOnly)
+        } else {
+            highest_role
         };
-        let may_call_models = role == Role::Admin || in_team().any(|role| role != Role::ReadOnly);
+        let may_call_models = role == Role::Admin || active_role.is_some();
 
-        // `read_content` permits reading logged prompts and responses, as far as the rule's own role reaches. So it
-        // counts only if that role covers all teams (read-only or admin), or is exactly the role and team in use.
-        // Otherwise a member's permission for their own content would widen when another rule makes them a team admin.
-        let read_content = self
-            .rules
-            .iter()
-            .filter(|rule| rule.read_content)
-            .flat_map(|rule| rule.roles_of(person))
-            .any(|(given, of_team)| given >= Role::ReadOnly || (given == role && of_team == team));
+        let read_content = self.may_read_content(person, role, team.as_deref());
         let grant =
             Grant { role, organization: organization.clone(), team, user: Some(user.clone()), read_content };
         Ok(Authorization { grant, may_call_models, teams })
     }
 
-    /// The groups that some rule matches: those of the chosen team first, then by role.
+    /// Whether a person who acts in `role` for `team` may read logged prompts and responses.
+    ///
+    /// A rule's `read_content` reaches only as far as the rule's own role. So it counts only if that role covers all
+    /// teams (read-only or admin), or is exactly the role and team in use. Otherwise a member's permission for their
+    /// own content would widen when another rule makes them a team admin.
+    fn may_read_content(&self, person: &Person, role: Role, team: Option<&str>) -> bool {
+        let rules = self.rules.iter().filter(|rule| rule.read_content);
+        rules.flat_map(|rule| rule.roles_of(person)).any(|given| {
+            let covers_all_teams = given.role >= Role::ReadOnly;
+            covers_all_teams || (given.role == role && given.team.as_deref() == team)
+        })
+    }
+
+    /// The groups that some rule matches. A long list is cut, so the most important come first: groups that give the
+    /// chosen team, then groups that give a higher role.
     fn matched_groups(&self, groups: Vec<String>, chosen_team: Option<&str>) -> Vec<String> {
-        // The rank is the best pair of "gives the chosen team" and role. It is `None` if no rule matches the group.
+        // The rank of a group is the best that any rule gives it, or `None` if no rule matches the group.
         let rank = |group: &str| {
             let rules = self.rules.iter().filter(|rule| rule.matches_group(group));
-            rules
-                .map(|rule| {
-                    (chosen_team.is_some() && rule.team_for(group).as_deref() == chosen_team, rule.role)
-                })
-                .max()
+            let ranks = rules.map(|rule| {
+                let gives_chosen_team =
+                    chosen_team.is_some() && rule.team_for(group).as_deref() == chosen_team;
+                (gives_chosen_team, rule.role)
+            });
+            ranks.max()
         };
         let mut ranked: Vec<_> =
             groups.into_iter().filter_map(|group| Some((Reverse(rank(&group)?), group))).collect();
@@ -246,25 +267,34 @@ impl SignIn {
 
 impl RoleRule {
     /// The roles that this rule gives a person, each with its team.
-    fn roles_of(&self, person: &Person) -> Vec<(Role, Option<String>)> {
-        if self.user.as_ref().is_some_and(|pattern| !matches(pattern, &person.user.to_lowercase())) {
+    fn roles_of(&self, person: &Person) -> Vec<TeamRole> {
+        if !self.matches_person(person) {
             return Vec::new();
         }
-        let mut groups: Vec<&str> =
-            person.groups.iter().map(String::as_str).filter(|group| self.matches_group(group)).collect();
-        // A rule without a group pattern applies once, with an empty placeholder for the group.
-        match self.group {
-            Some(_) if groups.is_empty() => return Vec::new(),
-            Some(_) => {}
-            None => groups.push(""),
+        // The team comes from the rule, or else from the person's team claim.
+        let teams = if self.team.is_some() { self.own_teams(person) } else { person.teams.clone() };
+        // A person without any team still gets the role, unless it is team admin, which needs one.
+        if self.team.is_none() && teams.is_empty() && self.role != Role::TeamAdmin {
+            return vec![TeamRole { role: self.role, team: None }];
         }
-        // The team comes from the rule, or else from the person's team claim. A team admin must have a team.
-        let teams: Vec<Option<String>> = match self.team {
-            Some(_) => groups.iter().filter_map(|group| self.team_for(group)).map(Some).collect(),
-            None if person.teams.is_empty() && self.role != Role::TeamAdmin => vec![None],
-            None => person.teams.iter().cloned().map(Some).collect(),
-        };
-        teams.into_iter().map(|team| (self.role, team)).collect()
+        teams.into_iter().map(|team| TeamRole { role: self.role, team: Some(team) }).collect()
+    }
+
+    /// Whether a person matches the `user` and `group` patterns. A missing pattern matches everybody.
+    fn matches_person(&self, person: &Person) -> bool {
+        let user_matches =
+            self.user.as_ref().is_none_or(|pattern| matches(pattern, &person.user.to_lowercase()));
+        user_matches && (self.group.is_none() || person.groups.iter().any(|group| self.matches_group(group)))
+    }
+
+    /// The teams that the rule's `team` gives a person: one for each of their groups that matches.
+    fn own_teams(&self, person: &Person) -> Vec<String> {
+        if self.group.is_none() {
+            // Without a group pattern, the rule applies once, and `team_for` ignores the group.
+            return self.team_for("").into_iter().collect();
+        }
+        let groups = person.groups.iter().filter(|group| self.matches_group(group));
+        groups.filter_map(|group| self.team_for(group)).collect()
     }
 
     fn matches_group(&self, group: &str) -> bool {

@@ -4,8 +4,6 @@
 //! ranked by how specific its model pattern is. It is compared in this way with other `models` rules, and with header
 //! matches on the model.
 
-use std::cmp::Reverse;
-
 use super::{HeaderMatch, MODEL_HEADER, ValueMatch};
 
 /// The syntax in which a rule's matches were written.
@@ -24,11 +22,15 @@ pub(super) struct Specificity {
     shape: Shape,
 }
 
+/// The form of a condition on the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
     Exact,
-    /// The numbers of literal characters and of wildcards. More literals are more specific, and then fewer wildcards.
-    Wildcard(usize, Reverse<usize>),
+    /// A pattern of literal characters and wildcards. `gpt-*` has 4 literals and 1 star.
+    Wildcard {
+        literals: usize,
+        stars: usize,
+    },
     /// Any other regular expression. It is only known to be narrower than `*`.
     Regex,
 }
@@ -44,7 +46,7 @@ impl Specificity {
     pub(super) fn literals(value: &ValueMatch) -> usize {
         match shape(value) {
             Shape::Exact => usize::MAX,
-            Shape::Wildcard(literals, _) => literals,
+            Shape::Wildcard { literals, .. } => literals,
             // Just above `*`, which has no literal characters.
             Shape::Regex => 1,
         }
@@ -57,22 +59,29 @@ impl Specificity {
 
     /// Whether this is `models: ["*"]`.
     pub(super) fn is_any_model(self) -> bool {
-        self.syntax == MatchSyntax::Models && matches!(self.shape, Shape::Wildcard(0, _))
+        self.syntax == MatchSyntax::Models && matches!(self.shape, Shape::Wildcard { literals: 0, .. })
     }
 
     /// Whether this match takes precedence over `earlier`, which comes first in Gateway API's order.
     pub(super) fn overrides(self, earlier: Self) -> bool {
-        let is_narrower = match (self.shape, earlier.shape) {
-            (Shape::Wildcard(literals, stars), Shape::Wildcard(other_literals, other_stars)) => {
-                (literals, stars) > (other_literals, other_stars)
-            }
-            (Shape::Exact, Shape::Wildcard(..) | Shape::Regex) | (Shape::Regex, Shape::Wildcard(0, _)) => {
-                true
-            }
-            _ => false,
-        };
         // Between two header matches, Gateway API's order stands.
-        is_narrower && [self.syntax, earlier.syntax].contains(&MatchSyntax::Models)
+        let uses_models = self.syntax == MatchSyntax::Models || earlier.syntax == MatchSyntax::Models;
+        uses_models && self.shape.is_narrower_than(earlier.shape)
+    }
+}
+
+impl Shape {
+    fn is_narrower_than(self, other: Self) -> bool {
+        match self {
+            Self::Exact => other != Self::Exact,
+            Self::Regex => matches!(other, Self::Wildcard { literals: 0, .. }),
+            Self::Wildcard { literals, stars } => {
+                let Self::Wildcard { literals: other_literals, stars: other_stars } = other else {
+                    return false;
+                };
+                literals > other_literals || (literals == other_literals && stars < other_stars)
+            }
+        }
     }
 }
 
@@ -90,12 +99,21 @@ fn wildcard_shape(anchored: &str) -> Option<Shape> {
     let mut stars = 0;
     while let Some(character) = characters.next() {
         match character {
-            '.' if matches!(characters.next(), Some('*' | '+')) => stars += 1,
-            // An escaped symbol such as `\.` is a literal. A class such as `\d` is not.
-            '\\' if !characters.next()?.is_alphanumeric() => literals += 1,
+            '.' => match characters.next()? {
+                '*' | '+' => stars += 1,
+                _ => return None,
+            },
+            '\\' => {
+                // An escaped symbol such as `\.` is a literal. A class such as `\d` is not.
+                let escaped = characters.next()?;
+                if escaped.is_alphanumeric() {
+                    return None;
+                }
+                literals += 1;
+            }
             _ if r"\.*+?()[]{}|^$".contains(character) => return None,
             _ => literals += 1,
         }
     }
-    Some(Shape::Wildcard(literals, Reverse(stars)))
+    Some(Shape::Wildcard { literals, stars })
 }

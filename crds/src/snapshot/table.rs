@@ -150,15 +150,18 @@ impl RouteTable {
                 }
             }
             if let Some(best) = best {
-                // The request is refused if a rejected route names this model more specifically than `best` does.
-                let is_blocked = self.blocked_models.iter().any(|(specificity, name)| {
-                    best.specificity.is_some_and(|best| specificity.overrides(best))
-                        && name.matches(model.as_bytes())
-                });
-                return (!is_blocked).then_some(&best.rule);
+                return if self.is_blocked(best, model) { None } else { Some(&best.rule) };
             }
         }
         None
+    }
+
+    /// Whether a rejected route names `model` more specifically than the entry that would serve it.
+    fn is_blocked(&self, entry: &Entry, model: &str) -> bool {
+        let Some(served) = entry.specificity else { return false };
+        self.blocked_models
+            .iter()
+            .any(|(blocked, pattern)| blocked.overrides(served) && pattern.matches(model.as_bytes()))
     }
 
     /// Returns the rules that serve some model for a host, in order of precedence. If `headers` is given, a rule's
@@ -189,14 +192,14 @@ impl RouteTable {
 
     /// Returns the distinct models of this host for the model list, in order of precedence.
     pub fn models(&self, listener_id: ListenerId, host: &str) -> Vec<ListedModel> {
+        let mut models = Vec::new();
         let mut seen = HashSet::new();
-        let listed = self.hosts.matching(host).flat_map(|(_, table)| &table.listed);
-        listed
-            .filter(|listed| {
-                listed.listener_ids.contains(&listener_id) && seen.insert(listed.model.id.as_str())
-            })
-            .map(|listed| listed.model.clone())
-            .collect()
+        for listed in self.hosts.matching(host).flat_map(|(_, table)| &table.listed) {
+            if listed.listener_ids.contains(&listener_id) && seen.insert(listed.model.id.as_str()) {
+                models.push(listed.model.clone());
+            }
+        }
+        models
     }
 
     /// Whether the rule's models belong in the model list.

@@ -67,13 +67,14 @@ impl TenantTable {
         }
     }
 
-    /// Whether `consumer` may replace the identity that a SecurityPolicy has established. Otherwise a tenant could
-    /// claim the clients of other routes.
+    /// Whether `consumer` may replace the identity that a SecurityPolicy has established. A tenant's Consumer may do so
+    /// only on that tenant's routes, so that a tenant cannot claim the clients of other routes.
     pub fn may_replace_identity(consumer: &Consumer, scope: RequestScope<'_>) -> bool {
         !consumer.is_tenant || scope.route.is_none_or(|route| route.namespace == consumer.name.namespace)
     }
 
-    /// Whether a token from `issuer` can authenticate `consumer`. A tenant chooses its issuer's name and keys freely.
+    /// Whether a token from `issuer` can authenticate `consumer`. A tenant chooses its issuer's name and keys freely,
+    /// so its issuers can authenticate only its own Consumers.
     pub fn can_authenticate(&self, issuer: &Issuer, consumer: &Consumer) -> bool {
         let is_same_tenant = || consumer.is_tenant && issuer.namespace() == consumer.name.namespace;
         !self.has_issuer(issuer) || is_same_tenant()

@@ -1,4 +1,6 @@
-//! Billing exports in the FOCUS format, as CSV and as Parquet.
+//! The fuzz target for billing exports in FOCUS, the FinOps Foundation's format for cloud bills, as CSV and as Parquet.
+//!
+//! The parser must not panic, and whatever it accepts must survive a round trip through JSON.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -31,6 +33,7 @@ fn gzip(file: &[u8]) -> Vec<u8> {
     encoder.write_all(file).and_then(|()| encoder.finish()).expect("memory is writable")
 }
 
+/// A Parquet file with one charge.
 fn parquet() -> Result<Vec<u8>, ParquetError> {
     let schema = "message bill {
         required double BilledCost;
@@ -43,6 +46,7 @@ fn parquet() -> Result<Vec<u8>, ParquetError> {
     let mut writer =
         SerializedFileWriter::new(Vec::new(), Arc::new(parse_message_type(schema)?), Arc::default())?;
     let mut group = writer.next_row_group()?;
+    // The values of the four string columns, which follow the cost and the start time.
     let texts = ["USD", "AWS", "Amazon Bedrock", "NovaPro-input-tokens"];
     let mut index = 0;
     while let Some(mut column) = group.next_column()? {
@@ -62,6 +66,7 @@ fn parquet() -> Result<Vec<u8>, ParquetError> {
     writer.into_inner()
 }
 
+/// Returns whether the input is a valid export. The two low bits of `variant` select the options.
 pub(crate) fn check(variant: u8, input: &[u8]) -> bool {
     let month = (variant & 1 != 0).then_some(FIRST_DAY);
     let options = Options { month, rates: Rates::new(), amortizes: variant & 2 != 0 };

@@ -1,4 +1,4 @@
-//! Amazon's binary event streams.
+//! The fuzz target for Amazon's binary event streams, in which Bedrock streams its responses.
 //!
 //! A fuzzer cannot guess checksums. So the input is read both as it is, and as a list of frames that get the right
 //! lengths and checksums. In that list, a frame is the length of its headers in one byte, its headers and its payload.
@@ -18,6 +18,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     of_converse.flat_map(|stream| [exchanges::frames(stream), as_list(stream)]).collect()
 }
 
+/// Encodes a golden stream, which is stored as server-sent events, as a list of frames without checksums.
 fn as_list(stream: &str) -> Vec<u8> {
     let frames = stream.split_inclusive("\n\n").filter(|event| event.ends_with("\n\n")).map(|event| {
         let frame = exchanges::frames(event);
@@ -27,12 +28,14 @@ fn as_list(stream: &str) -> Vec<u8> {
     frames.collect::<Vec<_>>().join(&SEPARATOR)
 }
 
+/// Returns whether either reading of the input is a valid response. `variant` selects the endpoint and provider.
 pub(crate) fn check(variant: u8, input: &[u8]) -> bool {
     let is_stream = responses::check(variant, CONTENT_TYPE, input);
     let is_list = responses::check(variant, CONTENT_TYPE, &with_checksums(input));
     is_stream || is_list
 }
 
+/// Turns a list of frames into a stream, by adding each frame's prelude and final checksum.
 fn with_checksums(list: &[u8]) -> Vec<u8> {
     let mut stream = Vec::new();
     for (header_bytes, content) in list.split(|byte| *byte == SEPARATOR).filter_map(<[u8]>::split_first) {

@@ -1,5 +1,7 @@
-//! Multipart forms: the complete ones of media endpoints, and the start of an upload. An input's first line is its
-//! content type.
+//! The fuzz target for multipart forms.
+//!
+//! An input's first line is the content type, and the rest is the body. The body goes to two parsers: the one for media
+//! endpoints, which reads a complete form, and the one for file uploads, which reads only the fields before the file.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -21,19 +23,22 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     files.map(|file| String::from_utf8_lossy(&file).replace('\n', "\r\n").into_bytes()).collect()
 }
 
+/// Returns whether both parsers accept the form. `variant` selects the endpoint.
 pub(crate) fn check(variant: u8, input: &[u8]) -> bool {
     let Some(line_end) = input.windows(2).position(|pair| pair == b"\r\n") else { return false };
     let Ok(header) = HeaderValue::from_bytes(&input[..line_end]) else { return false };
     let Ok(content_type) = header.to_str() else { return false };
     let body = Bytes::copy_from_slice(&input[line_end + 2..]);
 
+    // Finding the texts of a form must not panic.
     spans::visit(&body, Format::Form(content_type), &mut |_| Vec::new());
     let is_upload = check_upload(content_type, &body);
     let endpoint = ENDPOINTS[usize::from(variant) % ENDPOINTS.len()];
     check_rewriting(endpoint, content_type, &body) && is_upload
 }
 
-/// The provider must find the routed model in the form that it gets.
+/// Rewrites the form for a provider, and asserts that it then names the backend's model. Returns `false` if the gateway
+/// refuses the form.
 fn check_rewriting(endpoint: Endpoint, content_type: &str, body: &Bytes) -> bool {
     let Ok(peeked) = peek_by_content_type(endpoint, content_type, body) else { return false };
     let header = HeaderValue::from_str(content_type).expect("the content type came from a header");
@@ -47,7 +52,7 @@ fn check_rewriting(endpoint: Endpoint, content_type: &str, body: &Bytes) -> bool
     true
 }
 
-/// Chunk boundaries must not change what is forwarded.
+/// Asserts that chunk boundaries do not change what is forwarded. Returns whether the upload is accepted.
 fn check_upload(content_type: &str, body: &[u8]) -> bool {
     let whole = forwarded_upload(content_type, [body].into_iter());
     assert_eq!(whole, forwarded_upload(content_type, responses::chunks(body)));

@@ -1,4 +1,4 @@
-//! A node's journal of reservations.
+//! The fuzz target for the replay of a node's journal.
 //!
 //! A fuzzer cannot guess checksums. So the input is read both as a file, and as a list of records that get the right
 //! lengths and checksums.
@@ -16,7 +16,8 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     let records = GOLDEN_RECORDS.lines().filter_map(|line| line.split_once(' '));
     let records: Vec<Vec<u8>> = records.map(|(_, bytes)| decode(bytes)).collect();
 
-    // The first record opens the journal. The checkpoint, further down, replaces it.
+    // The samples are the golden file, every prefix of the golden records, and each record followed by two fixed ones.
+    // A journal starts with the first golden record or with a checkpoint, so trying each record first covers both.
     let mut samples = vec![decode(GOLDEN_FILE)];
     for (index, record) in records.iter().enumerate() {
         samples.push(records[..=index].join(&SEPARATOR));
@@ -31,6 +32,7 @@ pub(crate) fn check(variant: u8, input: &[u8]) -> bool {
     is_file || is_list
 }
 
+/// Turns a list of records into a journal file. The writer fills in the checksums.
 fn with_checksums(list: &[u8]) -> Vec<u8> {
     let mut file = Vec::new();
     let mut writer = Writer::begin(1, &mut file);
@@ -42,7 +44,8 @@ fn with_checksums(list: &[u8]) -> Vec<u8> {
     file
 }
 
-/// The variant is the number of the last batch that the cluster has applied.
+/// Replays a file, and asserts that neither a damaged tail nor a checkpoint changes the state. Returns whether the file
+/// is readable. `variant` is the number of the last batch of ledger rows that the cluster has applied.
 fn check_file(variant: u8, file: &[u8]) -> bool {
     let boot = BootId::default();
     let Ok(replayed) = replay(file, boot) else { return false };

@@ -1,4 +1,6 @@
-//! The rules that hold for a provider's response in any framing.
+//! The checks of a provider's response that the fuzz targets for JSON, server-sent events and event streams share.
+//!
+//! An input's first byte, its `variant`, selects which of the gateway's translations reads the response.
 
 use std::sync::LazyLock;
 
@@ -25,6 +27,7 @@ pub(crate) fn check(variant: u8, content_type: &str, body: &[u8]) -> bool {
     let whole = exchanges::read(context, content_type, [Bytes::copy_from_slice(body)]);
     let chunked = exchanges::read(context, content_type, chunks(body).map(Bytes::copy_from_slice));
     assert_eq!(whole, chunked, "{endpoint:?} from {schema:?}");
+    // A translation may enlarge a response, but only in proportion to its size.
     assert!(whole.text.len() <= 64 * body.len() + 4_096, "{endpoint:?} from {schema:?}");
     whole.error.is_none() && whole.stats.usage.is_some_and(|usage| usage.input > 0)
 }

@@ -1,4 +1,7 @@
-//! Server-sent events: the splitter against a plain reading of the standard, and the streams of every dialect.
+//! The fuzz target for server-sent events.
+//!
+//! The gateway's event splitter must agree with a naive implementation of the standard. The input is then also read as
+//! a provider's streamed response.
 
 use tollgate_api::sse::Splitter;
 

@@ -47,8 +47,8 @@ pub struct Scenario {
     pub outage: Option<Outage>,
     /// The traffic that reaches the provider without passing through the gateway, as a percentage of the capacity.
     pub bypass_percent: u64,
-    /// Whether the provider's limits are used up at the start. Otherwise a slight overload lives on the initial burst
-    /// until after the warm-up.
+    /// Whether the provider's limits are used up at the start. Otherwise the provider's initial burst allowance
+    /// absorbs a slight overload until after the warm-up.
     pub starts_used_up: bool,
 }
 
@@ -120,9 +120,9 @@ pub struct TeamOutcome {
     pub refused: u64,
     /// The responses that ended before their clients gave up.
     pub delivered: u64,
-    /// The tokens that the provider counted for those.
+    /// The tokens that the provider counted for the delivered responses.
     pub delivered_tokens: u64,
-    /// The tokens that the provider counted for it.
+    /// The tokens that the provider counted for all of the team's requests.
     pub tokens: u64,
     /// For each request that was served, the time from its arrival at the gateway until it reached the provider.
     pub(crate) waits_ms: Vec<u64>,

@@ -44,7 +44,8 @@ struct Counts {
     throttled: u64,
     /// The total duration of the provider's responses.
     busy_ms: u64,
-    /// Whether the provider counts output apart from its tokens. Teams share the sum of both.
+    /// Whether the provider has a separate limit on output tokens. Its token count then leaves them out, so they are
+    /// added to a team's tokens here.
     has_output_limit: bool,
 }
 
@@ -57,7 +58,9 @@ pub(super) fn run(scenario: &Scenario) -> Outcome {
         rates: scenario.rates(),
         counts: Counts::new(scenario),
     };
-    if let Some(provider) = run.world.provider.as_mut().filter(|_| scenario.starts_used_up) {
+    if scenario.starts_used_up
+        && let Some(provider) = &mut run.world.provider
+    {
         provider.limiter.use_up();
     }
     for fault in faults(scenario) {

@@ -1,4 +1,10 @@
 //! The event loop of the health simulator.
+//!
+//! Requests arrive at random nodes. Each node picks a *target* (a provider's address) with the gateway's real picker,
+//! and feeds the result of the attempt into its own `AddressHealth` for that target. On every tick, a node publishes
+//! its *findings* about unhealthy targets, which the other nodes of its region receive a few ticks later.
+//!
+//! The provider is a function that decides the reply to each attempt.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,36 +32,53 @@ struct Simulation<'a> {
     provider: &'a dyn Fn(Call, &mut SmallRng) -> Reply,
     random: SmallRng,
     now_ms: u64,
-    /// By time, and then in the order in which they were scheduled.
+    /// The future events, keyed by time and then by sequence number.
     events: BTreeMap<(u64, u64), Event>,
+    /// The sequence number of the last scheduled event.
     scheduled: u64,
-    /// By node, and then by target.
+    /// What each node knows about each target: `health[node][target]`.
     health: Vec<Vec<AddressHealth>>,
-    /// The findings that are on their way, by tick and then by target.
+    /// The findings in transit, with one element for each tick of delay. An element has a list for each target.
     gossip: VecDeque<Vec<Vec<PeerFinding>>>,
-    /// The number of each open conversation, and how many turns it has had.
-    conversations: [(u64, u64); OPEN_CONVERSATIONS],
+    conversations: [Conversation; OPEN_CONVERSATIONS],
     requests: Vec<Served>,
 }
 
+#[derive(Clone, Copy)]
+struct Conversation {
+    id: u64,
+    /// The number of requests that it has had so far.
+    turns: u64,
+}
+
 enum Event {
+    /// The nodes update their health state and exchange findings.
     Tick,
+    /// A new request arrives.
     Arrival,
+    /// An attempt produces its first output. It will end with this outcome.
     Output(Running, Outcome),
+    /// An attempt ends.
     End(Running, Outcome),
 }
 
 /// A request between its attempts.
 struct Pending {
+    /// The request's index in `Simulation::requests`.
     index: usize,
+    /// The hash of its conversation, so that all turns prefer the same target.
     draw: u32,
     attempts: u32,
+    /// For each target, whether the request has tried it.
     tried: Vec<bool>,
 }
 
+/// An attempt in flight.
 struct Running {
     pending: Pending,
+    /// Identifies the attempt to the target's `AddressHealth`.
     ticket: Ticket,
+    /// The time from the request's arrival to its first output. `None` until there is output.
     waited_ms: Option<u64>,
 }
 
@@ -71,7 +94,8 @@ pub fn run(setup: Setup, provider: &dyn Fn(Call, &mut SmallRng) -> Reply) -> Vec
         scheduled: 0,
         health: (0..setup.nodes).map(of_node).collect(),
         gossip: vec![vec![Vec::new(); setup.priorities.len()]; GOSSIP_TICKS].into(),
-        conversations: [(0, setup.turns); OPEN_CONVERSATIONS],
+        // Each conversation starts as finished, so that its first request replaces it.
+        conversations: [Conversation { id: 0, turns: setup.turns }; OPEN_CONVERSATIONS],
         requests: Vec::new(),
     };
     simulation.schedule(0, Event::Tick);
@@ -93,25 +117,32 @@ impl Simulation<'_> {
         match event {
             Event::Tick => self.tick(),
             Event::Arrival => self.arrive(),
-            Event::Output(mut running, outcome) => {
-                let Served { node, target, at_ms, .. } = self.requests[running.pending.index];
-                self.health[node][target].output(&running.ticket, self.now_ms);
-                running.waited_ms = Some(self.now_ms - at_ms);
-                self.schedule(STREAM_MS, Event::End(running, outcome));
-            }
-            Event::End(Running { pending, ticket, waited_ms }, outcome) => {
-                let request = &mut self.requests[pending.index];
-                self.health[request.node][request.target].end(ticket, outcome, self.now_ms);
-                if outcome == Outcome::Succeeded {
-                    request.waited_ms = waited_ms;
-                } else if outcome == Outcome::Failed && waited_ms.is_none() && pending.attempts < MAX_ATTEMPTS
-                {
-                    self.attempt(pending);
-                }
-            }
+            Event::Output(running, outcome) => self.first_output(running, outcome),
+            Event::End(running, outcome) => self.end_attempt(running, outcome),
         }
     }
 
+    fn first_output(&mut self, mut running: Running, outcome: Outcome) {
+        let Served { node, target, at_ms, .. } = self.requests[running.pending.index];
+        self.health[node][target].output(&running.ticket, self.now_ms);
+        running.waited_ms = Some(self.now_ms - at_ms);
+        self.schedule(STREAM_MS, Event::End(running, outcome));
+    }
+
+    /// Records the outcome of an attempt. A request is retried only if it failed before any output.
+    fn end_attempt(&mut self, running: Running, outcome: Outcome) {
+        let Running { pending, ticket, waited_ms } = running;
+        let request = &mut self.requests[pending.index];
+        self.health[request.node][request.target].end(ticket, outcome, self.now_ms);
+        let can_retry = waited_ms.is_none() && pending.attempts < MAX_ATTEMPTS;
+        if outcome == Outcome::Succeeded {
+            request.waited_ms = waited_ms;
+        } else if outcome == Outcome::Failed && can_retry {
+            self.attempt(pending);
+        }
+    }
+
+    /// Gives each node the findings that have arrived from its region, and sends out its own.
     fn tick(&mut self) {
         let Setup { nodes, regions, .. } = self.setup;
         let arrived = self.gossip.pop_front().unwrap_or_default();
@@ -128,21 +159,17 @@ impl Simulation<'_> {
             }
         }
         self.gossip.push_back(sent);
+        // The ticks stop with the last request, which ends the run.
         if !self.events.is_empty() {
             self.schedule(TICK_MS, Event::Tick);
         }
     }
 
+    /// Starts a request at a random node, and schedules the next arrival.
     fn arrive(&mut self) {
-        let Setup { nodes, interval_ms, duration_ms, consumers, turns, priorities, .. } = self.setup;
+        let Setup { nodes, interval_ms, duration_ms, consumers, priorities, .. } = self.setup;
         let index = self.requests.len();
-        let (conversation, turn) = &mut self.conversations[self.random.random_range(0..OPEN_CONVERSATIONS)];
-        if *turn == turns {
-            *conversation = self.random.random();
-            *turn = 0;
-        }
-        *turn += 1;
-        let conversation = *conversation;
+        let conversation = self.next_turn();
         let node = self.random.random_range(0..nodes);
         let consumer = conversation % consumers;
         self.requests.push(Served { at_ms: self.now_ms, node, consumer, conversation, ..Served::default() });
@@ -155,6 +182,17 @@ impl Simulation<'_> {
         }
     }
 
+    /// Adds a turn to a random conversation, and returns its ID. A finished conversation is replaced by a new one.
+    fn next_turn(&mut self) -> u64 {
+        let conversation = &mut self.conversations[self.random.random_range(0..OPEN_CONVERSATIONS)];
+        if conversation.turns == self.setup.turns {
+            *conversation = Conversation { id: self.random.random(), turns: 0 };
+        }
+        conversation.turns += 1;
+        conversation.id
+    }
+
+    /// Sends a request to a target, and schedules the provider's reply or the moment at which the client gives up.
     fn attempt(&mut self, mut pending: Pending) {
         let Served { at_ms, node, consumer, .. } = self.requests[pending.index];
         let request = Request {
@@ -164,10 +202,12 @@ impl Simulation<'_> {
             draw: pending.draw,
             may_probe: true,
         };
-        let target = self.pick(node, &request, &pending.tried).or_else(|| {
+        let mut target = self.pick(node, &request, &pending.tried);
+        if target.is_none() {
+            // No untried target is left, so all of them become eligible again.
             pending.tried.fill(false);
-            self.pick(node, &request, &pending.tried)
-        });
+            target = self.pick(node, &request, &pending.tried);
+        }
         let target = target.expect("a first attempt always has a target");
         pending.tried[target] = true;
         pending.attempts += 1;
@@ -187,6 +227,7 @@ impl Simulation<'_> {
         self.schedule(delay_ms.min(patience_ms), event);
     }
 
+    /// Runs the gateway's picker with what `node` knows about the targets.
     #[expect(clippy::cast_precision_loss, reason = "few attempts run at a time")]
     fn pick(&mut self, node: usize, request: &Request<'_>, tried: &[bool]) -> Option<usize> {
         let mut targets = Vec::new();

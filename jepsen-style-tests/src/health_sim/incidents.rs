@@ -1,4 +1,7 @@
-//! Incidents at a primary that has a healthy fallback, and what they cost.
+//! Provider incidents for the health simulator, and what they cost.
+//!
+//! There are two targets: a primary (target 0) and a healthy fallback. During an incident, the primary fails or slows
+//! down for two minutes. A run measures how many requests are harmed, and how soon traffic returns afterwards.
 
 use rand::RngExt as _;
 use rand::rngs::SmallRng;
@@ -9,9 +12,11 @@ use super::{Call, Reply, Served, Setup, percent, usual_ms};
 pub const START_MS: u64 = 300_000;
 /// The incident ends at this time.
 pub const END_MS: u64 = START_MS + 120_000;
+/// How long traffic continues after the incident.
 const AFTERMATH_MS: u64 = 240_000;
 /// A request that waits longer than this counts as harmed.
 const SLOW_MS: u64 = 5_000;
+/// A delay that is longer than any client waits.
 const FOREVER_MS: u64 = 1_000_000;
 /// A flapping fault comes and goes after this time.
 const FLAP_MS: u64 = 20_000;
@@ -32,9 +37,9 @@ pub struct Incident {
 /// The cost of an incident.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cost {
-    /// The percentage of its requests that failed or were slow.
+    /// The percentage of the requests during the incident that failed or were slow.
     pub harmed_percent: f64,
-    /// The time from its end until nine of ten requests are at the primary again.
+    /// The time from the incident's end until nine of ten requests are at the primary again.
     pub return_ms: u64,
 }
 
@@ -94,12 +99,14 @@ impl Cost {
     /// The cost of a run of [`Incident::run`].
     pub fn of(requests: &[Served]) -> Self {
         let during = requests.iter().filter(|request| (START_MS..END_MS).contains(&request.at_ms));
-        let is_back =
-            |ten: &&[Served]| ten[0].at_ms >= END_MS && ten.iter().filter(|one| one.target == 0).count() >= 9;
+        let is_harmed = |request: &Served| request.waited_ms.is_none_or(|waited_ms| waited_ms > SLOW_MS);
+        // Traffic is back at the first ten consecutive requests after the incident of which nine go to the primary.
+        let is_back = |ten: &&[Served]| {
+            let at_primary = ten.iter().filter(|request| request.target == 0).count();
+            ten[0].at_ms >= END_MS && at_primary >= 9
+        };
         Self {
-            harmed_percent: percent(during, |request| {
-                request.waited_ms.is_none_or(|waited_ms| waited_ms > SLOW_MS)
-            }),
+            harmed_percent: percent(during, is_harmed),
             return_ms: requests.windows(10).find(is_back).map_or(AFTERMATH_MS, |ten| ten[0].at_ms - END_MS),
         }
     }

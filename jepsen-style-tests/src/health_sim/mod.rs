@@ -1,11 +1,15 @@
-//! Simulates nodes that route requests by the real health model and picker, while providers fail or slow down.
+//! Simulates nodes that route requests by the gateway's real health tracking and target picker (`tollgate_routing`),
+//! while providers fail or slow down. A *target* is one provider address that a request can be sent to.
 //!
-//! A load balancer sends each request to a random node. Findings reach the other nodes of a region after a gossip
-//! delay. A request fails over after an error, and its client gives up after 30 s without output.
+//! A load balancer sends each request to a random node. What a node finds out about a target's health reaches the other
+//! nodes of its region after a gossip delay. A request fails over after an error, and its client gives up after 30 s
+//! without output.
 
 mod engine;
 pub mod incidents;
 pub mod table;
+
+use std::collections::BTreeMap;
 
 use rand::RngExt as _;
 use rand::rngs::SmallRng;
@@ -27,7 +31,7 @@ pub struct Setup {
     pub duration_ms: u64,
     /// The number of consumers, which send equally often.
     pub consumers: u64,
-    /// With 1, requests belong to no conversation.
+    /// The number of requests in each conversation. With 1, requests are independent.
     pub turns: u64,
     /// The seed of all random choices.
     pub seed: u64,
@@ -100,16 +104,25 @@ pub fn heavy_tailed_ms(random: &mut SmallRng) -> u64 {
 }
 
 /// The percentage of requests that pass `test`.
-#[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^52")]
 pub fn percent<'a>(requests: impl Iterator<Item = &'a Served>, test: impl Fn(&Served) -> bool) -> f64 {
     let results: Vec<bool> = requests.map(test).collect();
-    100.0 * results.iter().filter(|has_passed| **has_passed).count() as f64 / results.len().max(1) as f64
+    percentage(results.iter().filter(|has_passed| **has_passed).count(), results.len())
 }
 
 /// The percentage of requests that went to the same target as the previous turn of their conversation.
 pub fn cache_hits(requests: &[Served]) -> f64 {
-    let last_targets = std::cell::RefCell::new(std::collections::BTreeMap::new());
-    percent(requests.iter(), |one| {
-        last_targets.borrow_mut().insert(one.conversation, one.target) == Some(one.target)
-    })
+    let mut last_targets = BTreeMap::new();
+    let mut hits = 0;
+    for request in requests {
+        let previous_target = last_targets.insert(request.conversation, request.target);
+        if previous_target == Some(request.target) {
+            hits += 1;
+        }
+    }
+    percentage(hits, requests.len())
+}
+
+#[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^52")]
+fn percentage(part: usize, total: usize) -> f64 {
+    100.0 * part as f64 / total.max(1) as f64
 }

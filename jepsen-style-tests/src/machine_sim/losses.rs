@@ -1,5 +1,8 @@
-//! Four nodes fail one after another, each in another way, under a limit that is huge compared with their traffic.
-//! Each may forfeit only what its own traffic explains, and one that returns with its journal forfeits nothing.
+//! A simulator scenario that bounds how much budget a failed node forfeits.
+//!
+//! Four nodes fail one after another, each in a different way. The limit is huge compared with their traffic, so a
+//! lease that was sized by the limit would show up as a huge forfeit. Each node may forfeit only what its own recent
+//! traffic explains, and a node that returns with its journal must end up forfeiting nothing.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +29,7 @@ const NODE_REGIONS: [usize; 6] = [REGION, REGION, REGION, REGION, 0, 2];
 const MAX_COST: u64 = 100;
 /// Requests begin once the regional group is open.
 const FIRST_REQUEST_MS: u64 = 6_000;
-/// An absent node is fenced and written off within this time.
+/// Within this time, an absent node loses its right to spend, and its leases are forfeited ("written off").
 const WRITE_OFF_MS: u64 = 45_000;
 /// An absent node returns soon after its loss has been measured.
 const ABSENCE_MS: u64 = WRITE_OFF_MS + 2_000;
@@ -44,7 +47,7 @@ const FAULTS: [NodeFault; 4] = [
 /// A stream of 100 tokens per second.
 const STREAM: Behavior =
     Behavior::Streams(StreamProfile { chunk_tokens: 12, interval_ms: 120, output_limit: OutputLimit::Unset });
-/// Selects the sequence of random numbers, among those of the seed.
+/// Selects the sequence of random numbers for this scenario, which is independent of the world's sequences.
 const SEQUENCE: u64 = 11;
 
 /// Runs a seed until it ends or violates a property. Odd seeds have a regional group. `planted` is a deliberate bug to
@@ -97,6 +100,7 @@ impl Run {
         }
     }
 
+    /// Warms up, fails each node in turn, and finally has an operator return all forfeits.
     fn drive(&mut self) -> Result<(), Violation> {
         self.world.run_until(FIRST_REQUEST_MS, |_, _| Ok(()))?;
         self.serve(RECENT_MS)?;

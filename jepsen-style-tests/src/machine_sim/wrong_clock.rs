@@ -1,5 +1,8 @@
-//! A leader's clock moves cluster time days ahead. The next leader's clock is right, and later an operator rewinds.
-//! Rate limits must keep serving all the while, and the day on which it all happens must not get its limit twice.
+//! A simulator scenario in which a leader's wrong clock moves cluster time days ahead.
+//!
+//! Cluster time never runs backwards by itself, so it stays ahead under the next leader, whose clock is right. Later an
+//! operator *rewinds* it to the true time. Rate limits must keep serving throughout, and the daily budget must not pay
+//! out its limit twice on the one real day on which it all happens.
 
 use std::ops::Range;
 
@@ -39,17 +42,19 @@ const LENGTH_MS: u64 = 340_000;
 /// The time after the last request in which all usage is reported.
 const SETTLE_MS: u64 = 40_000;
 
-/// The times at which requests must be served. By the first, a rate limit that has stopped refilling is empty.
+/// The periods in which requests must be served. The first starts long enough after the jump that a rate limit would be
+/// empty if it had stopped refilling.
 const WHILE_AHEAD: Range<u64> = 130_000..185_000;
 const AFTER_REWIND: Range<u64> = 195_000..215_000;
 /// At least this percentage of the requests in those times is admitted.
 const SERVED_PERCENT: u64 = 90;
 /// Cluster time lags behind true time by up to one tick.
 const MAX_LAG_MS: u64 = 1_000;
-/// Selects the sequence of random numbers, among those of the seed.
+/// Selects the sequence of random numbers for this scenario, which is independent of the world's sequences.
 const SEQUENCE: u64 = 12;
 
-/// Runs a seed until it ends or violates a property. `time_ahead` selects the current rules or the earlier ones.
+/// Runs a seed until it ends or violates a property. `time_ahead` says how cluster time behaves while it is
+/// ahead of the leader's clock.
 pub fn run(seed: u64, time_ahead: TimeAhead) -> Result<(), Violation> {
     let mut world = World::new(config(seed, time_ahead));
     schedule(&mut world, &mut Rng::new(seed, SEQUENCE));

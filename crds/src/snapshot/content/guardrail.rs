@@ -40,7 +40,7 @@ pub struct GuardrailRule {
     pub unreadable: Unreadable,
     /// The labels in the placeholders of a built-in rule.
     pub labels: Vec<&'static str>,
-    /// The roles that the rule lists.
+    /// The roles of the texts that the rule reads. If empty, it reads all but `Role::Parameter`.
     pub(crate) roles: Vec<Role>,
     /// The service that checks the content. `None` for a built-in rule.
     pub service: Option<GuardrailService>,
@@ -56,7 +56,7 @@ pub struct GuardrailService {
     pub backend: Arc<Backend>,
     /// Whether `backend` is an AIServiceBackend, and not just a URL.
     pub has_resource: bool,
-    /// Whether the service has to support a name that it is not known to support.
+    /// Whether the rule names categories or entities that the service is not known to support, and may ignore.
     pub has_unknown_names: bool,
     /// The URL path of the calls.
     pub path: String,
@@ -66,7 +66,7 @@ pub struct GuardrailService {
     pub timeout: Duration,
     /// Whether content passes if the service fails.
     pub fails_open: bool,
-    /// A text that changes whenever a setting changes that the service's verdicts depend on.
+    /// A fingerprint of the settings that the service's verdicts depend on.
     pub identity: String,
 }
 

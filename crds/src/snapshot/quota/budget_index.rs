@@ -27,8 +27,8 @@ impl BudgetIndex {
         self.count == 0
     }
 
-    /// The budgets that may cover a request: first those without conditions, then those of its rule, then the others,
-    /// each in the order of their resources.
+    /// The budgets that may cover a request. They come from `unconditional`, `by_rule` and `by_value`, in that order,
+    /// and each of the three groups is sorted by rank.
     pub(super) fn candidates(
         &self,
         rule: usize,

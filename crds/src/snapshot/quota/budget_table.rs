@@ -1,4 +1,7 @@
-//! Finds the budgets that apply to a request, and those that differ between two snapshots.
+//! The table of a snapshot's budgets. Admission uses it to find the budgets that apply to a request.
+//!
+//! The maps are persistent (`imbl`), so a new snapshot clones the table cheaply, replaces only the budgets that
+//! changed, and can list its differences from the previous snapshot.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,20 +21,20 @@ use crate::snapshot::{ResourceName, Snapshot};
 pub struct BudgetTable {
     /// The valid budgets.
     by_name: OrdMap<Box<str>, Shared>,
-    /// The names of those that have temporary overrides.
+    /// The names of the valid budgets that have temporary overrides.
     temporary: OrdSet<Box<str>>,
-    /// The same budgets, indexed by the requests that they may cover.
+    /// The valid budgets, indexed by the requests that they may cover.
     valid: BudgetIndex,
     /// Invalid budgets, except for shadow budgets. Requests that they match are refused, because the balance is
     /// unknown.
     invalid: BudgetIndex,
     names: Arc<Names>,
     /// The number of budgets that depend on a request's headers, address, method, path or session.
-    attribute_users: usize,
+    attribute_budget_count: usize,
     /// The number of budgets that depend on the end user.
-    end_user_users: usize,
+    end_user_budget_count: usize,
     /// The number of budgets that depend on the session.
-    session_users: usize,
+    session_budget_count: usize,
     /// The model patterns of the valid budgets, and how often each occurs.
     model_patterns: OrdMap<String, usize>,
     /// How many budgets lookups have checked, so that tests can tell that the index is effective.
@@ -108,16 +111,16 @@ impl BudgetTable {
     /// Whether any budget depends on a request's headers, source address, method or path. If none does, requests with
     /// the same consumer, key, model, rule and candidate match the same budgets.
     pub const fn uses_request_attributes(&self) -> bool {
-        self.attribute_users > 0
+        self.attribute_budget_count > 0
     }
 
     /// Whether any budget depends on the end user. If none does, the end user need not be read from the request.
     pub const fn uses_end_user(&self) -> bool {
-        self.end_user_users > 0
+        self.end_user_budget_count > 0
     }
 
     pub(super) const fn uses_sessions(&self) -> bool {
-        self.session_users > 0
+        self.session_budget_count > 0
     }
 
     /// Returns the valid budgets, ordered by name.
@@ -135,8 +138,8 @@ impl BudgetTable {
         self.by_name.get(name).map(|Shared(budget)| budget)
     }
 
-    /// The names of the budgets that were added, removed or compiled again since `earlier`. The time is proportional to
-    /// their number if this table was compiled from that one.
+    /// The names of the budgets that were added, removed or compiled again since `earlier`. If this table was compiled
+    /// from `earlier`, the running time is proportional to the number of changes.
     pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a str> {
         earlier.by_name.diff(&self.by_name).map(|item| match item {
             DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. } => {
@@ -181,47 +184,65 @@ impl BudgetTable {
 
     /// Removes the `old` budgets, which are in the table, and adds the `new` ones.
     pub(crate) fn replace(&mut self, old: &[Arc<CompiledBudget>], new: &[Arc<CompiledBudget>]) {
-        let uses_end_user =
-            |budget: &CompiledBudget| budget.dimensions().any(|dimension| *dimension == Dimension::EndUser);
         for budget in old {
-            self.attribute_users -= usize::from(budget.uses_request_attributes());
-            self.session_users -= usize::from(budget.budget.idle_ms().is_some());
-            self.end_user_users -= usize::from(uses_end_user(budget));
-            if budget.is_invalid {
-                self.invalid.remove(budget);
-            } else {
-                self.valid.remove(budget);
-                self.by_name.remove(budget.budget.name.as_str());
-                self.temporary.remove(budget.budget.name.as_str());
-                for pattern in budget.model_patterns() {
-                    // Decrement the pattern's count, and leave it out if no budget has it any more.
-                    if let Some(count) = self.model_patterns.remove(pattern)
-                        && count > 1
-                    {
-                        self.model_patterns.insert(pattern.clone(), count - 1);
-                    }
-                }
-            }
+            self.remove(budget);
+        }
+        for budget in new {
+            self.insert(budget);
+        }
+    }
+
+    fn insert(&mut self, budget: &Arc<CompiledBudget>) {
+        self.attribute_budget_count += usize::from(budget.uses_request_attributes());
+        self.session_budget_count += usize::from(is_per_session(budget));
+        self.end_user_budget_count += usize::from(depends_on_end_user(budget));
+        if budget.is_invalid {
+            self.invalid.insert(budget);
+            return;
         }
 
-        for budget in new {
-            self.attribute_users += usize::from(budget.uses_request_attributes());
-            self.session_users += usize::from(budget.budget.idle_ms().is_some());
-            self.end_user_users += usize::from(uses_end_user(budget));
-            if budget.is_invalid {
-                self.invalid.insert(budget);
-            } else {
-                self.valid.insert(budget);
-                self.by_name.insert(budget.budget.name.as_str().into(), Shared(Arc::clone(budget)));
-                if !budget.temporary_overrides.is_empty() {
-                    self.temporary.insert(budget.budget.name.as_str().into());
-                }
-                for pattern in budget.model_patterns() {
-                    *self.model_patterns.entry(pattern.clone()).or_default() += 1;
-                }
+        let name = budget.budget.name.as_str();
+        self.valid.insert(budget);
+        self.by_name.insert(name.into(), Shared(Arc::clone(budget)));
+        if !budget.temporary_overrides.is_empty() {
+            self.temporary.insert(name.into());
+        }
+        for pattern in budget.model_patterns() {
+            *self.model_patterns.entry(pattern.clone()).or_default() += 1;
+        }
+    }
+
+    fn remove(&mut self, budget: &Arc<CompiledBudget>) {
+        self.attribute_budget_count -= usize::from(budget.uses_request_attributes());
+        self.session_budget_count -= usize::from(is_per_session(budget));
+        self.end_user_budget_count -= usize::from(depends_on_end_user(budget));
+        if budget.is_invalid {
+            self.invalid.remove(budget);
+            return;
+        }
+
+        let name = budget.budget.name.as_str();
+        self.valid.remove(budget);
+        self.by_name.remove(name);
+        self.temporary.remove(name);
+        for pattern in budget.model_patterns() {
+            // Decrement the pattern's count, and leave it out if no budget has it any more.
+            if let Some(count) = self.model_patterns.remove(pattern)
+                && count > 1
+            {
+                self.model_patterns.insert(pattern.clone(), count - 1);
             }
         }
     }
+}
+
+/// Whether the budget has a bucket for each session. Only such a budget has an idle time.
+fn is_per_session(budget: &CompiledBudget) -> bool {
+    budget.budget.idle_ms().is_some()
+}
+
+fn depends_on_end_user(budget: &CompiledBudget) -> bool {
+    budget.dimensions().any(|dimension| *dimension == Dimension::EndUser)
 }
 
 #[cfg(test)]

@@ -47,9 +47,9 @@ pub struct CompiledBudget {
     pub reserved: RegionReserves,
     /// The buckets that have a limit of their own.
     pub overrides: Arc<Overrides>,
-    /// The overrides that end. They count only once `BudgetTable::apply_temporary` has added them to `overrides`.
+    /// The overrides that expire. They count only once `BudgetTable::apply_temporary` has added them to `overrides`.
     pub temporary_overrides: BTreeMap<Key, TemporaryOverride>,
-    /// Whether this only stands for an invalid budget, and refuses the requests that it covers.
+    /// Whether this is a stand-in for an invalid budget. A stand-in refuses the requests that it covers.
     pub(crate) is_invalid: bool,
     /// The budget's position among all budgets: its [`Tier`], and then its number within that tier.
     pub(crate) rank: Rank,
@@ -93,7 +93,7 @@ pub(crate) enum MissingDimension {
 #[derive(Debug, Default)]
 pub(crate) struct BudgetBuilder {
     all: Vec<CompiledBudget>,
-
+    /// The last `alternative_group` that was allocated.
     last_group: u32,
 }
 

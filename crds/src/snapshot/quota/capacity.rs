@@ -50,7 +50,7 @@ pub(crate) struct ClassSelector {
     pub(crate) objective: Option<Arc<str>>,
 }
 
-/// An InferenceObjective.
+/// An InferenceObjective of the Gateway API Inference Extension: a named priority for requests to one InferencePool.
 #[derive(Debug)]
 pub struct Objective {
     /// The objective's name, in the namespace of its pool.
@@ -135,22 +135,7 @@ impl Capacity {
 
     /// Returns how the provider counts the tokens of `model` towards its rate limits.
     pub(crate) fn counting(&self, backend: &Backend, model: &str) -> Counting {
-        let Settings { per_minute, concurrency, .. } = &*self.settings;
-        let limits_only_concurrency = concurrency.is_some() && per_minute.iter().all(Option::is_none);
-        let default = match backend.schema {
-            // Tokens count as they are actually used if only concurrency is limited, or if the backend is an
-            // InferencePool. Only pools have a load balancing other than round-robin.
-            _ if limits_only_concurrency || backend.load_balancing != LoadBalancing::RoundRobin => {
-                TokenCounting::Usage
-            }
-            Schema::OpenAi => TokenCounting::OpenAi,
-            Schema::AzureOpenAi => TokenCounting::Azure,
-            Schema::Anthropic | Schema::GcpAnthropic => TokenCounting::Anthropic,
-            Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi => TokenCounting::Bedrock,
-            Schema::GcpVertexAi => TokenCounting::Gemini,
-            Schema::Cohere | Schema::TypeSafe => TokenCounting::Usage,
-        };
-        match self.counting.unwrap_or(default) {
+        match self.counting.unwrap_or_else(|| self.default_counting(backend)) {
             TokenCounting::OpenAi => Counting::OpenAi,
             TokenCounting::Azure => Counting::Azure,
             TokenCounting::AzureProvisioned => Counting::AzureProvisioned,
@@ -160,6 +145,25 @@ impl Capacity {
             TokenCounting::Bedrock => Counting::Bedrock { output_rate: burndown_rate(model) },
             TokenCounting::Gemini => Counting::Gemini,
             TokenCounting::Usage => Counting::Usage,
+        }
+    }
+
+    /// How tokens are counted if the Capacity does not say.
+    fn default_counting(&self, backend: &Backend) -> TokenCounting {
+        let Settings { per_minute, concurrency, .. } = &*self.settings;
+        let limits_only_concurrency = concurrency.is_some() && per_minute.iter().all(Option::is_none);
+        // Only InferencePools have a load balancing other than round-robin.
+        let is_inference_pool = backend.load_balancing != LoadBalancing::RoundRobin;
+        if limits_only_concurrency || is_inference_pool {
+            return TokenCounting::Usage;
+        }
+        match backend.schema {
+            Schema::OpenAi => TokenCounting::OpenAi,
+            Schema::AzureOpenAi => TokenCounting::Azure,
+            Schema::Anthropic | Schema::GcpAnthropic => TokenCounting::Anthropic,
+            Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi => TokenCounting::Bedrock,
+            Schema::GcpVertexAi => TokenCounting::Gemini,
+            Schema::Cohere | Schema::TypeSafe => TokenCounting::Usage,
         }
     }
 }

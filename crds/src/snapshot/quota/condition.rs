@@ -1,5 +1,7 @@
-//! The conditions of Envoy Gateway's client selectors that the rate limiter's own matchers lack: regular expressions,
-//! inversion, methods, paths and networks.
+//! The conditions that a request must meet for a budget to apply, in addition to the budget's selector.
+//!
+//! Envoy Gateway's client selectors can express more than the rate limiter's own matchers: regular expressions,
+//! inversion, methods, paths and networks. Those parts are evaluated here. `inverted` negates a condition.
 
 use std::fmt;
 

@@ -32,7 +32,8 @@ impl<T: Clone> PatternIndex<T> {
         }
     }
 
-    /// Removes the items that were inserted with `pattern` and satisfy `is_item`, and perhaps others that satisfy it.
+    /// Removes the items that satisfy `is_item` from the entry of `pattern`. Wildcard patterns with the same prefix
+    /// share an entry, so `a*` also removes such items of `a*b`.
     pub(super) fn remove(&mut self, pattern: &str, is_item: impl Fn(&T) -> bool) {
         if let Some((prefix, _)) = pattern.split_once('*') {
             let Some(items) = self.by_prefix.get_mut(prefix) else { return };

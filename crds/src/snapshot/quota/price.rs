@@ -1,4 +1,7 @@
 //! The price of a model, for each service tier and location.
+//!
+//! A *billing term* is a value that a provider reports with a response and that can change the price: the service tier,
+//! or the location where the request was processed.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -13,7 +16,7 @@ pub struct Price {
     /// Identifies the source entry: the list, the entry, and a prefix of the SHA-256 hash of its content. The version
     /// changes only when the entry does.
     pub version: String,
-    /// Which layer the price comes from.
+    /// Where the price comes from.
     pub origin: PriceOrigin,
     /// The standard prices.
     pub prices: Prices,
@@ -62,7 +65,7 @@ impl Price {
         self.origin == PriceOrigin::Fallback
     }
 
-    /// The factor for token prices in an hour since 1970-01-01, which was a Thursday.
+    /// The factor for token prices if `hour`, counted from 1970-01-01, is in an off-peak period.
     pub fn off_peak_factor(&self, hour: u32) -> Option<Factor> {
         // Day 0 was a Thursday, which is 3 days after a Monday. Monday is 1.
         let weekday = u8::try_from((hour / 24 + 3) % 7 + 1).ok()?;

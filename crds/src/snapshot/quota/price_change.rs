@@ -1,4 +1,7 @@
-//! Entries that change another entry's price instead of setting one: discounts, and entries with `inherit`.
+//! PriceList entries that change another entry's price instead of setting one.
+//!
+//! A `Discount` scales a catalog price. A `Patch`, written with `inherit`, replaces some prices and keeps the rest.
+//! `PriceTable` applies them when it looks up a price.
 
 use tollgate_ratelimit::modalities::{ModalityRates, TokenRates};
 use tollgate_ratelimit::price::{Factor, NANO_USD, PerMillion, Prices, Rates};
@@ -25,8 +28,8 @@ pub(crate) struct Discount {
 /// An entry with `inherit`, which replaces only the prices that it sets.
 #[derive(Debug)]
 pub(crate) struct Patch {
-    /// The entry as a `Price`. Five of its prices are 0 if the entry omits them, so they are read from the fields below
-    /// instead, where `None` means omitted.
+    /// The entry as a `Price`. For the five prices below, a `Price` cannot tell 0 from omitted, so they are repeated
+    /// as options.
     pub(crate) price: Price,
     pub(crate) input: Option<PerMillion>,
     pub(crate) output: Option<PerMillion>,
@@ -74,11 +77,11 @@ impl Patch {
                 web: self.web_search.unwrap_or(web),
                 files: self.file_search.unwrap_or(files),
             },
-            // These tiers are the prices for long prompts, not service tiers.
+            // `tiers` holds the prices for long prompts. Service tiers are in `overrides`.
             tiers: if own.tiers.is_empty() { base.prices.tiers.clone() } else { own.tiers.clone() },
         };
 
-        // An override is the price of a service tier or location. Those that this entry lacks come from `base`.
+        // An override is the price of a service tier or location. Any that this entry lacks is taken from `base`.
         let inherited = base.overrides.iter().filter(|(term, _)| !self.price.has_term(*term));
         let mut overrides: Vec<_> = overrides.iter().chain(inherited).cloned().collect();
         // All service tiers get the resulting fees for requests and searches.
@@ -119,7 +122,7 @@ impl Patch {
     }
 }
 
-/// The service tiers that have prices of their own.
+/// The prices of the overrides that replace the standard prices. Overrides that only multiply them are skipped.
 fn tier_prices<T>(overrides: &mut [(T, PriceOverride)]) -> impl Iterator<Item = &mut Prices> {
     overrides.iter_mut().filter_map(|(_, tier)| match tier {
         PriceOverride::Prices(prices) => Some(&mut **prices),

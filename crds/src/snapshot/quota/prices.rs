@@ -19,7 +19,7 @@ use tollgate_ratelimit::selector;
 use super::model::ModelFacts;
 use super::patterns::PatternIndex;
 use super::price::{Price, PriceOverride};
-use super::price_change::PriceChange;
+use super::price_change::{Discount, Patch, PriceChange};
 use super::rules::EntryRules;
 use super::vendors;
 use crate::catalog::Vendor;
@@ -87,12 +87,23 @@ pub enum OwnPrices {
 #[derive(Clone, Copy)]
 struct Query<'a> {
     backend: &'a Backend,
+    /// The vendors whose rows apply, in order of precedence.
     vendors: &'a [Vendor],
-    /// A further vendor, which comes before `vendors`.
+    /// The vendor of the backend's provider preset. It comes before `vendors`.
     preset: Option<Vendor>,
     model: &'a str,
     /// `None` matches any day.
     day: Option<u32>,
+}
+
+/// What the operator's entries say about a model's price.
+#[derive(Default)]
+struct OwnEntries<'t, 'm> {
+    price: Option<FoundPrice<'m>>,
+    /// The most specific discount.
+    discount: Option<&'t Discount>,
+    /// The most specific patch comes first.
+    patches: Vec<&'t Patch>,
 }
 
 /// The backends that a price applies to.
@@ -101,6 +112,7 @@ pub(crate) enum PriceScope {
     /// Pairs of namespace pattern and name pattern.
     Backends(Vec<(String, String)>),
     Vendor(Vendor),
+    /// The backends with one of these API schemas.
     Providers(Vec<Schema>),
     Any,
     /// The backends of the inner scope that are in this namespace.
@@ -156,22 +168,18 @@ impl PriceTable {
         let merge = |facts: ModelFacts, row: &PriceRow| facts.or(row.facts);
         let facts = self.rows_for(backend, model, day).fold(ModelFacts::default(), merge);
 
-        // Fill the remaining gaps from the catalog of the model's maker.
-        let name = vendors::makers_name(model);
-        // All models of `MAKERS` have one of these prefixes. For other names, avoid parsing those vendors' rows.
-        let makers = if ["gpt-", "claude-", "gemini-", "o"].iter().any(|start| name.starts_with(start)) {
-            &MAKERS[..]
-        } else {
-            &[]
-        };
-        let at_maker = self
-            .in_catalog(Query { vendors: makers, preset: None, model: name, ..query })
-            .map(|(row, _)| row);
         // What happens after a disconnect depends on who serves the model, so it is not taken from the maker.
-        facts.or(ModelFacts {
-            on_disconnect: backend.on_disconnect,
-            ..at_maker.fold(ModelFacts::default(), merge)
-        })
+        facts.or(ModelFacts { on_disconnect: backend.on_disconnect, ..self.makers_facts(query) })
+    }
+
+    /// The facts of a model in the catalog of its maker.
+    fn makers_facts(&self, query: Query<'_>) -> ModelFacts {
+        let name = vendors::makers_name(query.model);
+        // All models of `MAKERS` have one of these prefixes. For other names, avoid parsing those vendors' rows.
+        let has_known_maker = ["gpt-", "claude-", "gemini-", "o"].iter().any(|start| name.starts_with(start));
+        let makers = if has_known_maker { &MAKERS[..] } else { &[] };
+        let rows = self.in_catalog(Query { vendors: makers, preset: None, model: name, ..query });
+        rows.fold(ModelFacts::default(), |facts, (row, _)| facts.or(row.facts))
     }
 
     /// The rows of all layers that apply to a model at `backend`, most specific first.
@@ -203,23 +211,22 @@ impl PriceTable {
             [Vendor::Azure, ..] => &[Vendor::Azure, Vendor::OpenAi],
             all => all,
         };
-        // Only rows for named backends or for a vendor count. They rank before the rows for a whole API schema.
-        self.models(backend, vendors, |scope| scope.rank() < PriceScope::Providers(Vec::new()).rank())
+        self.models(backend, vendors, PriceScope::names_backends_or_vendor)
     }
 
     /// The built-in models of `vendors`, and the exact model names in the PriceList rows that apply to `backend` and
-    /// whose scope `counts`.
+    /// whose scope passes `includes_scope`.
     fn models(
         &self,
         backend: &Backend,
         vendors: &[Vendor],
-        counts: impl Fn(&PriceScope) -> bool,
+        includes_scope: impl Fn(&PriceScope) -> bool,
     ) -> Vec<&str> {
         // Only scopes are compared here, so the model is left empty.
         let query = Query { vendors, ..Query::new(backend, "", None) };
-        let rows = self
-            .rows()
-            .filter(|row| !row.model.contains('*') && counts(&row.scope) && row.scope.applies_to(query));
+        let rows = self.rows().filter(|row| {
+            !row.model.contains('*') && includes_scope(&row.scope) && row.scope.applies_to(query)
+        });
         let mut names: Vec<&str> = vendors.iter().flat_map(|vendor| vendor.models()).collect();
         names.extend(rows.map(|row| row.model.as_str()));
         // Google's entries cover all of Vertex AI, which serves Claude only through Anthropic's schema.
@@ -242,46 +249,49 @@ impl PriceTable {
     ) -> Option<FoundPrice<'m>> {
         // Each lookup below fills in the model.
         let query = Query::new(backend, "", day);
-        let mut patches = Vec::new();
-        let mut discount = None;
-        let mut found = None;
+        let OwnEntries { price: own_price, discount, patches } = self.own_entries(query, names, own);
 
-        // The operator's entries are read until one sets a price. Those before it may change that price.
-        let rows_of = |model| {
-            self.overrides.matching(Query { model, ..query.own_vendor() }).map(move |row| (row, model))
-        };
-        for (row, model) in names.iter().copied().flat_map(rows_of) {
-            match (row.change.as_deref(), &row.price) {
-                // Only the first discount, which is the most specific, applies.
-                (Some(PriceChange::Discount(next)), _) => discount = discount.or(Some(next)),
-                _ if own == OwnPrices::Skip => {}
-                (Some(PriceChange::Patch(patch)), _) => patches.push(patch),
-                (None, Some(price)) => {
-                    found = Some(FoundPrice { price: Arc::clone(price), model });
-                    break;
-                }
-                (None, None) => {}
-            }
-        }
-
-        // The catalog's price, with the discount applied.
-        let listed = || {
+        let from_catalog = || {
             let (price, model) = self.list_price(query, catalog_names)?;
-            let price = with_azure_surcharge(price, query);
-            Some(FoundPrice {
-                price: discount.map_or_else(|| Arc::clone(&price), |one| one.apply(&price).into()),
-                model,
-            })
+            let mut price = with_azure_surcharge(price, query);
+            if let Some(discount) = discount {
+                price = Arc::new(discount.apply(&price));
+            }
+            Some(FoundPrice { price, model })
         };
-        let fallback = |model: &&'m str| {
+        let from_fallback = |model: &&'m str| {
             let price = self.fallback.price(Query { model, ..query.own_vendor() })?;
             Some(FoundPrice { price: Arc::clone(price), model })
         };
+        let mut found = own_price.or_else(from_catalog).or_else(|| names.iter().find_map(from_fallback))?;
 
-        let found = found.or_else(listed).or_else(|| names.iter().find_map(fallback))?;
         // The most specific patch is applied last, so that it wins.
-        let price = patches.iter().rev().fold(found.price, |price, patch| patch.apply(&price).into());
-        Some(FoundPrice { price, ..found })
+        for patch in patches.iter().rev() {
+            found.price = Arc::new(patch.apply(&found.price));
+        }
+        Some(found)
+    }
+
+    /// Reads the operator's entries for each name, most specific first, until one sets a price.
+    fn own_entries<'m>(&self, query: Query<'_>, names: &[&'m str], own: OwnPrices) -> OwnEntries<'_, 'm> {
+        let mut entries = OwnEntries::default();
+        for &model in names {
+            for row in self.overrides.matching(Query { model, ..query.own_vendor() }) {
+                match (row.change.as_deref(), &row.price) {
+                    (Some(PriceChange::Discount(discount)), _) => {
+                        entries.discount = entries.discount.or(Some(discount));
+                    }
+                    _ if own == OwnPrices::Skip => {}
+                    (Some(PriceChange::Patch(patch)), _) => entries.patches.push(patch),
+                    (None, Some(price)) => {
+                        entries.price = Some(FoundPrice { price: Arc::clone(price), model });
+                        return entries;
+                    }
+                    (None, None) => {}
+                }
+            }
+        }
+        entries
     }
 
     /// The catalog's price for the first name that has one. The backend's vendors are tried first, and then OpenAI or
@@ -409,6 +419,14 @@ impl PriceRow {
 }
 
 impl PriceScope {
+    fn names_backends_or_vendor(&self) -> bool {
+        match self {
+            Self::Tenant(_, inner) => inner.names_backends_or_vendor(),
+            Self::Backends(_) | Self::Vendor(_) => true,
+            Self::Providers(_) | Self::Any => false,
+        }
+    }
+
     /// Smaller is more specific.
     fn rank(&self) -> u8 {
         match self {

@@ -1,4 +1,8 @@
-//! The order of resources and budgets. It depends only on the resources, not on the order of their changes.
+//! The sort order of budgets: first by the kind of resource that defines them, then by that resource's place in the
+//! files.
+//!
+//! The order depends only on the resources, so a snapshot that was updated step by step has the same order as one that
+//! was compiled at once.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -11,12 +15,12 @@ use crate::snapshot::ResourceName;
 #[derive(Clone)]
 pub(crate) struct Position(pub(crate) Arc<Loaded>);
 
-/// The kind of resource that defines a budget.
+/// The resource that defines a budget. The variants are in sort order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tier {
     Budget(Position),
     Consumer(Position),
-    /// Policies are compiled together.
+    /// The budgets of all policies are compiled together, so they share one tier.
     #[default]
     Policy,
 }

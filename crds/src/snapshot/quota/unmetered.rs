@@ -16,6 +16,7 @@ impl Snapshot {
             return Vec::new();
         }
 
+        // Any address that an AIGatewayRoute sends requests to is a model server, even if its host is unknown.
         let http_rules: BTreeSet<usize> =
             self.http.attachments().iter().map(|(_, rule)| rule.index).collect();
         let model_rules = self.routes.rules().iter().filter(|rule| !http_rules.contains(&rule.index));
@@ -27,9 +28,9 @@ impl Snapshot {
         for rule in self.http.proxying_rules() {
             let endpoints = rule.candidates.iter().flat_map(|candidate| &candidate.backend.endpoints);
             let mut addresses = endpoints.filter_map(address);
-            let is_provider =
+            let serves_models =
                 |&(host, port): &(&str, u16)| is_provider(host) || model_servers.contains(&(host, port));
-            if let Some((host, port)) = addresses.find(is_provider) {
+            if let Some((host, port)) = addresses.find(serves_models) {
                 warnings.insert(format!(
                     "the HTTPRoute {} reaches the model provider at {host}:{port}, but budgets do not count its tokens \
                      or cost; serve models through an AIGatewayRoute",

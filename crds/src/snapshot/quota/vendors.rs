@@ -1,6 +1,8 @@
-//! Decides which vendors' catalog entries apply to a backend, and under which names to look up a model.
+//! Decides which vendors' entries in the price catalog apply to a backend, and under which names to look up a model.
 //!
-//! A maker is the vendor that created a model. A reseller, such as Azure, serves the models of other makers.
+//! A backend's configuration does not say who bills for it, so the vendor is inferred from its API schema, its host and
+//! its name. A *maker* is the vendor that created a model. A *reseller*, such as Azure, serves the models of other
+//! makers. A *preset* is the built-in configuration of a known provider.
 
 use tollgate_api_types::endpoint::Schema;
 
@@ -27,17 +29,22 @@ pub(super) fn of(backend: &Backend) -> &'static [Vendor] {
     }
 }
 
-/// The vendor of the backend's preset, unless [`of`] starts with it. Its prices come before all of those.
+/// The vendor of the backend's preset, whose prices take precedence over the vendors in [`of`]. Returns `None` if that
+/// vendor is OpenAI, or is already the backend's own vendor.
 pub(super) fn of_preset(backend: &Backend) -> Option<Vendor> {
-    Vendor::of_preset(backend.preset?).filter(|vendor| *vendor != Vendor::OpenAi && *vendor != of(backend)[0])
+    let vendor = Vendor::of_preset(backend.preset?)?;
+    (vendor != Vendor::OpenAi && vendor != own_vendor(backend)).then_some(vendor)
 }
 
-/// Whether the backend is known to be its first vendor. Many other servers have OpenAI's or Anthropic's schema.
+/// Whether the backend's own vendor is known, and not just guessed from its schema.
 pub(super) fn is_certain(backend: &Backend) -> bool {
-    // It is known if its schema is neither of those two, if it is recognized, or if it is named after the vendor.
-    of_schema(backend.schema).is_empty()
-        || recognize(backend).is_some()
-        || of(backend)[0].name() == backend.name.name
+    // Many other servers imitate these two APIs. Any other schema identifies its vendor.
+    let is_imitated = matches!(backend.schema, Schema::OpenAi | Schema::Anthropic);
+    !is_imitated || recognize(backend).is_some() || own_vendor(backend).name() == backend.name.name
+}
+
+fn own_vendor(backend: &Backend) -> Vendor {
+    of(backend)[0]
 }
 
 /// The maker that defined the API schema. Its prices apply to its models if the backend's vendor has no price for them.
@@ -51,28 +58,35 @@ pub(super) fn of_schema(schema: Schema) -> &'static [Vendor] {
     }
 }
 
-/// Recognizes a vendor by the backend's host. If the host is unknown, such as a proxy, the backend's name is compared
-/// with the vendors that have no API schema of their own: `Xai` and the later variants.
+/// Recognizes a vendor by the backend's host. If the host is unknown, such as a proxy, a backend that is named after a
+/// vendor counts as that vendor.
 fn recognize(backend: &Backend) -> Option<&'static Vendor> {
     // Each entry has a vendor, its name and its domains, in the order of the enum.
     static VENDORS: [(Vendor, &str, &[&str]); Vendor::ALL.len()] = Vendor::ALL;
-    let hosts = backend.endpoints.iter().take(1).filter_map(|endpoint| match endpoint {
-        Endpoint::Host { host, .. } => Some(host),
-        Endpoint::Unix { .. } => None,
-    });
-    let hosts = hosts.chain(backend.tls.iter().filter_map(|tls| tls.server_name.as_ref()));
-    let is_at = |domain: &&str| {
-        hosts
-            .clone()
-            .any(|host| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+    for (vendor, _, domains) in &VENDORS {
+        if domains.iter().any(|domain| is_in_domain(backend, domain)) {
+            return Some(vendor);
+        }
+    }
+    for (vendor, name, _) in &VENDORS {
+        // The name counts only for vendors without an API schema of their own. The enum lists them from `Xai` on.
+        let borrows_schema = *vendor >= Vendor::Xai;
+        if borrows_schema && **name == *backend.name.name {
+            return Some(vendor);
+        }
+    }
+    None
+}
+
+/// Whether the backend's first endpoint or its TLS server name is `domain`, or a subdomain of it.
+fn is_in_domain(backend: &Backend, domain: &str) -> bool {
+    let endpoint_host = match backend.endpoints.first() {
+        Some(Endpoint::Host { host, .. }) => Some(host),
+        Some(Endpoint::Unix { .. }) | None => None,
     };
-    let by_name =
-        || VENDORS.iter().find(|(vendor, name, _)| *vendor >= Vendor::Xai && **name == *backend.name.name);
-    VENDORS
-        .iter()
-        .find(|(_, _, domains)| domains.iter().any(is_at))
-        .or_else(by_name)
-        .map(|(vendor, ..)| vendor)
+    let server_name = backend.tls.as_ref().and_then(|tls| tls.server_name.as_ref());
+    let mut hosts = endpoint_host.into_iter().chain(server_name);
+    hosts.any(|host| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
 }
 
 /// The names to look up for a model, longest first. On AWS, an ARN ends with the inference profile, and the profile is
@@ -98,23 +112,24 @@ pub(super) fn makers_name(model: &str) -> &str {
         .map_or(name, |(_, name)| name)
 }
 
-/// Whether the requested name tells more about the price than the one in the response. It does if it only adds a
-/// reseller's prefix or a variant, as in `us.anthropic.claude-…` or `…:free`. An Azure deployment can have any name.
+/// Whether the `requested` model name tells more about the price than the name that the response reports, `served`.
+/// It does if it is `served` plus a reseller's prefix or a variant, as in `us.anthropic.claude-…` or `…:free`.
 pub(super) fn is_more_exact(backend: &Backend, requested: &str, served: &str) -> bool {
-    let adds_to_it = |(before, after): (&str, &str)| {
+    let is_prefix_or_variant = |(before, after): (&str, &str)| {
         before.ends_with(['.', '/', ':']) || after.starts_with([':', '@', '['])
     };
     match of(backend) {
+        // The requested name is that of a deployment, which can be anything.
         [Vendor::Azure, ..] => false,
         // On AWS, the requested ID or ARN is always preferred.
         [Vendor::Aws] => true,
-        _ => requested.split_once(served).is_some_and(adds_to_it),
+        _ => requested.split_once(served).is_some_and(is_prefix_or_variant),
     }
 }
 
 impl Backend {
     /// The name of the vendor that bills for the backend, if it is known.
     pub fn vendor(&self) -> Option<&'static str> {
-        is_certain(self).then(|| of(self)[0].name())
+        is_certain(self).then(|| own_vendor(self).name())
     }
 }

@@ -88,7 +88,8 @@ impl AccessRule {
         request.token.is_some_and(|(issuer, claims)| condition.matches(issuer, claims, self.verdict))
     }
 
-    /// By repeating a header, a client can neither meet a rule that allows nor avoid one that denies.
+    /// Whether the header has a listed value. If it is repeated, a deny rule matches when any value is listed, and an
+    /// allow rule only when all are. A client therefore gains nothing by adding a value.
     fn matches_header(&self, name: &HeaderName, listed: &[String], request: &AccessRequest<'_>) -> bool {
         let sent: Vec<&HeaderValue> = match request.verified_headers.iter().rfind(|(other, _)| other == name)
         {
@@ -106,9 +107,11 @@ impl AccessRule {
 
 impl TokenCondition {
     fn matches(&self, issuer: &str, claims: &Value, verdict: Verdict) -> bool {
-        // A route can inherit the rules and replace their issuers. That must not switch off a rule that denies.
-        let is_replaced = !self.policy_issuers.iter().any(|known| known == issuer);
-        (issuer == self.issuer || (is_replaced && verdict == Verdict::Deny))
+        // A route can inherit the rules of a policy but replace its issuers. The token's issuer is then foreign to the
+        // rule. That must not switch off a deny rule, so such a rule applies to foreign issuers too.
+        let is_foreign = !self.policy_issuers.iter().any(|known| known == issuer);
+        let issuer_matches = issuer == self.issuer || (is_foreign && verdict == Verdict::Deny);
+        issuer_matches
             && self.scopes.iter().all(|scope| scopes(claims).contains(&scope.as_str()))
             && self.claims.iter().all(|claim| claim.matches(claims))
     }

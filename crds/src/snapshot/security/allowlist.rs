@@ -1,4 +1,8 @@
-//! What a consumer or key may use, and from where.
+//! The allowlist of a Team, a consumer or an API key: the models, routes, Gateways and backends that it may use, and
+//! the addresses from which it may call.
+//!
+//! Backends can also be restricted by their labels. The same label rules apply to everything else that receives a
+//! client's content, such as a guardrail service or a node's disk.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -58,8 +62,9 @@ impl Allowlist {
         }
     }
 
-    /// Whether a client's content may go to a place of the operator that is no backend, such as a node's disk. A place
-    /// without labels is always allowed. One with labels is judged like a backend, so that a misspelled label is safe.
+    /// Whether a client's content may go to a destination other than a backend, such as a node's disk. A destination
+    /// without labels is always allowed. One with labels must have all of `backend_labels`, as a backend must, so a
+    /// misspelled label denies instead of allowing.
     pub fn allows_place(&self, labels: &BTreeMap<String, String>) -> bool {
         let has_label = |(name, _): &(String, String)| labels.contains_key(name);
         labels.is_empty() || (self.backend_labels.iter().all(has_label) && !self.contradicts(labels))
@@ -98,18 +103,19 @@ impl Allowlist {
         let allows =
             |patterns: &[String], name| patterns.is_empty() || is_allowed(patterns, &String::from(name));
         if !allows(&self.gateways, &rule.gateway) {
-            Err(Forbidden::Gateway)
-        } else if !allows(&self.routes, &rule.route) {
-            Err(Forbidden::Route)
-        } else if !rule.candidates.is_empty()
-            && !rule.candidates.iter().any(|one| self.allows_backend(&one.backend))
-        {
-            Err(Forbidden::Backend)
-        } else if !self.allows_model(model) {
-            Err(Forbidden::Model)
-        } else {
-            Ok(())
+            return Err(Forbidden::Gateway);
         }
+        if !allows(&self.routes, &rule.route) {
+            return Err(Forbidden::Route);
+        }
+        let has_allowed_backend = rule.candidates.iter().any(|one| self.allows_backend(&one.backend));
+        if !rule.candidates.is_empty() && !has_allowed_backend {
+            return Err(Forbidden::Backend);
+        }
+        if !self.allows_model(model) {
+            return Err(Forbidden::Model);
+        }
+        Ok(())
     }
 }
 

@@ -33,9 +33,9 @@ pub struct Consumer {
     pub labels: BTreeMap<String, String>,
     /// Whether the consumer may name an end user in its requests.
     pub trusted_for_end_users: bool,
-    /// The consumer's own restrictions. [`Consumer::allowlists`] has those of its Team too.
+    /// The consumer's own restrictions. [`Consumer::allowlists`] also returns its Team's.
     pub allowlist: Allowlist,
-    /// The Team of the consumer's team, which [`TeamTable::bind`](super::TeamTable::bind) sets.
+    /// The Team resource whose limits apply to the consumer. [`TeamTable::bind`](super::TeamTable::bind) sets it.
     pub bound_by: Option<Arc<Team>>,
     /// The model that each of the consumer's own model names stands for.
     pub model_aliases: BTreeMap<String, String>,

@@ -15,6 +15,7 @@ pub struct Csrf {
 impl Csrf {
     /// Reads the field `csrf`. An entry that cannot be read allows no origin.
     pub(crate) fn read(spec: &Value) -> Self {
+        // `shadowFraction` is the share of requests for which the check is not enforced. Only 100% has an effect here.
         let shadow = &spec["shadowFraction"];
         let is_dry_run =
             shadow["numerator"].as_u64().unwrap_or(0) >= shadow["denominator"].as_u64().unwrap_or(100);

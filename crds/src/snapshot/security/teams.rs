@@ -1,4 +1,6 @@
-//! The Teams, and how one binds the consumers of its team.
+//! Compiled Team resources. A Team holds the labels, model aliases and allowlist that a team's consumers share.
+//!
+//! A consumer only names its team. *Binding* the consumer looks up the Team of that name and applies its settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ pub struct Team {
     pub model_aliases: BTreeMap<String, String>,
     /// What the team may use, and from where.
     pub allowlist: Allowlist,
-    /// Whether this stands for an invalid Team. Its limits are unknown, so the team's requests are refused.
+    /// Whether this is a stand-in for an invalid Team. Its limits are unknown, so the team's requests are refused.
     pub is_invalid: bool,
 }
 
@@ -27,12 +29,14 @@ pub struct Team {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TeamTable {
     pub(crate) by_name: BTreeMap<String, Arc<Team>>,
-    /// An invalid Team whose name cannot be read. It may be meant for any team that has no other.
+    /// An invalid Team whose name cannot be read. It could be meant for any team, so it binds every consumer whose team
+    /// is not in `by_name`.
     pub(crate) unnamed: Option<Arc<Team>>,
 }
 
 impl Team {
-    /// Whether the team can call `model`, by its name or by an alias. A Consumer's alias must lead to such a model.
+    /// Whether the team can call `model`, by its name or by an alias. `bind` drops a consumer's aliases for any
+    /// other model.
     pub(crate) fn reaches(&self, model: &str) -> bool {
         let is_reached =
             |(alias, target): (&String, &String)| target == model && self.allowlist.allows_model(alias);
@@ -63,7 +67,7 @@ impl TeamTable {
         self.get(team?).or(self.unnamed.as_ref())
     }
 
-    /// Gives a consumer the limits, labels and aliases of its team. Every consumer that has a team must pass here.
+    /// Gives a consumer the limits, labels and aliases of its team. Call it for every consumer with a team.
     pub fn bind(&self, mut consumer: Consumer) -> Consumer {
         let Some(team) = self.binding(consumer.team.as_deref()) else { return consumer };
         consumer.labels.extend(team.labels.clone());

@@ -1,7 +1,7 @@
 //! The cluster that the model check explores: a global quota state, the quota state of one regional group, and two
 //! nodes. The *member* leases from the group, and the *direct* node leases from the global quota state.
 //!
-//! The group sends numbered *reports* of its spend to the global quota state. That sends back *notices*, which carry
+//! The group sends numbered *reports* of its spend, and the global quota state sends back *notices*, which carry
 //! budgets, advances and confirmations of reports. The cluster also records what the nodes really spent, by *true
 //! time*, which is the time on a correct clock.
 //!
