@@ -34,8 +34,8 @@ pub(super) fn resolve(rule: &RouteRule, policy: &TrafficSettings) -> ModelTimeou
     };
     let idle = rule.stream_idle_timeout.as_ref().or(policy.idle.as_ref());
 
-    // A request timeout already ends every attempt, so no default is needed beside it.
-    let default = if request.is_some() { None } else { default_beside(&[attempt, idle]) };
+    // A request timeout already ends every attempt, so attempts and pauses then need no default timeout.
+    let default = if request.is_some() { None } else { default_timeout(&[attempt, idle]) };
     let has_explicit = request.is_some() || attempt.is_some() || idle.is_some();
     ModelTimeouts {
         request: request.and_then(timeout_limit),
@@ -46,8 +46,9 @@ pub(super) fn resolve(rule: &RouteRule, policy: &TrafficSettings) -> ModelTimeou
     }
 }
 
-/// Returns the longest of `DEFAULT_TIMEOUT` and the explicit timeouts, or `None` if one of those has no limit.
-fn default_beside(explicit: &[Option<&GatewayDuration>]) -> Option<Duration> {
+/// The value for an attempt or idle timeout that is not set. It must not undercut the one that is set, so it is the
+/// longest of `DEFAULT_TIMEOUT` and the explicit timeouts, or `None` if one of those has no limit.
+fn default_timeout(explicit: &[Option<&GatewayDuration>]) -> Option<Duration> {
     let mut longest = DEFAULT_TIMEOUT;
     for timeout in explicit.iter().flatten() {
         longest = longest.max(timeout_limit(timeout)?);

@@ -140,16 +140,10 @@ pub(super) fn read_backend_tls(
             problems.push(loaded.ignored(&format!("spec.tls.{name}"), expected));
         }
     }
-    let offers_h2 = alpn_protocols.as_ref().is_none_or(|offered| offered.iter().any(|name| name == H2));
-    let known = |name: &String| [H1, H2].contains(&name.as_str());
-    // The list can only turn HTTP/2 off. One without HTTP/1.1, or with an unknown protocol, gets a warning.
-    if let Some(offered) = alpn_protocols
-        && !(offered.iter().all(known) && offered.iter().any(|name| name == H1))
-    {
-        let expected = format!("{H1}, optionally with {H2} (use appProtocols for {H2} only)");
-        let problem = loaded.ignored("spec.tls.alpnProtocols", expected);
-        problems.push(Problem { value: excerpt(&offered.join(", ")), ..problem });
-    }
+    let offers_h2 = match alpn_protocols {
+        Some(offered) => read_alpn(loaded, offered, problems),
+        None => true,
+    };
     let skip_verify = insecure_skip_verify.unwrap_or(false);
     // Without verification the roots are not used, so any value will do.
     let roots = if skip_verify {
@@ -164,6 +158,19 @@ pub(super) fn read_backend_tls(
     };
     let server_name = sni.as_ref().map(|sni| sni.to_string());
     Ok(UpstreamTls { server_name, roots, alt_names: Vec::new(), skip_verify, offers_h2 })
+}
+
+/// Reads a Backend's `alpnProtocols` and returns whether HTTP/2 is offered. The list can only turn HTTP/2 off, so one
+/// without HTTP/1.1, or with an unknown protocol, gets a warning.
+fn read_alpn(loaded: &Loaded, offered: &[String], problems: &mut Vec<Problem>) -> bool {
+    let offers = |protocol: &str| offered.iter().any(|name| name == protocol);
+    let has_unknown = offered.iter().any(|name| name != H1 && name != H2);
+    if has_unknown || !offers(H1) {
+        let expected = format!("{H1}, optionally with {H2} (use appProtocols for {H2} only)");
+        let problem = loaded.ignored("spec.tls.alpnProtocols", expected);
+        problems.push(Problem { value: excerpt(&offered.join(", ")), ..problem });
+    }
+    offers(H2)
 }
 
 /// Returns the trusted CAs: the system's if `well_known` selects them and there are no `refs`, or else those in `refs`.

@@ -1,15 +1,18 @@
-//! Keeps a Guardrail enforced whose name another one has taken.
+//! Handles a Guardrail whose name an earlier Guardrail already has.
+//!
+//! For other kinds, the later of two resources with the same name is ignored. Ignoring a Guardrail would silently drop
+//! its checks, so it is enforced under the name `NAME-duplicate-N` instead.
 
 use serde_json::json;
 
 use super::{Loaded, parse_as_is};
 
 const KIND: &str = "Guardrail";
-/// Finding a free name takes quadratic time.
+/// The max number of names to try. Each copy starts its search at 1, so the total time is quadratic.
 const MAX_COPIES: usize = 100;
 
 impl Loaded {
-    /// What is expected of a resource whose name an earlier one has, and what happens meanwhile.
+    /// The `expected` text of the problem for a duplicate name. It also says how the duplicate is treated.
     pub fn expected_unique_name(&self) -> &'static str {
         if self.kind == KIND {
             "a name that is unique for this kind (both are enforced, and this one as NAME-duplicate-N)"
@@ -18,8 +21,9 @@ impl Loaded {
         }
     }
 
-    /// This Guardrail under the first name of the form `NAME-duplicate-N` that `is_free`. Returns `None` for another
-    /// kind, and if `first`, which has taken the name, does the same.
+    /// Returns a copy of this Guardrail with the first name of the form `NAME-duplicate-N` that `is_free` accepts.
+    /// `first` is the resource that has the original name. Returns `None` if this is not a Guardrail, or if `first` has
+    /// the same spec and so enforces it already.
     pub fn renamed_guardrail(&self, first: Option<&Self>, is_free: impl Fn(&Self) -> bool) -> Option<Self> {
         if self.kind != KIND || self.name.name.is_empty() {
             return None;
@@ -28,11 +32,16 @@ impl Loaded {
         if first.is_some_and(|first| first.to_json()["spec"] == document["spec"]) {
             return None;
         }
-        let copies = (1..).map_while(|number| {
-            document["metadata"] = json!({"namespace": self.name.namespace, "name": format!("{}-duplicate-{number}", self.name.name)});
+        for number in 1..=MAX_COPIES {
+            let name = format!("{}-duplicate-{number}", self.name.name);
+            document["metadata"] = json!({"namespace": self.name.namespace, "name": name});
             // Any problems have been reported for the original.
-            parse_as_is(&self.source().file, &document.to_string()).0.pop()
-        });
-        copies.take(MAX_COPIES).find(is_free)
+            let (mut loaded, _) = parse_as_is(&self.source().file, &document.to_string());
+            let copy = loaded.pop()?;
+            if is_free(&copy) {
+                return Some(copy);
+            }
+        }
+        None
     }
 }

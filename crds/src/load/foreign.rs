@@ -27,6 +27,7 @@ pub fn parse_foreign(text: &str) -> Result<ForeignYaml, String> {
         }
     };
     let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
+    // Each round parses the text. If a line of a flow collection is indented too little, it is repaired for the next.
     let mut repaired = Vec::new();
     loop {
         let error = match yaml::read_with_repeats(&lines.join("\n")) {

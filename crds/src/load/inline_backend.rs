@@ -13,12 +13,12 @@ use crate::schema::SchemaError;
 use crate::snapshot::Sensitive;
 
 pub(super) const KIND: &str = "AIServiceBackend";
-/// The fields of the full form. Any other field may be a misspelled `apiKey`.
+/// The fields of the full form, which are safe to display. Any other field may be a misspelled `apiKey`.
 const PUBLIC_FIELDS: [&str; 5] =
     ["schema", "backendRef", "headerMutation", "bodyMutation", "headerValueFilters"];
 /// The schemas whose paths have no configurable prefix.
 const FIXED_PATHS: [&str; 4] = ["AzureOpenAI", "AWSBedrock", "AWSAnthropic", "GCPAnthropic"];
-/// As many as a Backend has endpoints.
+/// The max number of URLs, which is also the max number of endpoints of a Backend.
 const MAX_URLS: usize = 64;
 
 /// The parts of the short form that the full form cannot express.
@@ -89,12 +89,17 @@ fn read_key(value: &Value, lines: &Lines) -> Result<Sensitive, &'static str> {
 /// Expands one URL, or a list of URLs that differ only in their host and port.
 fn expand_urls(urls: &Value, spec: &mut Map<String, Value>) -> Result<InlineBackend, &'static str> {
     let urls = as_list(urls);
-    let (first, others) = urls.split_first().filter(|_| urls.len() <= MAX_URLS).ok_or("from 1 to 64 URLs")?;
-    let written = spec.clone();
+    let (first, others) = match urls {
+        [first, others @ ..] if urls.len() <= MAX_URLS => (first, others),
+        _ => return Err("from 1 to 64 URLs"),
+    };
+    // The first URL is expanded into `spec`. Each other one is expanded into a copy of the original spec, to compare
+    // the results and to get its address.
+    let original = spec.clone();
     let is_https = expand_url(first, spec)?;
     let mut more_addresses = Vec::new();
     for url in others {
-        let mut other = written.clone();
+        let mut other = original.clone();
         if expand_url(url, &mut other)? != is_https || other["schema"] != spec["schema"] {
             return Err("URLs with the same scheme and the same path");
         }
@@ -130,16 +135,19 @@ fn expand_url(url: &Value, spec: &mut Map<String, Value>) -> Result<bool, &'stat
     let name = format!("{}:{port}", authority.host());
     // A reference of kind `Host` has the address as its name, and needs no resource.
     spec.insert("backendRef".to_owned(), json!({"group": TOLLGATE_GROUP, "kind": "Host", "name": name}));
+    complete_schema(spec, uri.path())?;
+    Ok(is_https)
+}
+
+/// Sets the schema's default `name`, and makes the URL's path its `prefix`.
+fn complete_schema(spec: &mut Map<String, Value>, url_path: &str) -> Result<(), &'static str> {
     // A `schema` of another type is left for validation to report.
-    let Value::Object(schema) = spec.entry("schema").or_insert_with(|| json!({})) else {
-        return Ok(is_https);
-    };
+    let Value::Object(schema) = spec.entry("schema").or_insert_with(|| json!({})) else { return Ok(()) };
     let name = schema.entry("name").or_insert_with(|| "OpenAI".into());
     let has_fixed_paths = FIXED_PATHS.iter().any(|fixed| name == fixed);
-    // The URL's path becomes the schema's `prefix`.
-    let segments: Vec<&str> = uri.path().split('/').filter(|segment| !segment.is_empty()).collect();
+    let segments: Vec<&str> = url_path.split('/').filter(|segment| !segment.is_empty()).collect();
     if segments.is_empty() {
-        return Ok(is_https);
+        return Ok(());
     }
     if has_fixed_paths {
         return Err("a URL without a path (this schema has fixed paths)");
@@ -150,7 +158,7 @@ fn expand_url(url: &Value, spec: &mut Map<String, Value>) -> Result<bool, &'stat
     if previous.is_some() {
         return Err("either a path in url or schema.prefix, not both");
     }
-    Ok(is_https)
+    Ok(())
 }
 
 #[cfg(test)]

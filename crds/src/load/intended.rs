@@ -16,17 +16,19 @@ const MAX_GROUP_EDITS: usize = 2;
 pub(super) fn kind(object: &Value) -> Option<&'static Kind> {
     let actual = object["kind"].as_str().unwrap_or_default();
     let group = group(object);
-    let in_group = |known: &&Kind| {
-        group.is_none_or(|group| {
-            // The `apiVersion` may have been copied from the document above.
-            let is_copied =
-                || known.group == TOLLGATE_GROUP && kinds().iter().any(|other| other.group == group);
-            is_near(group, known.group, MAX_GROUP_EDITS) || is_copied()
-        })
-    };
-    let mut possible = kinds().iter().filter(in_group);
+    let mut possible =
+        kinds().iter().filter(|known| group.is_none_or(|group| may_mean_group_of(group, known)));
     let by_name = possible.clone().find(|known| is_near(actual, known.kind, MAX_KIND_EDITS));
     by_name.or_else(|| possible.find(|known| Some(known.kind) == by_fields(&object["spec"])))
+}
+
+/// Whether an author who wrote this group may have meant the group of `known`.
+fn may_mean_group_of(written: &str, known: &Kind) -> bool {
+    if is_near(written, known.group, MAX_GROUP_EDITS) {
+        return true;
+    }
+    // One of Tollgate's own kinds may have the `apiVersion` of any supported kind, copied from the document above it.
+    known.group == TOLLGATE_GROUP && kinds().iter().any(|other| other.group == written)
 }
 
 /// The group in `apiVersion`: empty for the core group, `None` without an `apiVersion`.
@@ -46,6 +48,7 @@ fn by_fields(spec: &Value) -> Option<&'static str> {
     }
 }
 
+/// Whether two names differ by at most `max_edits` typos, ignoring case.
 pub(super) fn is_near(actual: &str, known: &str, max_edits: usize) -> bool {
     actual.len().abs_diff(known.len()) <= max_edits
         && osa_distance(&actual.to_lowercase(), &known.to_lowercase()) <= max_edits

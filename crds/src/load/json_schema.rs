@@ -1,6 +1,12 @@
-//! The JSON Schema of manifest files, for editors. It is derived from the schemas of the CRDs, and adds the short forms.
+//! Builds the JSON Schema that editors use to complete and check manifest files.
 //!
-//! It has no CEL rules and knows no other resources, so `tollgate validate` finds more.
+//! It is derived from the schemas of the CRDs, which are in Kubernetes' dialect of OpenAPI. Files allow more than the
+//! CRDs do, so the conversion also adds:
+//!
+//! - the *short fields*, which are abbreviations such as `url` for `backendRef` and `schema` (see `short_fields`);
+//! - other spellings of scalars, such as `${NAME}` or `"3"` for an integer.
+//!
+//! The result has no CEL rules and cannot check references, so `tollgate validate` finds more problems.
 
 use serde_json::{Map, Value, json};
 
@@ -40,14 +46,16 @@ pub fn json_schema() -> Value {
 fn branch(definition: &Definition) -> Value {
     let Definition { kind, group, versions, .. } = definition;
     let mut schema = convert(definition.schema_for(versions[0]), kind, "");
-    let qualify =
+    let api_version =
         |version: &&str| if group.is_empty() { (*version).to_owned() } else { format!("{group}/{version}") };
     let properties = &mut schema["properties"];
-    properties["apiVersion"] = json!({"enum": versions.iter().map(qualify).collect::<Vec<_>>()});
+    properties["apiVersion"] = json!({"enum": versions.iter().map(api_version).collect::<Vec<_>>()});
+    // The empty schema allows any value. `kind` and `status` are listed only so that they are not unknown fields.
     properties["kind"] = json!({});
     properties["metadata"] = json!({"$ref": "#/definitions/metadata"});
     properties["status"] = json!({});
     if *kind == "AIGatewayRoute" {
+        // A route in a file may have more rules than its CRD allows.
         properties["spec"]["properties"]["rules"]["maxItems"] = MAX_FILE_RULES.into();
     }
     let mut required = schema["required"].as_array().cloned().unwrap_or_default();
@@ -56,18 +64,14 @@ fn branch(definition: &Definition) -> Value {
     json!({"if": {"required": ["kind"], "properties": {"kind": {"const": kind}}}, "then": schema})
 }
 
-/// Converts the structural schema of the value at `path`.
+/// Converts the CRD schema of one value, and of all values within it, to JSON Schema. `path` is the value's place in a
+/// resource of `kind`, such as `spec.rules[].name`.
 fn convert(mut schema: Value, kind: &str, path: &str) -> Value {
+    // Marks are Tollgate's own schema keywords, which editors do not know.
     remove_marks(&mut schema);
     let Value::Object(mut fields) = schema else { return schema };
-    let is_open = fields.contains_key("x-kubernetes-preserve-unknown-fields");
-    if fields.contains_key("x-kubernetes-int-or-string") {
-        fields.remove("anyOf");
-        fields.insert("type".to_owned(), json!(["number", "string"]));
-    }
-    fields.retain(|name, _| {
-        !name.starts_with("x-kubernetes-") && !["format", "nullable"].contains(&name.as_str())
-    });
+    let allows_unknown_fields = fields.contains_key("x-kubernetes-preserve-unknown-fields");
+    replace_kubernetes_keywords(&mut fields);
 
     if let Some(items) = fields.get_mut("items") {
         *items = convert(items.take(), kind, &format!("{path}[]"));
@@ -80,12 +84,25 @@ fn convert(mut schema: Value, kind: &str, path: &str) -> Value {
             *property = convert(property.take(), kind, format!("{path}.{name}").trim_start_matches('.'));
         }
         add_short_fields(&mut fields, kind, path);
-        fields.entry("additionalProperties").or_insert(is_open.into());
+        // JSON Schema allows unknown fields by default, but Kubernetes does not.
+        fields.entry("additionalProperties").or_insert(allows_unknown_fields.into());
     }
     allow_file_spellings(fields)
 }
 
-/// Adds the short fields of a mapping, and stops requiring what they or a default fill in.
+/// Removes the keywords of Kubernetes and OpenAPI. "Integer or string" becomes a list of types.
+fn replace_kubernetes_keywords(fields: &mut Map<String, Value>) {
+    if fields.contains_key("x-kubernetes-int-or-string") {
+        fields.remove("anyOf");
+        fields.insert("type".to_owned(), json!(["number", "string"]));
+    }
+    fields.retain(|name, _| {
+        !name.starts_with("x-kubernetes-") && !["format", "nullable"].contains(&name.as_str())
+    });
+}
+
+/// Adds the short fields to the schema of a mapping. A field is no longer required if a short form or a default can
+/// fill it in.
 fn add_short_fields(fields: &mut Map<String, Value>, kind: &str, path: &str) {
     let mut optional = Vec::new();
     for short in short_fields::at(kind, path) {
@@ -107,26 +124,32 @@ fn add_short_fields(fields: &mut Map<String, Value>, kind: &str, path: &str) {
     }
 }
 
-/// Lets a scalar be a variable, a quoted number or an unquoted amount, as in files.
+/// Extends the schema of a scalar by the other ways in which a file may write it: as a variable, as a quoted integer
+/// or boolean, or as an unquoted amount. The result is `anyOf: [original, variable, other spelling]`.
 fn allow_file_spellings(mut fields: Map<String, Value>) -> Value {
-    let has = |keyword: &str| fields.contains_key(keyword);
-    let mut others = vec![json!({"type": "string", "pattern": HAS_VARIABLE})];
-    match fields.get("type").and_then(Value::as_str) {
-        Some("integer") => others.push(json!({"type": "string", "pattern": "^-?[0-9]+$"})),
-        Some("boolean") => others.push(json!({"type": "string", "pattern": "^(true|false)$"})),
-        Some("string") if is_for_amounts(&fields) => others.push(json!({"type": "number"})),
-        Some("string") if has("enum") || has("pattern") => {}
+    let is_restricted = fields.contains_key("enum") || fields.contains_key("pattern");
+    let other_spelling = match fields.get("type").and_then(Value::as_str) {
+        Some("integer") => Some(json!({"type": "string", "pattern": "^-?[0-9]+$"})),
+        Some("boolean") => Some(json!({"type": "string", "pattern": "^(true|false)$"})),
+        Some("string") if is_decimal_text(&fields) => Some(json!({"type": "number"})),
+        // A string with a restricted form needs only the variable as an alternative.
+        Some("string") if is_restricted => None,
+        // Any other string accepts a variable already. The schemas of other types stay as they are.
         Some(_) | None => return fields.into(),
-    }
+    };
+
     // Editors show these only if they are outside the alternatives.
     let annotations = ["description", "default"].into_iter().filter_map(|name| fields.remove_entry(name));
     let mut schema: Map<String, Value> = annotations.collect();
-    others.insert(0, fields.into());
-    schema.insert("anyOf".to_owned(), others.into());
+    let mut alternatives = vec![Value::Object(fields), json!({"type": "string", "pattern": HAS_VARIABLE})];
+    alternatives.extend(other_spelling);
+    schema.insert("anyOf".to_owned(), alternatives.into());
     schema.into()
 }
 
-fn is_for_amounts(fields: &Map<String, Value>) -> bool {
+/// Whether a string holds a decimal number, such as a price. The schema does not say so directly, so its pattern is
+/// probed: it must accept a decimal number and reject a word.
+fn is_decimal_text(fields: &Map<String, Value>) -> bool {
     let pattern = fields.get("pattern").and_then(Value::as_str).and_then(|text| regex::Regex::new(text).ok());
     pattern.is_some_and(|pattern| pattern.is_match("0.5") && !pattern.is_match("a"))
 }

@@ -157,11 +157,13 @@ impl Document<'_> {
 /// Loads one document, and then drops the [`Details`] of its Consumers and Budgets.
 fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let (mut loaded, problems) = read_with_details(source, variables);
-    for one in &mut loaded {
+    for object in &mut loaded {
         // Drop the details to save memory. A list item keeps them, because parsing its generated text again would give
         // the wrong line numbers.
-        if matches!(one.resource, Resource::Consumer(_) | Resource::Budget(_)) && one.source.item.is_none() {
-            one.details.take();
+        if matches!(object.resource, Resource::Consumer(_) | Resource::Budget(_))
+            && object.source.item.is_none()
+        {
+            object.details.take();
         }
     }
     (loaded, problems)
@@ -219,6 +221,7 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
         }
         None => loaded.extend(placeholder::for_text(&origin, &source.text)),
     }
+    // `preset` is set only if the document is an AIServiceBackend that names a provider.
     if let Some(details) = loaded.first_mut().and_then(|backend| backend.details.get_mut()) {
         details.inline.provider = preset;
     }
@@ -257,7 +260,7 @@ impl Loaded {
     /// Like [`Loaded::json`], but keeps nothing in memory.
     pub fn to_json(&self) -> Cow<'_, Value> {
         match self.details.get() {
-            Some(kept) => Cow::Borrowed(&kept.json),
+            Some(details) => Cow::Borrowed(&details.json),
             None => Cow::Owned(self.parse_details().json),
         }
     }
@@ -367,7 +370,7 @@ impl Loaded {
     /// message, as in "expected an existing Secret".
     pub fn problem(&self, field: &str, value: impl Into<String>, expected: impl Into<String>) -> Problem {
         let (line, hidden) = match self.details.get() {
-            Some(kept) => kept.lines.find(field),
+            Some(details) => details.lines.find(field),
             None => self.parse_details().lines.find(field),
         };
         let hidden = hidden || matches!(self.resource, Resource::Secret(_));

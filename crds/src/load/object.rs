@@ -150,8 +150,7 @@ fn load_one(
     // Find the credentials that look like a variable which was never substituted, such as `$API_KEY`, to warn about
     // them below. This must happen before the shorthands replace a key by its hash.
     let suspects = unexpanded::in_spec(&json["spec"]);
-    // Only an operator's files have variables, and only they may use shorthands.
-    let allows_shorthands = origin.source.variables.is_some();
+    let allows_shorthands = origin.is_file();
     // The model names in each rule of a route are saved before `expand` turns them into header matches.
     let models = if allows_shorthands { shorthand::models(&json) } else { Vec::new() };
     if allows_shorthands {
@@ -236,8 +235,8 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     };
     let api_version = text("apiVersion");
     let kind = text("kind");
-    // In a file, a known kind implies the `apiVersion`, so only the kind is missing.
-    if origin.source.variables.is_some() && json.get("apiVersion").is_none() && errors.len() > 1 {
+    // A file may omit `apiVersion`, because the kind implies it. If both are missing, only the kind is reported.
+    if origin.is_file() && json.get("apiVersion").is_none() && errors.len() > 1 {
         errors.remove(0);
     }
     if !errors.is_empty() {
@@ -250,6 +249,7 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     let metadata = match metadata(&origin, lines, fields.remove("metadata")) {
         Ok(metadata) => metadata,
         Err(mut errors) => {
+            // If `metadata` is missing and another field has a similar name, the typo is reported instead.
             if json.get("metadata").is_none()
                 && let Some(name) = fields.keys().find(|name| intended::is_near(name, "metadata", 2)).cloned()
             {
@@ -345,20 +345,22 @@ fn check_content(
     value: &mut Value,
 ) -> Vec<SchemaError> {
     let kind = known.definition.kind;
-    let is_file = origin.source.variables.is_some();
+    let is_file = origin.is_file();
     let short_forms = |path: &str| {
         let usage = |field: &short_fields::ShortField| if is_file { field.usage } else { ONLY_IN_FILES };
-        // Elsewhere, only a short form that is really there is mentioned.
+        // Outside files, errors mention a short field only if the text really contains it.
         let mentioned =
             short_fields::at(kind, path).filter(|field| is_file || origin.source.contains(field.name));
         mentioned.map(|field| (field.name, usage(field))).collect()
     };
     let spelling = Spelling { texts: &|path| lines.text(path), short_forms: &short_forms };
     let rules = value["spec"]["rules"].as_array().map_or(0, Vec::len);
-    if !(is_file && kind == "AIGatewayRoute" && rules > MAX_KUBERNETES_RULES) {
+    let is_long_route = is_file && kind == "AIGatewayRoute" && rules > MAX_KUBERNETES_RULES;
+    if !is_long_route {
         return check(value, known.shape(), "", spelling);
     }
 
+    // `LONG_ROUTE` does not check that rule names are unique, so that is done here.
     let mut errors = check(value, &LONG_ROUTE, "", spelling);
     let mut names = BTreeSet::new();
     for (index, rule) in value["spec"]["rules"].as_array().into_iter().flatten().enumerate() {
@@ -384,7 +386,7 @@ fn content(
     fields: Map<String, Value>,
 ) -> Result<(Resource, InlineBackend), Vec<Problem>> {
     let mut value = Value::Object(fields);
-    let has_short_form = known.definition.kind == inline_backend::KIND && origin.source.variables.is_some();
+    let has_short_form = known.definition.kind == inline_backend::KIND && origin.is_file();
     let spec = if has_short_form { value.get_mut("spec").and_then(Value::as_object_mut) } else { None };
     let inline = match spec {
         Some(spec) => {
@@ -401,24 +403,8 @@ fn content(
             .clone_into(&mut error.expected);
     }
     if !errors.is_empty() {
-        // Redact Consumer key fields too, because a plaintext key may have been put in place of its hash.
-        let is_hidden = |path: &str| match known.definition.kind {
-            "Secret" => true,
-            "Consumer" => {
-                let field = path.rsplit('.').next().unwrap_or_default();
-                path.starts_with("spec.apiKeys") && !["name", "notAfter"].contains(&field)
-            }
-            _ => false,
-        };
-        for error in errors.iter_mut().filter(|error| !error.value.is_empty() && is_hidden(&error.path)) {
-            "[redacted]".clone_into(&mut error.value);
-        }
         for error in &mut errors {
-            error.value = super::redact::problem_value(
-                known.definition.kind,
-                &error.path,
-                std::mem::take(&mut error.value),
-            );
+            redact_error(known.definition.kind, error);
         }
         return Err(origin.problems(lines, errors));
     }
@@ -428,7 +414,29 @@ fn content(
     })
 }
 
+/// Hides the offending value of a validation error if it may be secret.
+fn redact_error(kind: &str, error: &mut SchemaError) {
+    let is_hidden = match kind {
+        "Secret" => true,
+        // A plaintext key may have been put in place of its hash.
+        "Consumer" => {
+            let field = error.path.rsplit('.').next().unwrap_or_default();
+            error.path.starts_with("spec.apiKeys") && !["name", "notAfter"].contains(&field)
+        }
+        _ => false,
+    };
+    if is_hidden && !error.value.is_empty() {
+        "[redacted]".clone_into(&mut error.value);
+    }
+    error.value = super::redact::problem_value(kind, &error.path, std::mem::take(&mut error.value));
+}
+
 impl<'a> Origin<'a> {
+    /// Whether the document is from an operator's file. Only those have variables and may use shorthands.
+    fn is_file(&self) -> bool {
+        self.source.variables.is_some()
+    }
+
     /// Returns an origin whose problems are labelled with the kind, and the name if there is one.
     fn named(&self, kind: &str, metadata: Option<&Value>) -> Origin<'a> {
         let text = |name: &str| metadata.and_then(|metadata| metadata[name].as_str());

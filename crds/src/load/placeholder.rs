@@ -39,7 +39,7 @@ pub(super) fn for_object(
         _ => Resource::RejectedPolicy(Box::new(RejectedPolicy::read(kind, json)?)),
     };
     let metadata = json.get("metadata").cloned().unwrap_or_default();
-    // Invalid metadata is replaced by the least that parses. The real name is read separately below.
+    // Invalid metadata is replaced by a minimal valid one. The real name is read separately below.
     let metadata: Metadata = serde_json::from_value(metadata)
         .or_else(|_| serde_json::from_value(json!({"name": kind})))
         .expect("name is the only required metadata field");

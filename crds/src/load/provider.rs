@@ -7,9 +7,12 @@ use super::yaml::{DocumentError, Tree};
 use crate::problem::excerpt;
 use crate::providers::{self, Api, PROVIDERS, Provider};
 
-/// The preset that an AIServiceBackend names. Call this before [`expand`].
+/// The known provider that an AIServiceBackend names. Call this before [`expand`], which removes the field.
 pub(super) fn preset((object, _): &Tree) -> Option<&'static Provider> {
-    providers::named(object["spec"]["provider"].as_str()?).filter(|_| object["kind"] == KIND)
+    if object["kind"] != KIND {
+        return None;
+    }
+    providers::named(object["spec"]["provider"].as_str()?)
 }
 
 /// Replaces `spec.provider` in an AIServiceBackend. Returns an error if the provider is unknown, or needs a setting

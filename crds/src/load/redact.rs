@@ -85,19 +85,7 @@ impl View {
     fn redact(self, name: &str, value: &mut Value, shape: Option<&Shape>) {
         // A schema that allows anything says nothing about secrets, so it counts as no schema.
         let shape = shape.filter(|shape| !matches!(shape.kind, ShapeKind::Any));
-        let secrecy = match shape {
-            // A key may have been written in place of its hash.
-            Some(Shape { secrecy: Some(Secrecy::AdminOnly), .. }) if name == "hash" && !is_hash(value) => {
-                Some(Secrecy::Value)
-            }
-            Some(Shape { secrecy: Some(secrecy), .. }) => Some(*secrecy),
-            // The value has the wrong type, so the secret field cannot be found in it.
-            Some(shape) if holds_secret(shape) && !fits(shape, value) => Some(Secrecy::Value),
-            Some(_) => None,
-            None => SECRET_NAMES.contains(&name).then_some(Secrecy::Value),
-        };
-
-        match (secrecy, value) {
+        match (secrecy_of(name, value, shape), value) {
             (Some(secrecy), value) => self.hide(secrecy, value),
             (None, Value::Array(items)) => {
                 for item in items {
@@ -125,6 +113,19 @@ impl View {
         if !value.as_str().is_some_and(is_variable) {
             secrecy.redact(value, self.audience);
         }
+    }
+}
+
+/// How the field `name` must be hidden as a whole. `None` means that it need not be, though fields within it may.
+fn secrecy_of(name: &str, value: &Value, shape: Option<&Shape>) -> Option<Secrecy> {
+    let Some(shape) = shape else { return SECRET_NAMES.contains(&name).then_some(Secrecy::Value) };
+    match shape.secrecy {
+        // A key may have been written in place of its hash.
+        Some(Secrecy::AdminOnly) if name == "hash" && !is_hash(value) => Some(Secrecy::Value),
+        Some(secrecy) => Some(secrecy),
+        // The value has the wrong type, so the secret field cannot be found in it.
+        None if holds_secret(shape) && !fits(shape, value) => Some(Secrecy::Value),
+        None => None,
     }
 }
 
@@ -331,7 +332,8 @@ impl Restorer {
     }
 }
 
-/// The stored item with the same name, so that reordering a list never sends a secret elsewhere.
+/// Finds the item of the `stored` list that corresponds to `item`. Items are matched by name, so that reordering a list
+/// never restores a secret into another item.
 fn counterpart<'s>(item: &Value, position: usize, stored: &'s Value) -> &'s Value {
     // A body mutation has no `name`, and is identified by its `path`.
     let id = if item["name"].is_null() && item["value"].is_string() { "path" } else { "name" };

@@ -21,17 +21,20 @@ pub(super) fn substitute(
     let mut warnings = Vec::new();
     for (annotation, name) in annotations.into_iter().flatten() {
         let (Some(source), Some(name)) = (annotation.strip_prefix(PREFIX), name.as_str()) else { continue };
-        let expected = match source.strip_prefix("env/").map(|key| (key, variable(name))) {
-            Some((key, Some(value))) => {
-                values.insert(key.to_owned(), value.into());
-                continue;
-            }
-            Some((_, None)) => format!("the variable {name} to be set (the Secret keeps its own value)"),
-            None => format!("{PREFIX}env/KEY (values cannot come from files)"),
+        let mut warn = |expected: String| {
+            let field = format!("metadata.annotations[{annotation}]");
+            let (line, _) = lines.find(&field);
+            warnings.push(DocumentError { line, field, value: String::new(), expected });
         };
-        let field = format!("metadata.annotations[{annotation}]");
-        let (line, _) = lines.find(&field);
-        warnings.push(DocumentError { line, field, value: String::new(), expected });
+        let Some(key) = source.strip_prefix("env/") else {
+            warn(format!("{PREFIX}env/KEY (values cannot come from files)"));
+            continue;
+        };
+        let Some(value) = variable(name) else {
+            warn(format!("the variable {name} to be set (the Secret keeps its own value)"));
+            continue;
+        };
+        values.insert(key.to_owned(), value.into());
     }
     if let Value::Object(object) = object
         && !values.is_empty()

@@ -1,4 +1,6 @@
-//! The fields that only the short forms have. Error messages and the JSON Schema both read this table.
+//! Lists the *short fields*: abbreviations that manifest files may use and that the CRDs do not have, such as `models`
+//! in a route's rule. Other modules expand them. This table only describes them, for error messages and for the JSON
+//! Schema.
 
 use serde_json::{Value, json};
 
@@ -10,10 +12,11 @@ pub(super) struct ShortField {
     /// The mapping that has the field. `[]` stands for any item of a list.
     pub(super) parent: &'static str,
     pub(super) name: &'static str,
-    /// The required fields beside it that it fills in.
+    /// The required fields of the same mapping that may be left out, because this field fills them in.
     pub(super) replaces: &'static [&'static str],
     /// What is expected if the field has a value that cannot be expanded.
     pub(super) usage: &'static str,
+    /// Returns the field's JSON Schema.
     pub(super) schema: fn() -> Value,
 }
 
@@ -95,6 +98,7 @@ fn text(description: &str) -> Value {
 
 /// The short fields of the mapping at `path`, such as `spec.rules[2]`.
 pub(super) fn at(kind: &str, path: &str) -> impl Iterator<Item = &'static ShortField> {
-    let general: String = path.chars().filter(|character| !character.is_ascii_digit()).collect();
-    SHORT_FIELDS.iter().filter(move |field| field.kind == kind && field.parent == general)
+    // Removing the digits turns `spec.rules[2]` into `spec.rules[]`.
+    let parent: String = path.chars().filter(|character| !character.is_ascii_digit()).collect();
+    SHORT_FIELDS.iter().filter(move |field| field.kind == kind && field.parent == parent)
 }

@@ -86,22 +86,13 @@ fn remove<T>(entries: &mut Vec<T>, positions: &HashSet<usize>) {
 fn conflicts(index: &Index<'_>, mut claims: Vec<Claim<'_>>, problems: &mut Vec<Problem>) -> HashSet<usize> {
     claims.sort_by_cached_key(|claim| index.precedence(claim.route));
 
-    // `accepted` has all accepted claims. They are also split into `by_model`, for exact models, and `others`, so that
-    // a claim of an exact model is not compared with every other.
-    let mut by_model: HashMap<&str, Vec<&Claim<'_>>> = HashMap::new();
-    let mut others: Vec<&Claim<'_>> = Vec::new();
-    let mut accepted: Vec<&Claim<'_>> = Vec::new();
+    let mut accepted = Accepted::default();
     let mut conflicting = HashSet::new();
     for claim in &claims {
-        let overlaps = |earlier: &&&Claim<'_>| claim.overlaps(earlier);
-        // `owner` is the earlier claim that this one would take requests from. The platform's claims are always
-        // accepted.
-        let owner = match claim.subject {
-            _ if !index.is_tenant(claim.route) => None,
-            Subject::Model(model) => by_model.get(model).into_iter().flatten().chain(&others).find(overlaps),
-            Subject::Models(_) | Subject::Path(_) => accepted.iter().find(overlaps),
-        };
-        if let Some(owner) = owner {
+        // The platform's claims are always accepted.
+        if index.is_tenant(claim.route)
+            && let Some(owner) = accepted.first_overlap(claim)
+        {
             let expected = format!(
                 "a model, path or hostname that {} {} does not serve on the same listener (this match is not served)",
                 owner.route.kind, owner.route.name
@@ -113,16 +104,44 @@ fn conflicts(index: &Index<'_>, mut claims: Vec<Claim<'_>>, problems: &mut Vec<P
             conflicting.insert(claim.position);
             continue;
         }
-        accepted.push(claim);
-        match claim.subject {
-            Subject::Model(model) => by_model.entry(model).or_default().push(claim),
-            Subject::Models(_) | Subject::Path(_) => others.push(claim),
-        }
+        accepted.add(claim);
     }
     conflicting
 }
 
+/// The claims accepted so far. Each is in `all`, and also in one of the other two fields, so that a claim of an exact
+/// model need not be compared with those of other exact models.
+#[derive(Default)]
+struct Accepted<'a> {
+    all: Vec<&'a Claim<'a>>,
+    by_exact_model: HashMap<&'a str, Vec<&'a Claim<'a>>>,
+    without_exact_model: Vec<&'a Claim<'a>>,
+}
+
+impl<'a> Accepted<'a> {
+    fn add(&mut self, claim: &'a Claim<'a>) {
+        self.all.push(claim);
+        match claim.subject {
+            Subject::Model(model) => self.by_exact_model.entry(model).or_default().push(claim),
+            Subject::Models(_) | Subject::Path(_) => self.without_exact_model.push(claim),
+        }
+    }
+
+    /// An accepted claim that `claim` would take requests from.
+    fn first_overlap(&self, claim: &Claim<'a>) -> Option<&'a Claim<'a>> {
+        let overlaps = |earlier: &&Claim<'_>| claim.overlaps(earlier);
+        match claim.subject {
+            Subject::Model(model) => {
+                let same_model = self.by_exact_model.get(model).into_iter().flatten();
+                same_model.chain(&self.without_exact_model).copied().find(overlaps)
+            }
+            Subject::Models(_) | Subject::Path(_) => self.all.iter().copied().find(overlaps),
+        }
+    }
+}
+
 impl Claim<'_> {
+    /// Whether the two claims are of different namespaces, and one request could match both.
     fn overlaps(&self, other: &Self) -> bool {
         // An attachment without a host serves all hosts.
         let shares_hosts = |own: &Attachment, other: &Attachment| {
