@@ -1,4 +1,9 @@
-//! The health of a whole backend, from that of its addresses and keys.
+//! Derives the health of a whole backend from the health of its endpoints (addresses) and API keys. Routing uses the
+//! `Readiness`, and operators see the `Summary`.
+//!
+//! `Readiness` is ordered from best to worst, so `min` picks the better value and `max` the worse one. A *pause* is a
+//! time in which the provider has asked for no requests for a model, as with `Retry-After`. Every `now_ms` argument
+//! must come from the clock with which pauses are recorded. Monitors have a clock of their own.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +13,7 @@ use tollgate_routing::picker::Readiness;
 use crate::{Endpoint, Upstream};
 
 impl Upstream {
-    /// The best readiness of any endpoint. `now_ms` is on the clock of pauses.
+    /// The best readiness of any endpoint.
     pub fn readiness(&self, request: &Request<'_>, now_ms: u64) -> Readiness {
         if self.endpoints.is_empty() && self.picker_transport.is_some() {
             return Readiness::Ready; // The endpoint picker decides.
@@ -34,13 +39,14 @@ impl Upstream {
     /// Whether each address has had faults from which it has not fully recovered. A pause is no fault.
     pub fn is_failing(&self, request: &Request<'_>) -> bool {
         let is_failing = |endpoint: &Endpoint| match endpoint.summary(Some(request.model)).reason {
+            // Slowness counts only against requests that have a latency class.
             Some(Reason::Fault(Fault::Slow)) => request.class.is_some(),
             reason => matches!(reason, Some(Reason::Fault(_) | Reason::Recovering | Reason::FailedCheck)),
         };
         !self.endpoints.is_empty() && self.endpoints.iter().all(is_failing)
     }
 
-    /// The health of one model for an operator, or that of all models together.
+    /// The backend's health as operators see it: for one model, or for all models together if `model` is `None`.
     pub fn summary(&self, model: Option<&str>, now_ms: u64) -> Summary {
         if self.endpoints.is_empty() && self.picker_transport.is_none() {
             return Summary::UNUSABLE;
@@ -81,7 +87,7 @@ impl Endpoint {
     }
 
     pub(crate) fn readiness(&self, request: &Request<'_>, now_ms: u64) -> Readiness {
-        let readiness = self.monitor.with(|health, now_ms| health.readiness(request, now_ms));
+        let readiness = self.monitor.with(|health, monitor_ms| health.readiness(request, monitor_ms));
         let is_paused = self.monitor.pauses.remaining_ms(request.model, now_ms) > 0;
         if is_paused { readiness.max(Readiness::Paused) } else { readiness }
     }

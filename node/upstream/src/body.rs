@@ -1,7 +1,8 @@
 //! The body of an upstream request: either buffered slices of the client's body, or the client's body as a stream.
 //!
-//! A request that the server has not processed is sent again, so each sending reads the body through a [`BodyReader`]
-//! of its own.
+//! A request that the server has not processed is sent again, so each attempt reads the body through a
+//! [`BodyReader`] of its own. The chunks of a stream are kept for that purpose, up to [`MAX_KEPT_BYTES`]. A new reader
+//! replays the kept chunks, and then continues with the rest of the stream.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,6 +43,7 @@ struct Shared {
     room: Option<usize>,
     /// `None` at the end of the body.
     rest: Option<Stream>,
+    /// How many readers were created. Each new one invalidates the earlier ones.
     readers: usize,
     /// Set when a chunk is read.
     was_sent: Option<Arc<AtomicBool>>,
@@ -92,8 +94,8 @@ impl UpstreamBody {
     pub(crate) fn reader(&self) -> Option<BodyReader> {
         let mut shared = lock(&self.shared);
         shared.readers += 1;
-        shared.room?;
-        Some(BodyReader {
+        let can_replay = shared.room.is_some();
+        can_replay.then(|| BodyReader {
             shared: Arc::clone(&self.shared),
             number: shared.readers,
             position: 0,
@@ -114,24 +116,32 @@ impl Shared {
             },
         };
         match &frame {
-            Some(frame) => self.keep(frame.as_ref().ok().and_then(Frame::data_ref)),
+            Some(Ok(frame)) => match frame.data_ref() {
+                Some(chunk) => self.keep(chunk),
+                None => self.forbid_replay(), // Trailers are not kept.
+            },
+            Some(Err(_)) => self.forbid_replay(),
             None => self.rest = None,
         }
         Poll::Ready(frame)
     }
 
-    /// Keeps a chunk for the next reader if it fits. `None` stands for an error or trailers, which are not kept.
-    fn keep(&mut self, chunk: Option<&Bytes>) {
-        self.room = match (self.room, chunk) {
-            // The first chunk may be a whole file that is in memory anyway.
-            (room, Some(_)) if self.kept.is_empty() => room,
-            (Some(room), Some(chunk)) => room.checked_sub(chunk.len()),
-            (None, _) | (_, None) => None,
-        };
-        match (self.room, chunk) {
-            (Some(_), Some(chunk)) => self.kept.push(chunk.clone()),
-            (None, _) | (_, None) => self.kept.clear(),
+    /// Keeps a chunk for the next reader. If it does not fit, the body cannot be sent again.
+    fn keep(&mut self, chunk: &Bytes) {
+        let Some(room) = self.room else { return };
+        // The first chunk does not count, because it may be a whole file that is in memory anyway.
+        let counted_bytes = if self.kept.is_empty() { 0 } else { chunk.len() };
+        if counted_bytes > room {
+            self.forbid_replay();
+            return;
         }
+        self.room = Some(room - counted_bytes);
+        self.kept.push(chunk.clone());
+    }
+
+    fn forbid_replay(&mut self) {
+        self.room = None;
+        self.kept.clear();
     }
 }
 

@@ -22,7 +22,7 @@ pub enum StreamingSupport {
 /// The learned capabilities of one backend.
 #[derive(Debug, Default)]
 pub struct Capabilities {
-    /// The `StreamingSupport`: 0 is unknown, 1 is yes, 2 is no.
+    /// One of the `STREAMING_*` constants.
     streaming: AtomicU8,
     /// The rejected fields, as a bit set of the constants below.
     rejected: AtomicU8,
@@ -32,6 +32,11 @@ pub struct Capabilities {
     pub token_limits: TokenLimits,
 }
 
+const STREAMING_UNKNOWN: u8 = 0;
+const STREAMING_YES: u8 = 1;
+const STREAMING_NO: u8 = 2;
+
+// The bits of `Capabilities::rejected`.
 const STREAM_OPTIONS: u8 = 1;
 const MAX_COMPLETION_TOKENS: u8 = 2;
 const MAX_TOKENS: u8 = 4;
@@ -40,15 +45,15 @@ const REASONING_CONTENT: u8 = 8;
 impl Capabilities {
     pub fn streaming_support(&self) -> StreamingSupport {
         match self.streaming.load(Ordering::Relaxed) {
-            0 => StreamingSupport::Unknown,
-            1 => StreamingSupport::Yes,
+            STREAMING_UNKNOWN => StreamingSupport::Unknown,
+            STREAMING_YES => StreamingSupport::Yes,
             _ => StreamingSupport::No,
         }
     }
 
     /// Records whether the upstream streamed in response to a streaming request.
     pub fn record_streaming(&self, streamed: bool) {
-        let state = if streamed { 1 } else { 2 };
+        let state = if streamed { STREAMING_YES } else { STREAMING_NO };
         if self.streaming.load(Ordering::Relaxed) != state {
             self.streaming.store(state, Ordering::Relaxed);
         }

@@ -63,8 +63,8 @@ pub(crate) fn start(
     probers
 }
 
-/// The check of each backend: that of the first rule which has one. Health is shared by all routes, so a rule has no
-/// say about a backend in another namespace.
+/// Finds each backend's health check, in the first route rule that uses the backend and has one. All routes share a
+/// backend's health, so rules from other namespaces are ignored.
 fn by_backend(snapshot: &Snapshot) -> HashMap<&ResourceName, &HealthCheck> {
     let mut checks = HashMap::new();
     for rule in snapshot.routes.rules() {
@@ -91,7 +91,7 @@ impl Prober {
         }
     }
 
-    /// Whether the response is the expected one. `None` if there is none.
+    /// Whether the response is the expected one. `None` if the request failed. Without `http`, it only connects.
     async fn probe(&self) -> Option<bool> {
         let Some(HttpCheck { method, path, hostname, statuses, text }) = &self.check.http else {
             return Some(send::connect(&self.connector, &self.endpoint.uri("/").ok()?).await.is_ok());

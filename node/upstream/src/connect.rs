@@ -106,6 +106,11 @@ impl TransportConfig {
         }
     }
 
+    /// Whether the server chooses between HTTP/2 and HTTP/1.1 in the TLS handshake (ALPN).
+    pub(super) fn negotiates_protocol(&self) -> bool {
+        self.may_h2() && !self.h2
+    }
+
     /// Whether a connection may use HTTP/2.
     pub(super) fn may_h2(&self) -> bool {
         self.h2 || self.tls.as_ref().is_some_and(|tls| tls.offers_h2)

@@ -1,5 +1,7 @@
 //! Decides which key an upstream receives: the backend's, or the client's if the policy has a credential override or
 //! the backend has no credential. No other client credential is forwarded.
+//!
+//! A *credential override* is a backend policy that lets a client bring its own provider key in a configured header.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tollgate_api::endpoint::Schema;
@@ -60,7 +62,8 @@ pub fn is_credential(name: &HeaderName) -> bool {
     CREDENTIAL_HEADERS.contains(name) || has_prefix(OVERRIDE_PREFIX) || has_prefix(AWS_PREFIX)
 }
 
-/// Whether a request header selects an account, and so is forwarded only with the client's own key.
+/// Whether a request header selects an account, or could displace the backend's key. Such a header is forwarded only
+/// with the client's own key.
 pub fn is_account_header(backend: &Backend, name: &HeaderName) -> bool {
     ACCOUNT_HEADERS.contains(name) || (OTHER_KEY_HEADERS.contains(name) && has_credential(backend))
 }
@@ -72,7 +75,8 @@ fn has_credential(backend: &Backend) -> bool {
         || backend.openai.is_some()
 }
 
-/// Whether `backend` has no credential, and so gets the client's key. AWS takes only signatures.
+/// Whether `backend` has no credential, and so gets the client's key. An AWS backend never does, because it needs a
+/// signature.
 pub fn takes_any_key(backend: &Backend) -> bool {
     let is_aws = backend.aws.is_some()
         || matches!(backend.schema, Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi);

@@ -40,6 +40,7 @@ pub enum KeyAffinity {
 }
 
 struct Key {
+    /// The key's position in the backend's list.
     number: u32,
     secret: Sensitive,
     in_flight: AtomicU32,
@@ -75,7 +76,7 @@ pub struct AccountCount {
 }
 
 impl AccountCount {
-    /// That of a backend with one credential.
+    /// The count for a backend with one credential.
     pub const ONE: Self = Self { organizations: 1, projects: 1 };
 }
 

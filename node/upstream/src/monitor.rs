@@ -1,4 +1,7 @@
-//! Connects the health model of one address to a clock, and to the requests of all workers.
+//! Tracks the health of one address of a backend, for all workers.
+//!
+//! The rules are in `tollgate_routing`'s [`AddressHealth`], which has no clock and no lock. A [`Monitor`] adds both.
+//! Each attempt at the address gets an [`Observation`], through which it reports its first output and its outcome.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
@@ -24,6 +27,7 @@ pub struct Monitor {
 #[derive(Debug)]
 pub struct Observation {
     monitor: Arc<Monitor>,
+    /// Identifies the attempt to the health model.
     ticket: Ticket,
     has_output: AtomicBool,
     has_ended: AtomicBool,
@@ -88,7 +92,7 @@ impl Observation {
         }
     }
 
-    /// For the client's connection, which does not own the attempt.
+    /// Returns a handle with which the client's connection, which does not own the attempt, reports a disconnect.
     pub fn abandonment(&self) -> Abandonment {
         Abandonment { monitor: Arc::clone(&self.monitor), ticket: self.ticket }
     }

@@ -72,12 +72,12 @@ async fn discover(issuer: &str, egress: &Egress) -> Result<(String, &'static [Au
     }
     let methods = provider.token_endpoint_auth_methods_supported;
     let supports = |name: &str| methods.iter().flatten().any(|method| method == name);
-    // In order: only the form, only the header, and both.
-    let auth_methods = match (supports("client_secret_basic"), supports("client_secret_post")) {
-        (false, true) => &ALL_METHODS[1..],
-        (true, false) => &ALL_METHODS[..1],
-        (true, true) | (false, false) => &ALL_METHODS[..],
-    };
+    let auth_methods: &'static [AuthMethod] =
+        match (supports("client_secret_basic"), supports("client_secret_post")) {
+            (false, true) => &[AuthMethod::Form],
+            (true, false) => &[AuthMethod::Header],
+            (true, true) | (false, false) => &ALL_METHODS[..],
+        };
     Ok((provider.token_endpoint, auth_methods))
 }
 

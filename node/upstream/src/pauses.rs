@@ -1,4 +1,5 @@
-//! The pauses that a provider has asked for, by model. Providers rate-limit each model separately.
+//! Remembers how long a provider wants no more requests, as it says with a 429 and `Retry-After`. These *pauses* are
+//! kept by model, because providers rate-limit each model separately.
 //!
 //! While no model is paused, a lookup takes no lock.
 
@@ -17,6 +18,7 @@ pub(crate) const MAX_PAUSE_MS: u64 = 60_000;
 pub struct Pauses {
     /// The end of the last pause.
     until_ms: AtomicU64,
+    /// The end of each model's pause.
     by_model: RwLock<HashMap<String, u64>>,
 }
 

@@ -3,6 +3,9 @@
 //! A response with a success status is changed only from its first error event on, because a placeholder API key, such
 //! as `not-needed`, may also be ordinary text in a model's output. A mask has the length of its secret, so
 //! `Content-Length` stays true.
+//!
+//! An error event is recognized by its *marker*: the JSON key `"error"`, or MCP's `"isError"`. Both a marker and a
+//! secret can be split between two chunks of the body, so a few bytes are carried over from each chunk to the next.
 
 use std::sync::LazyLock;
 use std::task::{Poll, ready};
@@ -16,11 +19,14 @@ use smallvec::SmallVec;
 /// What replaces a secret, padded with `*`. Secrets that are shorter are not masked, because they would match ordinary
 /// words.
 const MASK: &[u8] = b"REDACTED";
-/// A *marker* is the JSON key that shows an error: `"error"`, or MCP's `"isError"`. This is their common end, so one
-/// search finds both.
+/// The common end of both markers, so that one search finds either.
 const MARKER_END: &[u8] = b"rror\"";
-/// Enough of the previous chunk to find a marker that begins in it.
-const TAIL_BYTES: usize = 8;
+/// The most bytes of a marker that come before `MARKER_END`.
+const MAX_MARKER_START_BYTES: usize = b"\"isE".len();
+/// The most bytes of a split marker that can be in the earlier chunk: all of `"isError"` but its last byte.
+const LOOKBEHIND_BYTES: usize = 8;
+/// Enough of the later chunk for the rest of a split marker and the start of its value.
+const LOOKAHEAD_BYTES: usize = 16;
 
 static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(MARKER_END));
 
@@ -63,18 +69,18 @@ struct State {
     values: SmallVec<[HeaderValue; 1]>,
     /// Whether an error has begun, so that everything from there on is masked.
     has_error: bool,
-    /// The last bytes of the body so far.
-    tail: [u8; TAIL_BYTES],
-    /// The end of the previous chunk, if it may be the start of a secret.
-    held: Bytes,
+    /// Before an error: a copy of the last bytes that were passed on, to find a marker that is split between chunks.
+    lookbehind: [u8; LOOKBEHIND_BYTES],
+    /// During an error: the bytes that were not passed on yet, because they may be the start of a secret.
+    withheld: Bytes,
     is_finished: bool,
 }
 
 impl Redactor {
-    /// Collects a request's secrets: the header values that are marked as sensitive, and those in its URL (`query`).
-    pub fn new(headers: &HeaderMap, query: Option<UrlSecrets>) -> Self {
+    /// Collects a request's secrets: the header values that are marked as sensitive, and those in its URL (`in_url`).
+    pub fn new(headers: &HeaderMap, in_url: Option<UrlSecrets>) -> Self {
         let sensitive = headers.values().filter(|value| value.is_sensitive()).cloned();
-        let values = sensitive.chain(query.into_iter().flat_map(|UrlSecrets(values)| values));
+        let values = sensitive.chain(in_url.into_iter().flat_map(|UrlSecrets(values)| values));
         let values: SmallVec<_> = values.filter(|value| secret(value).len() >= MASK.len()).collect();
         Self((!values.is_empty()).then(|| Box::new(State { values, ..State::default() })))
     }
@@ -105,17 +111,19 @@ impl Redactor {
 
     /// Like `Body::is_end_stream`, with the bytes that are held back.
     pub fn is_end_stream(&self, body: &impl Body) -> bool {
-        body.is_end_stream() && self.held_bytes() == 0
+        body.is_end_stream() && self.withheld_bytes() == 0
     }
 
     /// Like `Body::size_hint`, with the bytes that are held back.
     pub fn size_hint(&self, body: &impl Body) -> SizeHint {
         let exact = body.size_hint().exact();
-        exact.map_or_else(SizeHint::default, |bytes| SizeHint::with_exact(bytes + self.held_bytes() as u64))
+        exact.map_or_else(SizeHint::default, |bytes| {
+            SizeHint::with_exact(bytes + self.withheld_bytes() as u64)
+        })
     }
 
-    fn held_bytes(&self) -> usize {
-        self.0.as_ref().map_or(0, |state| state.held.len())
+    fn withheld_bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |state| state.withheld.len())
     }
 
     /// Returns the next frame of the body that `poll` reads, with secrets masked once an error has begun.
@@ -125,18 +133,20 @@ impl Redactor {
     ) -> Poll<Option<Result<Frame<Bytes>, E>>> {
         let Some(state) = &mut self.0 else { return poll() };
         while !state.is_finished {
-            let chunk = match ready!(poll()).map(|frame| frame.map(Frame::into_data)) {
-                Some(Ok(Ok(chunk))) => state.feed(chunk),
-                // `into_data` fails for trailers. They are passed on, unless held bytes still have to end the body.
-                Some(Ok(Err(trailers))) if state.held.is_empty() => return Poll::Ready(Some(Ok(trailers))),
+            let frame = match ready!(poll()) {
+                Some(Ok(frame)) => frame,
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                Some(Ok(Err(_))) | None => {
-                    state.is_finished = true;
-                    std::mem::take(&mut state.held)
-                }
+                None => return Poll::Ready(state.finish().map(Ok)),
             };
-            if !chunk.is_empty() {
-                return Poll::Ready(Some(Ok(Frame::data(chunk))));
+            let chunk = match frame.into_data() {
+                Ok(chunk) => chunk,
+                Err(trailers) if state.withheld.is_empty() => return Poll::Ready(Some(Ok(trailers))),
+                // Trailers end the data. The withheld bytes are sent in their place.
+                Err(_trailers) => return Poll::Ready(state.finish().map(Ok)),
+            };
+            let sendable = state.feed(chunk);
+            if !sendable.is_empty() {
+                return Poll::Ready(Some(Ok(Frame::data(sendable))));
             }
         }
         Poll::Ready(None)
@@ -146,38 +156,55 @@ impl Redactor {
 impl State {
     /// Takes a chunk of the body, and returns the bytes that can be sent now.
     fn feed(&mut self, chunk: Bytes) -> Bytes {
-        if !self.has_error && !self.starts_error(&chunk) {
+        self.has_error = self.has_error || has_marker(&chunk) || self.completes_split_marker(&chunk);
+        if !self.has_error {
+            self.update_lookbehind(&chunk);
             return chunk;
         }
-        self.has_error = true;
-        let mut text = if self.held.is_empty() { chunk } else { [&*self.held, &chunk].concat().into() };
+
+        let mut text =
+            if self.withheld.is_empty() { chunk } else { [&*self.withheld, &chunk].concat().into() };
         if let Some(masked) = self.mask(&text) {
             text = masked.into();
         }
-
-        // Hold back the longest end of the text that may be the start of a secret.
-        let overlap =
-            |secret: &[u8]| (1..secret.len()).rev().find(|length| text.ends_with(&secret[..*length]));
-        let held = self.values.iter().map(secret).filter_map(overlap).max().unwrap_or(0);
-        self.held = text.split_off(text.len() - held);
+        let sendable_bytes = text.len() - self.partial_secret_bytes(&text);
+        self.withheld = text.split_off(sendable_bytes);
         text
     }
 
-    /// Whether an error marker ends in this chunk. Also updates `tail`.
-    fn starts_error(&mut self, chunk: &[u8]) -> bool {
-        // A marker may span two chunks, so the end of the previous one is joined to the start of this one.
-        let mut joint = [0; 3 * TAIL_BYTES];
-        let length = chunk.len().min(2 * TAIL_BYTES);
-        joint[..TAIL_BYTES].copy_from_slice(&self.tail);
-        joint[TAIL_BYTES..][..length].copy_from_slice(&chunk[..length]);
-        let joint = &joint[..TAIL_BYTES + length];
+    /// Ends the body. Returns the withheld bytes, which have turned out not to be a secret.
+    fn finish(&mut self) -> Option<Frame<Bytes>> {
+        self.is_finished = true;
+        let rest = std::mem::take(&mut self.withheld);
+        if rest.is_empty() { None } else { Some(Frame::data(rest)) }
+    }
 
-        // A chunk that is shorter than the tail keeps some of the old tail.
-        let end = if chunk.len() >= TAIL_BYTES { chunk } else { joint };
-        self.tail.copy_from_slice(&end[end.len() - TAIL_BYTES..]);
-        // In `joint`, check only the markers that can begin in the previous chunk: up to four bytes (`"isE`) come
-        // before `MARKER_END`.
-        has_marker(chunk) || FINDER.find_iter(joint).any(|at| at < TAIL_BYTES + 4 && is_marker(joint, at))
+    /// Whether a marker begins before `chunk` and ends in it, as in `{"err` followed by `or":{`.
+    fn completes_split_marker(&self, chunk: &[u8]) -> bool {
+        let lookahead = &chunk[..chunk.len().min(LOOKAHEAD_BYTES)];
+        let joined_bytes = LOOKBEHIND_BYTES + lookahead.len();
+        let mut buffer = [0; LOOKBEHIND_BYTES + LOOKAHEAD_BYTES];
+        buffer[..LOOKBEHIND_BYTES].copy_from_slice(&self.lookbehind);
+        buffer[LOOKBEHIND_BYTES..joined_bytes].copy_from_slice(lookahead);
+        let joined = &buffer[..joined_bytes];
+
+        // A match further on lies entirely in `chunk`, where `has_marker` can see all of its value.
+        let may_begin_earlier = |at: usize| at < LOOKBEHIND_BYTES + MAX_MARKER_START_BYTES;
+        FINDER.find_iter(joined).any(|at| may_begin_earlier(at) && is_marker(joined, at))
+    }
+
+    /// Shifts the end of `chunk` into `lookbehind`.
+    fn update_lookbehind(&mut self, chunk: &[u8]) {
+        let new_bytes = chunk.len().min(LOOKBEHIND_BYTES);
+        self.lookbehind.copy_within(new_bytes.., 0);
+        self.lookbehind[LOOKBEHIND_BYTES - new_bytes..].copy_from_slice(&chunk[chunk.len() - new_bytes..]);
+    }
+
+    /// The length of the longest end of `text` that is the start of a secret.
+    fn partial_secret_bytes(&self, text: &[u8]) -> usize {
+        let overlap =
+            |secret: &[u8]| (1..secret.len()).rev().find(|length| text.ends_with(&secret[..*length]));
+        self.values.iter().map(secret).filter_map(overlap).max().unwrap_or(0)
     }
 
     /// Returns `text` with its secrets masked, or `None` if it has none.

@@ -12,7 +12,7 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::model_rules::Hints;
 
 const MAX_ENTRIES: NonZeroUsize = NonZeroUsize::new(4_096).expect("it is not zero");
-/// After this time the hints are sent again, in case the provider has learned them.
+/// After this time the hints are sent again, in case the provider supports them by then.
 const LIFETIME_MS: u64 = 60 * 60 * 1_000;
 
 /// The requests that a rejection applies to.
@@ -39,7 +39,7 @@ struct Rejection {
 }
 
 impl RejectedHints {
-    /// The hints that such requests must not have.
+    /// The hints to remove from requests of this kind.
     pub fn of(&self, request: RequestKind<'_>, now_ms: u64) -> Hints {
         let Some(entries) = self.0.get() else { return Hints::NONE };
         let mut entries = entries.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,9 +1,11 @@
-//! Selects the endpoints of a backend for a request. It gathers what the picker needs to know about each, unless the
-//! backend is a pool with an endpoint picker of its own. Selection runs after the request is translated to the
-//! upstream's dialect.
+//! Selects the endpoints (addresses) of a backend that a request tries, in order. Selection runs after the request is
+//! translated to the upstream's dialect. There are three ways:
 //!
-//! A *pool* is a backend of interchangeable model servers. Its *endpoint picker* is an external service that chooses
-//! among them.
+//! - An ordinary backend is ranked by the health and load that this node has observed.
+//! - A *pool*, a backend of interchangeable model servers, is ranked by the load that the servers report.
+//! - A pool may have an *endpoint picker*, an external gRPC service that chooses for it.
+//!
+//! The first two describe each endpoint as a [`Target`] for the load balancer, `tollgate_routing::picker`.
 
 use std::borrow::Cow;
 use std::sync::atomic::Ordering;
@@ -33,9 +35,9 @@ type Endpoints<'u> = SmallVec<[Cow<'u, Endpoint>; 1]>;
 /// What decides among a backend's endpoints, besides their health and load.
 #[derive(Clone, Copy)]
 pub struct Preference<'a> {
-    /// The request, as health sees it.
+    /// The properties of the request that health depends on, such as its model.
     pub request: Request<'a>,
-    /// The rule's algorithm.
+    /// The route rule's load balancing algorithm.
     pub algorithm: &'a Algorithm,
     /// The hash of the request's conversation, or of the value that the algorithm names.
     pub hash: Option<u32>,
@@ -116,6 +118,7 @@ impl Upstream {
 
     /// Returns the next endpoint, for a request whose outcome is not recorded.
     pub fn next_endpoint(&self, now_ms: u64) -> Option<&Endpoint> {
+        // No endpoint has an empty address, so the load balancer chooses.
         self.sticky_endpoint("", Request::default(), now_ms)
     }
 
@@ -124,6 +127,7 @@ impl Upstream {
         if self.endpoints.len() == 1 {
             return Order::from_elem(0, 1);
         }
+        // The load balancer breaks ties with this number. Counting it up gives round robin.
         let turn = match preference.algorithm {
             Algorithm::Random => rand::random(),
             // Retries take no turn, so that they do not skew the round robin.
@@ -142,6 +146,7 @@ impl Upstream {
         let target = |endpoint: &Endpoint| {
             let id = endpoint.monitor.id();
             let mut target = Target {
+                // Endpoints that have just failed get the priority 1, which comes after 0.
                 priority: failed.contains(&id).into(),
                 distance: endpoint.distance as u8,
                 weight: 1,
@@ -174,7 +179,7 @@ pub(crate) fn order(targets: &mut [Target], turn: u64) -> Order {
 }
 
 impl<'u> EndpointSelection<'u> {
-    /// Selects the endpoints for a request. `now_ms` is on the clock of pauses.
+    /// Selects the endpoints for a request. `now_ms` must come from the clock with which pauses are recorded.
     pub async fn select(
         upstream: &'u Upstream,
         now_ms: u64,

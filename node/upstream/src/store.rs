@@ -1,5 +1,8 @@
 //! Blocking access to a directory or an S3-compatible store, for exports and backups. A file appears only when it is
 //! complete. File names may contain `/`.
+//!
+//! S3 requests are signed with Tollgate's AWS credential chain, which honors `AWS_PROFILE`. A node's profile may be
+//! meant only for Bedrock, so a denied request is tried again with the chain of `object_store`, which ignores profiles.
 
 use std::fs::DirBuilder;
 use std::io::{self, Write};
@@ -29,11 +32,10 @@ const CALL_TIMEOUT: Duration = Duration::from_mins(2);
 /// A directory, or a prefix in a bucket.
 pub struct Store {
     objects: Box<dyn ObjectStore>,
-    /// The same bucket with the identity that earlier releases used for it, if that may be another one. A node's
-    /// profile may be meant for Bedrock alone.
-    former: Option<Box<dyn ObjectStore>>,
-    /// Whether `former` is the first of the two that has worked.
-    uses_former: OnceLock<bool>,
+    /// The same bucket with the credential chain of `object_store`. It is set only if that may find another identity.
+    fallback: Option<Box<dyn ObjectStore>>,
+    /// Whether all operations use `fallback`. The first operation that succeeds decides.
+    uses_fallback: OnceLock<bool>,
     prefix: Path,
 }
 
@@ -50,7 +52,7 @@ impl Store {
         Self::open(location)
     }
 
-    /// Opens a directory, or `s3://bucket/prefix` with the `AWS_*` environment variables and the default credential chain.
+    /// Opens a directory, or `s3://bucket/prefix` with the `AWS_*` variables and the default credential chain.
     pub fn open(location: &str) -> Result<Self, String> {
         if let Some(directory) = directory_of(location) {
             if !std::fs::metadata(directory).map_err(|error| format!("{directory}: {error}"))?.is_dir() {
@@ -58,7 +60,12 @@ impl Store {
             }
             let objects = LocalFileSystem::new_with_prefix(directory).map_err(|error| error.to_string())?;
             let objects = Box::new(objects.with_fsync(true));
-            return Ok(Self { objects, former: None, uses_former: OnceLock::new(), prefix: Path::default() });
+            return Ok(Self {
+                objects,
+                fallback: None,
+                uses_fallback: OnceLock::new(),
+                prefix: Path::default(),
+            });
         }
         let rest = location.strip_prefix("s3://").filter(|rest| !rest.is_empty() && !rest.starts_with('/'));
         let rest = rest.ok_or("expected a folder or s3://BUCKET/PREFIX")?;
@@ -74,27 +81,27 @@ impl Store {
         };
         let credentials = S3Credentials::from_env();
         credentials.check_variables()?;
-        let former = credentials.may_differ_from_library().then(|| build(builder.clone())).transpose()?;
+        let fallback = credentials.may_differ_from_library().then(|| build(builder.clone())).transpose()?;
         let objects = build(builder.with_credentials(Arc::new(credentials)))?;
-        Ok(Self { objects, former, uses_former: OnceLock::new(), prefix: prefix.into() })
+        Ok(Self { objects, fallback, uses_fallback: OnceLock::new(), prefix: prefix.into() })
     }
 
-    /// Runs one operation. Until one has worked, an operation that is denied is repeated with the former identity.
+    /// Runs one operation. Until one has succeeded, an operation that is denied is repeated with `fallback`.
     fn call<T>(&self, operation: impl AsyncFn(&dyn ObjectStore) -> object_store::Result<T>) -> io::Result<T> {
         block_on(async move {
-            let former = match (self.former.as_deref(), self.uses_former.get()) {
-                (Some(former), Some(true)) => return operation(former).await,
-                (Some(former), None) => former,
-                (_, _) => return operation(&*self.objects).await,
-            };
+            let Some(fallback) = self.fallback.as_deref() else { return operation(&*self.objects).await };
+            if let Some(&uses_fallback) = self.uses_fallback.get() {
+                return operation(if uses_fallback { fallback } else { &*self.objects }).await;
+            }
+
             match operation(&*self.objects).await {
                 Ok(result) => {
-                    self.uses_former.get_or_init(|| false);
+                    self.uses_fallback.get_or_init(|| false);
                     Ok(result)
                 }
                 Err(denial) if is_denial(&denial) => {
-                    let Ok(result) = operation(former).await else { return Err(denial) };
-                    self.uses_former.get_or_init(|| true);
+                    let Ok(result) = operation(fallback).await else { return Err(denial) };
+                    self.uses_fallback.get_or_init(|| true);
                     tracing::warn!(
                         "S3 requests are signed without the AWS profile, by the identity of the environment or the machine: {denial}"
                     );
@@ -235,7 +242,7 @@ fn directory_of(location: &str) -> Option<&str> {
     }
 }
 
-/// Whether there are no keys, or they are not good enough.
+/// Whether the error means that no credentials were found, or that they lack permission.
 fn is_denial(error: &object_store::Error) -> bool {
     use object_store::Error::{Generic, PermissionDenied, Unauthenticated};
     // A denied listing is a generic error.

@@ -1,12 +1,14 @@
-//! The limits on tokens per minute that a provider has stated for its models. Such a provider counts a request's output
-//! cap toward them, so a cap that the gateway adds has to fit.
+//! Remembers the tokens-per-minute limits that a provider reports in its responses, by model.
+//!
+//! Such a provider counts a request's *output cap* (`max_tokens`) toward the limit, however little is generated. A cap
+//! that the gateway adds to a request must therefore be small enough, or the provider would refuse the request.
 
 use std::sync::{PoisonError, RwLock};
 
 use hashbrown::HashMap;
 
 const MINUTE_MS: u64 = 60_000;
-/// No output cap is a large part of a limit above this, so such limits are not stored.
+/// Higher limits are not stored, because any output cap is small compared with them.
 const LARGEST_TIGHT_LIMIT: u64 = 1_000_000;
 /// Clients choose model names, so the number of stored limits is bounded.
 const MAX_MODELS: usize = 256;

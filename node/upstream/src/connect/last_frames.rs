@@ -1,8 +1,8 @@
 //! Lets an HTTP/2 connection read the server's last frames after a write has failed.
 //!
-//! A server that reloads sends its last responses and a GOAWAY, and closes the connection. A request that crosses the
-//! close causes a reset, so the next write fails. `h2` would then fail all streams alike, although the frames that say
-//! what became of each are waiting to be read.
+//! A server that reloads sends its last responses and a GOAWAY, and closes the connection. A request that is already
+//! on its way causes a TCP reset, so the next write fails. `h2` would then fail all streams with the same error,
+//! although the unread frames say which requests were processed. This wrapper hides the write error from `h2`.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;

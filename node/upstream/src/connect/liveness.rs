@@ -1,6 +1,6 @@
 //! Keeps silent connections alive, and ends those whose peer has vanished.
 //!
-//! A machine that is switched off closes nothing. By default, Linux repeats a request to it for 15 minutes. The caller
+//! A machine that is switched off closes nothing. By default, Linux retransmits to it for 15 minutes. The caller
 //! would wait for its timeout, and be charged an estimate for all that time.
 
 use std::io;
@@ -25,7 +25,7 @@ const UPSTREAM_KEEPALIVE: TcpKeepalive =
 /// How long a backend's kernel may take to acknowledge data or a keepalive probe (`TCP_USER_TIMEOUT` in tcp(7)).
 static ACK_TIMEOUT: OnceLock<Duration> = OnceLock::new();
 const DEFAULT_ACK_TIMEOUT: Duration = Duration::from_secs(30);
-/// A server's kernel takes this much even if the server does not read. It is half of Linux's initial receive window.
+/// A server's kernel acknowledges this much even if the server does not read: half of Linux's initial receive window.
 const MAX_UNREAD_BYTES: usize = 32 * 1024;
 
 /// Lifts [`ACK_TIMEOUT`] from an HTTP/1 connection during a large request. The timeout also applies while the server's

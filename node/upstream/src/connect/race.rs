@@ -39,12 +39,14 @@ async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
                 TcpStream::connect(address).await
             });
         }
-        match tokio::time::timeout(ATTEMPT_DELAY, running.join_next()).await {
-            Ok(Some(Ok(Ok(stream)))) => return Ok(stream),
-            Ok(Some(Ok(Err(error)))) => failure = error,
-            Ok(Some(Err(join_error))) => failure = join_error.into(),
-            Ok(None) => return Err(failure),
-            Err(_still_connecting) => {}
+        // Start the next attempt as soon as one fails, or when the delay has passed.
+        let Ok(joined) = tokio::time::timeout(ATTEMPT_DELAY, running.join_next()).await else { continue };
+        // No attempt is running any more, so every address has failed.
+        let Some(attempt) = joined else { return Err(failure) };
+        match attempt {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => failure = error,
+            Err(join_error) => failure = join_error.into(),
         }
     }
 }
@@ -52,17 +54,16 @@ async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
 /// Alternates IPv6 and IPv4 in the resolver's order (RFC 8305, section 4), because often a whole family is unreachable.
 fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let first_is_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
-    let mut counts = [0, 0];
-    let mut ranked: Vec<_> = addresses
-        .into_iter()
-        .map(|address| {
-            let family = usize::from(address.is_ipv6() != first_is_ipv6);
-            counts[family] += 1;
-            (counts[family], family, address)
-        })
-        .collect();
-    ranked.sort_by_key(|(rank, family, _)| (*rank, *family));
-    ranked.into_iter().map(|(.., address)| address).collect()
+    let (preferred, others): (Vec<_>, Vec<_>) =
+        addresses.into_iter().partition(|address| address.is_ipv6() == first_is_ipv6);
+    let mut others = others.into_iter();
+    let mut interleaved = Vec::new();
+    for address in preferred {
+        interleaved.push(address);
+        interleaved.extend(others.next());
+    }
+    interleaved.extend(others);
+    interleaved
 }
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 //! A server may close an idle connection at any time (RFC 9112, section 9.5). The client then sees a close without a
 //! response, as it does when a server fails in the middle of a request. Only the first case also causes a TCP reset,
 //! because data that the server never read is lost (RFC 9293, section 3.6.1).
+//!
+//! So when a reused connection closes without a response, [`StaleDetector`] briefly waits for a reset. If one arrives,
+//! the error is marked as [`Unread::Stale`], and the request can safely be sent again.
 
 use std::error::Error;
 use std::io::{self, ErrorKind, IoSlice};
@@ -101,27 +104,35 @@ impl AsyncRead for StaleDetector {
             // After the wait, a pending reset makes the close an error. Without one, it is a normal end of the stream.
             if let State::Closed(timer) = &mut this.state {
                 ready!(timer.as_mut().poll(context));
-                return Poll::Ready(
-                    this.stream.take_error().map_or(Ok(()), |error| Err(this.classify(error))),
-                );
+                return Poll::Ready(match this.stream.take_error() {
+                    Some(error) => Err(this.classify(error)),
+                    None => Ok(()),
+                });
             }
-            let filled = buffer.filled().len();
+
+            let filled_before = buffer.filled().len();
             let result = ready!(Pin::new(&mut this.stream).poll_read(context, buffer));
-            let has_data = buffer.filled().len() > filled;
-            // TLS reports a close without `close_notify` as `UnexpectedEof`.
-            let is_closed =
-                result.as_ref().map_or_else(|error| error.kind() == ErrorKind::UnexpectedEof, |()| !has_data);
-            if matches!(this.state, State::New) && buffer.filled()[filled..].starts_with(TLS_ALERT) {
-                buffer.set_filled(filled);
+            let received = &buffer.filled()[filled_before..];
+            let has_data = !received.is_empty();
+            if matches!(this.state, State::New) && received.starts_with(TLS_ALERT) {
+                buffer.set_filled(filled_before);
                 return Poll::Ready(Err(io::Error::new(ErrorKind::InvalidData, Unread::ExpectsTls)));
             }
             if has_data {
                 this.state = State::Responded;
                 this.ack_timeout.record_read();
             }
-            if !is_closed || !matches!(this.state, State::Reused) {
+
+            let is_closed = match &result {
+                Ok(()) => !has_data,
+                // TLS reports a close without `close_notify` as `UnexpectedEof`.
+                Err(error) => error.kind() == ErrorKind::UnexpectedEof,
+            };
+            let may_be_stale = is_closed && matches!(this.state, State::Reused);
+            if !may_be_stale {
                 return Poll::Ready(result);
             }
+            // Hide the close for now. The next iteration waits for a reset.
             this.state = State::Closed(Box::pin(sleep(this.reset_wait)));
         }
     }

@@ -1,4 +1,5 @@
-//! How many more requests a pool can take before its servers queue them, by llm-d's default thresholds.
+//! Estimates a pool's *headroom*: how many more requests its model servers can take before they are saturated. The
+//! thresholds are the defaults of llm-d, an inference scheduler for Kubernetes.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
@@ -37,8 +38,7 @@ impl EndpointLoad {
     }
 }
 
-/// How many more requests one server can take. `sent_since` is the change in requests in flight since the scrape. A
-/// server without a queue may have many free slots, so its load can double between two scrapes.
+/// How many more requests one server can take. `sent_since` is the change in requests in flight since the scrape.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
 fn headroom(ServerMetrics { waiting, running, cache_used }: ServerMetrics, sent_since: f64) -> u64 {
     let room = if cache_used >= MAX_CACHE_USED && running > 0.0 {
@@ -46,6 +46,7 @@ fn headroom(ServerMetrics { waiting, running, cache_used }: ServerMetrics, sent_
     } else if waiting > 0.0 {
         MAX_WAITING - waiting
     } else {
+        // A server without a queue may have many free slots, so let its load double before the next scrape.
         MAX_WAITING.max(running)
     };
     (room - sent_since) as u64

@@ -1,4 +1,5 @@
-//! Turns the metrics of a pool's endpoints into the picker's terms.
+//! Scores the endpoints of a pool of model servers. It fills in each [`Target`], from which the load balancer in
+//! `tollgate_routing` then picks the cheapest.
 //!
 //! Each endpoint has a cost, measured in queued requests. A cached prompt prefix lowers the cost, but never enough to
 //! outweigh a long queue.
@@ -39,7 +40,9 @@ impl ScoreInputs {
     }
 }
 
-/// Makes the distance of the cheapest endpoint the nearest one, so that requests leave a zone that is full.
+/// Lets requests leave a zone that is full. The load balancer prefers a lower `distance` regardless of load. So this
+/// finds the cheapest of the healthiest endpoints, with distance counted as a cost, and renumbers its distance to 0.
+/// If that endpoint is in another zone, the distances 0, 1, 2 become 1, 0, 3.
 pub(super) fn weigh_distance(targets: &mut [Target]) {
     let cost = |target: &Target| DISTANCE_COSTS[usize::from(target.distance)] + target.load - target.discount;
     let cheapest = targets.iter().min_by(|one, other| {

@@ -1,12 +1,19 @@
 //! Parses the load metrics of model servers: waiting requests, running requests and KV cache usage.
 
-/// The metric names of each server type: waiting requests, running requests and KV cache usage.
-const NAMES: [[&str; 3]; 5] = [
-    ["vllm:num_requests_waiting", "vllm:num_requests_running", "vllm:kv_cache_usage_perc"],
-    ["", "", "vllm:gpu_cache_usage_perc"], // Older vLLM versions.
-    ["sglang:num_queue_reqs", "sglang:num_running_reqs", "sglang:token_usage"],
-    ["llamacpp:requests_deferred", "llamacpp:requests_processing", "llamacpp:kv_cache_usage_ratio"],
-    ["tgi_queue_size", "tgi_batch_current_size", ""],
+// The metric names of vLLM, SGLang, llama.cpp and TGI.
+const WAITING: [&str; 4] =
+    ["vllm:num_requests_waiting", "sglang:num_queue_reqs", "llamacpp:requests_deferred", "tgi_queue_size"];
+const RUNNING: [&str; 4] = [
+    "vllm:num_requests_running",
+    "sglang:num_running_reqs",
+    "llamacpp:requests_processing",
+    "tgi_batch_current_size",
+];
+const CACHE_USED: [&str; 4] = [
+    "vllm:kv_cache_usage_perc",
+    "vllm:gpu_cache_usage_perc", // Older vLLM versions.
+    "sglang:token_usage",
+    "llamacpp:kv_cache_usage_ratio",
 ];
 
 /// The load that a model server reports.
@@ -20,18 +27,16 @@ pub(super) struct ServerMetrics {
 
 /// Parses the Prometheus text format. Returns `None` if no known metric is present.
 pub(super) fn parse(text: &str) -> Option<ServerMetrics> {
-    let mut metrics = None;
+    let mut metrics: Option<ServerMetrics> = None;
+    // A server with several engines reports one sample per engine. Requests are summed, and the fullest cache counts.
     for (name, value) in text.lines().filter_map(sample) {
-        let Some(column) = NAMES.iter().find_map(|names| names.iter().position(|known| *known == name))
-        else {
-            continue;
-        };
-        let metrics: &mut ServerMetrics = metrics.get_or_insert_default();
-        match column {
-            // A server with several engines reports one sample per engine.
-            0 => metrics.waiting += value,
-            1 => metrics.running += value,
-            _ => metrics.cache_used = metrics.cache_used.max(value.min(1.0)),
+        if WAITING.contains(&name) {
+            metrics.get_or_insert_default().waiting += value;
+        } else if RUNNING.contains(&name) {
+            metrics.get_or_insert_default().running += value;
+        } else if CACHE_USED.contains(&name) {
+            let metrics = metrics.get_or_insert_default();
+            metrics.cache_used = metrics.cache_used.max(value.min(1.0));
         }
     }
     metrics

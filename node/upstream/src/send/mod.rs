@@ -1,7 +1,8 @@
-//! The one function that sends a request over a backend's pooled connections. Their clients are private to this crate,
-//! and the protocols do not depend on it.
+//! Sends a request over a backend's pooled connections. [`send`] is the only way to use them, because the HTTP clients
+//! are private to this crate.
 //!
-//! A request that the server has not processed is sent again here, so callers see only failures that last.
+//! Servers routinely close idle connections or send a GOAWAY just as a request arrives. A request that the server has
+//! certainly not processed is *resent* here, to the same endpoint. Callers therefore see only lasting failures.
 
 mod failure;
 
@@ -20,7 +21,7 @@ use crate::connect::{ConnectFailure, Connector, Stream};
 use crate::{Endpoint, StreamPermit};
 pub use failure::{Cause, SendError};
 
-/// The pause before each further sending. The first ones have none, because a new connection is all that they need.
+/// The delay before each resend. The first resends have none, because they only need a new connection.
 const RESEND_DELAYS_MS: [u64; 7] = [0, 0, 5, 10, 20, 40, 80];
 /// After this many resends, a request gets a connection of its own. A server that takes only a few requests on each
 /// connection could otherwise always prefer the other ones.
@@ -35,9 +36,9 @@ const HTTP_2: u8 = 2;
 /// How a request is sent.
 #[derive(Clone, Copy, Default)]
 pub struct Options<'a> {
-    /// For the response headers, over all sendings.
+    /// The max wait for the response headers, including all resends.
     pub timeout: Option<Duration>,
-    /// Is set while the server may be processing the request.
+    /// Set to true when the body starts to be sent, and restored if the server turns out not to have processed it.
     pub was_sent: Option<&'a Arc<AtomicBool>>,
 }
 
@@ -93,7 +94,7 @@ pub async fn connect(connector: &Connector, uri: &Uri) -> Result<Box<dyn Stream>
     connect_once(connector, uri).await
 }
 
-/// Logs a failure at `endpoint`. It is also a warning, unless there has just been one.
+/// Logs a failure at `endpoint` at debug level, and also as a rate-limited warning.
 pub fn log(endpoint: &Endpoint, SendError { cause, detail, inner }: &SendError) {
     let backend = &*endpoint.backend;
     let address = endpoint.address();
@@ -121,7 +122,7 @@ async fn send_until_processed(
     let mut resends = 0;
     loop {
         let pooling = if resends > POOLED_RESENDS { Pooling::Unpooled } else { Pooling::Pooled };
-        // The copy is kept and the original is sent, because only that has room for further headers.
+        // Send the original head and keep the copy, because only the original has spare capacity for more headers.
         let copy = head.clone();
         let request = Request::from_parts(std::mem::replace(&mut head, copy), reader);
         let error = match send_once(endpoint, request, pooling).await {
@@ -129,7 +130,8 @@ async fn send_until_processed(
             Err(error) if error.cause.may_be_processed() => return Err(error),
             Err(error) => error,
         };
-        // This ends the previous reader, which could otherwise set the flag again.
+        // The server has not processed the request, so restore `was_sent`. Taking a new reader first invalidates the
+        // previous one, which could otherwise set the flag again.
         let next_reader = body.reader();
         if let Some(was_sent) = was_sent {
             was_sent.store(was_sent_before, Ordering::Relaxed);
@@ -152,6 +154,7 @@ async fn send_once(
     pooling: Pooling,
 ) -> Result<(Response<Incoming>, StreamPermit), SendError> {
     let headers = request.headers();
+    // A `Host` header from the caller can be sent only over HTTP/1.
     if headers.contains_key(header::HOST) && Box::pin(uses_http_2(endpoint, request.uri(), headers)).await? {
         remove_host(request.headers_mut());
     }

@@ -33,13 +33,13 @@ pub(super) struct PickerResponse {
     pub(super) set: Vec<(HeaderName, HeaderValue)>,
     pub(super) remove: Vec<HeaderName>,
     /// Whether the picker has responded to the request's headers.
-    has_headers: bool,
+    is_done_with_headers: bool,
     /// The pieces of the rewritten body that have arrived.
     body: BytesMut,
     /// Whether the picker returned a body, which replaces the request's.
-    is_changed: bool,
+    is_body_replaced: bool,
     /// Whether the picker has finished with the request's body, whether or not it has changed it.
-    has_body: bool,
+    is_done_with_body: bool,
     max_bytes: usize,
 }
 
@@ -50,7 +50,7 @@ impl PickerResponse {
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.has_headers && self.has_body
+        self.is_done_with_headers && self.is_done_with_body
     }
 
     /// The selected addresses, in order of preference.
@@ -66,7 +66,7 @@ impl PickerResponse {
 
     /// Returns the rewritten body, or `None` if it is unchanged.
     pub(super) fn into_body(self) -> Option<Bytes> {
-        self.is_changed.then(|| self.body.freeze())
+        self.is_body_replaced.then(|| self.body.freeze())
     }
 
     /// Adds one message from the picker. An immediate response, with which it rejects the request, is an error.
@@ -77,28 +77,21 @@ impl PickerResponse {
         {
             self.destination.get_or_insert_with(|| listed.to_owned());
         }
-        let (response, is_body) = match response {
-            Some(Response::RequestHeaders(PhaseResponse { response })) => (response, false),
-            Some(Response::RequestBody(PhaseResponse { response })) => (response, true),
-            Some(Response::Immediate(ImmediateResponse { status, body, details: _ })) => {
-                let code = status.map_or(0, |status| status.code);
-                let status = u16::try_from(code).ok().and_then(|code| StatusCode::from_u16(code).ok());
-                let status = status.filter(|status| status.is_client_error() || status.is_server_error());
-                let status = status.ok_or_else(|| {
-                    PickError::Unavailable(format!("the picker returned non-error status {code}"))
-                })?;
-                return Err(PickError::Refused { status, body });
+        match response {
+            Some(Response::RequestHeaders(PhaseResponse { response })) => {
+                self.apply_headers(response.unwrap_or_default().header_mutation.unwrap_or_default());
+                self.is_done_with_headers = true;
+                Ok(())
             }
+            Some(Response::RequestBody(PhaseResponse { response })) => {
+                let CommonResponse { header_mutation, body_mutation } = response.unwrap_or_default();
+                self.apply_headers(header_mutation.unwrap_or_default());
+                self.apply_body(body_mutation)
+            }
+            Some(Response::Immediate(immediate)) => Err(rejection(immediate)),
             // A timeout extension, or a message about trailers, which are never sent.
-            None => return Ok(()),
-        };
-        let CommonResponse { header_mutation, body_mutation } = response.unwrap_or_default();
-        self.apply_headers(header_mutation.unwrap_or_default());
-        if is_body {
-            return self.apply_body(body_mutation);
+            None => Ok(()),
         }
-        self.has_headers = true;
-        Ok(())
     }
 
     /// Collects the header changes, except for invalid and protected headers. Also reads the destination from them.
@@ -127,7 +120,7 @@ impl PickerResponse {
             Some(Mutation::Streamed(StreamedBody { body, end_of_stream })) => (body, end_of_stream),
             Some(Mutation::Body(body)) => (body, true),
             None => {
-                self.has_body = true;
+                self.is_done_with_body = true;
                 return Ok(());
             }
         };
@@ -138,9 +131,20 @@ impl PickerResponse {
             )));
         }
         self.body.extend_from_slice(&chunk);
-        self.is_changed = true;
-        self.has_body = is_last;
+        self.is_body_replaced = true;
+        self.is_done_with_body = is_last;
         Ok(())
+    }
+}
+
+/// Converts an immediate response into an error. It is a refusal only if it has a 4xx or 5xx status.
+fn rejection(ImmediateResponse { status, body, details: _ }: ImmediateResponse) -> PickError {
+    let code = status.map_or(0, |status| status.code);
+    match u16::try_from(code).ok().and_then(|code| StatusCode::from_u16(code).ok()) {
+        Some(status) if status.is_client_error() || status.is_server_error() => {
+            PickError::Refused { status, body }
+        }
+        Some(_) | None => PickError::Unavailable(format!("the picker returned non-error status {code}")),
     }
 }
 
