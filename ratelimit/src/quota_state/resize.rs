@@ -1,9 +1,14 @@
-//! Keeps the spend of a rolling bucket when its capacity changes. Since data format 8.
+//! Keeps the spend of a rolling (token) bucket when an operator changes its capacity. Since data format 8.
 //!
-//! The bucket's content changes with its capacity, so it lacks as much as before. A smaller bucket is at most emptied:
-//! at the lower rate, a deeper deficit could lock a caller out for many periods. The spend that does not fit is kept
-//! aside as *excess* until the old limit would have refilled it, and a raise in that time pays for it first. Lowering a
-//! limit and raising it again therefore frees nothing.
+//! The bucket's unspent amount changes with its capacity, so it is as far from full as before. A smaller bucket is at
+//! most emptied: at the lower rate, a deeper deficit could lock a caller out for many periods. The spend that does not
+//! fit is kept aside as *excess* until the old limit would have refilled it, and a raise in that time pays for it
+//! first.
+//!
+//! For example, a bucket of 100 with 80 spent is lowered to 50. It is then empty, with an excess of 30. If it is raised
+//! to 100 again at once, it has 20, as before.
+//!
+//! A bucket's *rule* is its budget with the bucket's override applied, and `slot` is its index.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +24,8 @@ pub enum Resizing {
     /// The bucket keeps its spend.
     #[default]
     KeepsSpend,
-    /// The bucket keeps its content, unless its override changes. This is the effect up to data format 7, which every
-    /// member must reproduce for the log entries that released versions apply too.
+    /// The bucket keeps its unspent amount, unless its override changes. This is the effect up to data format 7, which
+    /// every member must reproduce for the log entries that released versions apply too.
     KeepsContent,
 }
 
@@ -33,7 +38,7 @@ pub(super) struct Excess {
 }
 
 impl QuotaState {
-    /// Selects the effect that the cluster's data format has. Snapshots do not store it.
+    /// Sets how buckets are resized, which depends on the cluster's data format. Snapshots do not store it.
     pub const fn set_resizing(&mut self, resizing: Resizing) {
         self.resizing = resizing;
     }
@@ -53,27 +58,25 @@ impl QuotaState {
             return;
         }
 
-        // `kept` is what remains of the excess from an earlier change, and `missing` is how far the bucket is from
-        // full.
-        let before = self.excess.remove(&slot).unwrap_or_default();
-        let kept = before.amount_at(now);
-        let missing = bucket.missing(old);
-        let (amount, until) = if capacity > old_capacity {
+        let earlier = self.excess.remove(&slot).unwrap_or_default();
+        let carried = earlier.amount_at(now);
+        let excess = if capacity > old_capacity {
             // The added capacity pays for the excess first.
-            let paid = kept.min(capacity - old_capacity);
+            let paid = carried.min(capacity - old_capacity);
             // `Bucket::resize` takes the previous capacity. Overstating it by `paid` adds that much less.
             bucket.resize(rule, old_capacity + paid);
-            (kept - paid, before.until)
+            Excess { amount: carried - paid, since: now, until: earlier.until }
         } else {
             // The spend that no longer fits into the bucket becomes excess.
+            let used_before = bucket.missing(old);
             let full_at = bucket.full_at(old, now);
             bucket.resize(rule, old_capacity);
-            let unpaid = missing.saturating_sub(bucket.missing(rule));
-            (kept.saturating_add(unpaid), before.until.max(full_at))
+            let overflow = used_before.saturating_sub(bucket.missing(rule));
+            Excess { amount: carried.saturating_add(overflow), since: now, until: earlier.until.max(full_at) }
         };
 
-        if amount > 0 {
-            self.excess.insert(slot, Excess { amount, since: now, until });
+        if excess.amount > 0 {
+            self.excess.insert(slot, excess);
         }
     }
 }

@@ -3,6 +3,8 @@
 //! No budget gains by this. A window that becomes current again gets back the spend that it had, and is also charged
 //! the spend of the open windows that now lie in the future. Leases on those future windows are forfeited, because
 //! their holders would otherwise go on spending them.
+//!
+//! A *calendar* is the list of a budget's window boundaries. A `slot` is the index of a bucket or a lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +54,7 @@ impl QuotaState {
         self.move_times_back(by_ms);
         self.replace_calendars(&calendars);
 
+        // Reopen the buckets that the jump ahead had closed early, and that are current again.
         for SkippedBucket { name, totals } in timeline.into_skipped_at(to) {
             self.remove_from_history(&name, &totals);
             self.charge_current_window(&name, &totals);
@@ -175,7 +178,8 @@ impl QuotaState {
         if totals.forfeited > 0 {
             *self.forfeited.entry(slot).or_default() += totals.forfeited.min(spent);
         }
-        // The spend of two windows may exceed the limit. It was allowed at the time, so it is no debt.
+        // The spend of two windows may exceed the limit. It was allowed at the time, so it is not a debt. `lowered`
+        // tells the invariant check to accept the overdraft.
         if let Some(entry) = self.budgets.get_mut(&name.budget) {
             entry.lowered = true;
         }

@@ -1,5 +1,5 @@
-//! Decides when groups are created, closed and abandoned. These functions change nothing: they return the commands that
-//! a leader should propose.
+//! Decides when regional groups are created, closed and abandoned. These functions change nothing: they return the
+//! commands that a leader should propose.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,25 +51,23 @@ impl QuotaState {
         }
         let is_multi_region = regions.len() > 1;
         let mut commands = Vec::new();
-        // `own` are the nodes of one region. `min_nodes` only matters in a single-region cluster.
-        let allows_group = |own: &[&NodeFacts<'_>], min_nodes: usize| {
-            own.iter().all(|node| !node.wants_no_group) && (is_multi_region || own.len() >= min_nodes)
-        };
 
         // End the groups that have lost their quorum or are no longer wanted.
-        for (&group, known) in self.groups().iter().filter(|(_, group)| group.phase != Phase::Lost) {
+        for (&id, group) in self.groups().iter().filter(|(_, group)| group.phase != Phase::Lost) {
             // Removing the region leaves only those without a group for the second loop.
-            let own = regions.remove(&*known.region).unwrap_or_default();
-            let eligible = own.iter().filter(|node| node.state != NodeState::Ineligible).count();
-            let is_wanted = eligible >= VOTERS && allows_group(&own, SINGLE_REGION_MIN_NODES / 2);
-            let remaining = nodes.iter().filter(|node| known.voters.contains(&node.id)).count();
+            let members = regions.remove(&*group.region).unwrap_or_default();
+            let eligible = members.iter().filter(|node| node.state != NodeState::Ineligible).count();
+            let is_large_enough = is_multi_region || members.len() >= SINGLE_REGION_MIN_NODES / 2;
+            let is_wanted = eligible >= VOTERS && is_large_enough && all_allow_group(&members);
+
+            let remaining_voters = nodes.iter().filter(|node| group.voters.contains(&node.id)).count();
             // A group has no quorum while it is forming, or once half of its voters have left the cluster.
-            let has_no_quorum = known.phase == Phase::Forming || 2 * remaining <= known.voters.len();
+            let has_no_quorum = group.phase == Phase::Forming || 2 * remaining_voters <= group.voters.len();
             // A group that still reports to the leader is active, and is not given up.
-            if has_no_quorum && !self.is_active(group) {
-                commands.push(RegionCommand::GiveUp { group });
-            } else if !is_wanted && known.phase != Phase::Closing {
-                commands.push(RegionCommand::Close { group });
+            if has_no_quorum && !self.is_active(id) {
+                commands.push(RegionCommand::GiveUp { group: id });
+            } else if !is_wanted && group.phase != Phase::Closing {
+                commands.push(RegionCommand::Close { group: id });
             }
         }
 
@@ -77,9 +75,10 @@ impl QuotaState {
         if self.groups().len() >= MAX_REGIONS {
             return commands;
         }
-        for (region, own) in regions {
-            let ready: Vec<_> = own.iter().filter(|node| node.state == NodeState::Ready).collect();
-            if ready.len() >= VOTERS && allows_group(&own, SINGLE_REGION_MIN_NODES) {
+        for (region, members) in regions {
+            let ready: Vec<_> = members.iter().filter(|node| node.state == NodeState::Ready).collect();
+            let is_large_enough = is_multi_region || members.len() >= SINGLE_REGION_MIN_NODES;
+            if ready.len() >= VOTERS && is_large_enough && all_allow_group(&members) {
                 commands
                     .push(RegionCommand::CreateGroup { region: region.to_owned(), first_voter: ready[0].id });
             }
@@ -97,9 +96,10 @@ impl QuotaState {
         nodes.filter(|node| is_forgotten(*node) || (is_closing && !self.has_active_session(*node))).collect()
     }
 
-    /// In a regional quota state, whether a majority of `voters` is reachable and has not begun to stop. A voter that
-    /// stops closes its session and then asks this, so one of several that stop together sees that the group must
-    /// close.
+    /// In a regional quota state, whether a majority of `voters` is reachable and has not begun to stop.
+    ///
+    /// A stopping voter first closes its session and then calls this. If several stop together, at least one of them
+    /// therefore sees that the quorum is about to be lost and the group must close.
     pub fn keeps_quorum(&self, voters: &[NodeId], is_reachable: impl Fn(NodeId) -> bool) -> bool {
         let staying = voters.iter().filter(|voter| is_reachable(**voter) && self.has_active_session(**voter));
         2 * staying.count() > voters.len()
@@ -113,4 +113,9 @@ impl QuotaState {
     fn has_active_session(&self, node: NodeId) -> bool {
         self.sessions().any(|(_, owner, .., is_inactive)| owner == node && !is_inactive)
     }
+}
+
+/// Whether none of a region's nodes disables its group.
+fn all_allow_group(members: &[&NodeFacts<'_>]) -> bool {
+    members.iter().all(|node| !node.wants_no_group)
 }

@@ -16,6 +16,9 @@
 //!
 //! Reports and notices are numbered and applied exactly once, in order. They therefore carry deltas, not totals.
 //!
+//! These rules keep a group and the global quota state from spending the same amount. To *withhold* an advance is to
+//! keep it out of grants to others.
+//!
 //! 1. The global quota state never grants an unclaimed advance to others. A budget's advances total at most its limit.
 //! 2. The global quota state withholds a larger advance before it notifies the group. Buckets that cannot fit the
 //!    larger advance are recalled first, so that the group opens them with the old one.
@@ -126,7 +129,9 @@ impl Regions {
     /// Drops references to a closed bucket, whose slot may be reused.
     pub(super) fn forget_bucket(&mut self, slot: u32) {
         self.spent.remove(&slot);
-        self.groups.values_mut().for_each(|group| _ = group.recalled.remove(&slot));
+        for group in self.groups.values_mut() {
+            group.recalled.remove(&slot);
+        }
     }
 
     /// Drops references to an ended lease, whose slot may be reused.

@@ -1,10 +1,16 @@
-//! Sizes and renews advances: the amounts that regional groups may spend without asking the global quota state.
-//! Advances are changed in an order that never lets two quota states spend the same amount.
+//! Sizes and renews advances: the amounts that regional groups may spend without asking the leader's *global* quota
+//! state. This file is the leader's side. A group sends it *reports*, and receives numbered *notices*.
 //!
-//! - A group sends *reports*, and receives numbered *notices*. Its reports *confirm* the notices that it has applied.
-//! - An advance is *announced* when a notice carries it, along with the budget's definition (together, the *terms*).
-//! - An advance is *withheld* from all other holders until the group *claims* it, by reporting that it took it, or
-//!   confirms a smaller one.
+//! The leader must not grant to others what a group may still take, so it *withholds* an advance until the group
+//! *claims* it, by reporting that it took it. An advance changes in an order that never lets both spend the same
+//! amount:
+//!
+//! ```text
+//! larger:   withhold more ─▶ announce it in a notice
+//! smaller:  announce it in a notice ─▶ a report confirms the notice ─▶ withhold less
+//! ```
+//!
+//! - A budget's *terms* are the notice with its definition and the group's advance.
 //! - A *grant permit* is the deadline until which a group may use its advances.
 //! - A bucket whose override is below the budget's limit is *exempt*: groups take no advance of it.
 //! - To *mint* is to refill a rolling bucket. A *fast* bucket is one that fills within ten seconds.
@@ -39,6 +45,17 @@ pub(super) struct AdvanceState {
     pub(super) notice: u64,
     /// The most that the group may still claim.
     pub(super) withheld: Advance,
+}
+
+impl AdvanceState {
+    /// Records a new advance. A larger one is withheld at once. A smaller one waits for `lower_withheld`.
+    fn announce(&mut self, advance: Advance) {
+        self.announced = advance;
+        self.withheld = Advance {
+            amount: self.withheld.amount.max(advance.amount),
+            rate: self.withheld.rate.max(advance.rate),
+        };
+    }
 }
 
 impl QuotaState {
@@ -110,8 +127,9 @@ impl QuotaState {
             None => self.groups()[&id].until,
         };
         let until = self.now.plus(rules.grant_permit_ms());
-        // Do nothing if the new deadline would be only slightly later than the last one.
-        if before <= until && until.since(before) < rules.renewal_ms() {
+        let is_shortened = until < before;
+        let is_renewal_due = until.since(before) >= rules.renewal_ms();
+        if !is_shortened && !is_renewal_due {
             return;
         }
 
@@ -187,8 +205,9 @@ impl QuotaState {
 
     /// Recomputes a group's advances on `budgets`, and sends the terms that have changed.
     fn update_terms(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
-        // The budgets with open buckets on which the group gets more than before, and the terms to send at the end.
+        // The budgets with open buckets on which the group gets more than before.
         let mut raised = BTreeSet::new();
+        // The budgets and advances to send at the end.
         let mut terms = Vec::new();
         let regions = self.region_count();
         for budget in budgets {
@@ -207,23 +226,18 @@ impl QuotaState {
             }
 
             let has_exemption_ended = self.announce_exemptions(id, budget);
-            let group = self.group_mut(id);
             terms.push((budget, advance));
+            let group = self.group_mut(id);
             let Some(advance) = advance else {
                 group.advances.remove(&budget);
                 continue;
             };
             let state = group.advances.entry(budget).or_default();
             let is_raised = advance.amount > state.announced.amount || has_exemption_ended;
+            state.announce(advance);
             if has_buckets && is_raised {
                 raised.insert(budget);
             }
-            state.announced = advance;
-            // A larger advance is withheld at once. A smaller one waits for `lower_withheld`.
-            state.withheld = Advance {
-                amount: state.withheld.amount.max(advance.amount),
-                rate: state.withheld.rate.max(advance.rate),
-            };
         }
 
         // The recalls that make room for a larger advance must arrive before it.

@@ -1,5 +1,9 @@
-//! Measures each group's recent spend, which sizes its advances. An advance should last through a partition, but a lost
-//! group strands its advance in every bucket, so it should be no larger. Since data format 4.
+//! Measures each regional group's recent spend, which sizes its advances. Since data format 4.
+//!
+//! An advance should last through a network partition. It should be no larger, because if the group is lost, its
+//! advance stays unusable in every bucket.
+//!
+//! A group is identified by its session, `id`, and `lease` is the index of one of its leases.
 
 use std::collections::BTreeMap;
 
@@ -58,8 +62,7 @@ impl QuotaState {
         has_changed.then_some(budget)
     }
 
-    /// Starts a new period if the current one has ended, and then has the group's advances recomputed. A group is
-    /// identified by its session, `id`.
+    /// Starts a new period if the current one has ended, and then has the group's advances recomputed.
     pub(super) fn age_demand(&mut self, id: SessionId) {
         let now = self.now;
         let Some(demand) = self.demand.get_mut(&id) else { return };

@@ -1,9 +1,9 @@
 //! Tracks the buckets that are exempt from advances. Since data format 7.
 //!
-//! Advances are sized for the budget's limit, so together they could exceed a lower override. A group therefore takes
-//! no advance of such a bucket. A new exemption works like a smaller advance (see `regions`): the advance stays
-//! withheld from other holders until the group has confirmed it. When an exemption ends, the advance is withheld again
-//! before the group is told.
+//! An *override* gives one bucket another limit than its budget has. Advances are sized for the budget's limit, so
+//! together they could exceed a lower override. A regional group therefore takes no advance of such a bucket. A new
+//! exemption works like a smaller advance (see `regions`): the advance stays withheld from other holders until the
+//! group has confirmed it. When an exemption ends, the advance is withheld again before the group is told.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,12 +72,14 @@ impl QuotaState {
         let group = &self.groups()[&id];
         let mut due = Vec::new();
         for (&(holder, budget), exemption) in &self.exemptions {
-            // `state.notice` is the number of the notice with the terms, and the group has confirmed all notices up to
-            // `group.confirmed`.
-            let is_unconfirmed = holder == id && exemption.confirmed.len() < exemption.announced.len();
-            if is_unconfirmed
-                && group.advances.get(&budget).is_some_and(|state| state.notice <= group.confirmed)
-            {
+            if holder != id {
+                continue;
+            }
+            let has_pending_keys = exemption.confirmed.len() < exemption.announced.len();
+            // The group has confirmed all notices up to the number `group.confirmed`.
+            let has_applied_terms =
+                group.advances.get(&budget).is_some_and(|state| state.notice <= group.confirmed);
+            if has_pending_keys && has_applied_terms {
                 due.push(budget);
             }
         }

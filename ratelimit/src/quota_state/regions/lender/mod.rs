@@ -1,5 +1,6 @@
 //! The global quota state's side of regional quota (see `regions` for the terms): creates, closes and abandons regional
-//! groups. `advances` decides what each group may spend without asking, and `reports` applies the groups' reports.
+//! groups. `advances` decides what each group may spend without asking, `reports` applies the groups' reports, and
+//! `recalls` asks them to return amounts.
 //!
 //! A group sends numbered *reports*, and receives numbered *notices*. Its *grant permit* is the deadline until which it
 //! may use its advances. It *claims* an advance by reporting that it took it. Until then, the advance is *withheld*
@@ -10,6 +11,7 @@
 mod advances;
 mod demand;
 mod exemptions;
+mod recalls;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -162,8 +164,8 @@ impl QuotaState {
             Phase::Open => {
                 let group = self.group_mut(id);
                 group.phase = Phase::Closing;
-                group.regions = 0; // Forces its advances to be recomputed.
                 group.push_notice(NoticeKind::Close);
+                self.invalidate_advances_of(id);
             }
             Phase::Closing | Phase::Lost => {}
         }
@@ -238,25 +240,32 @@ impl QuotaState {
         let lapsed =
             self.groups().iter().filter(|(_, group)| group.phase == Phase::Lost && group.until <= now);
         for id in lapsed.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let mut advances = std::mem::take(&mut self.group_mut(id).advances);
-            let until = self.group_mut(id).until;
-            let before = advances.len();
-            advances.retain(|budget, state| state.withheld.amount > 0 && self.may_have_spent(*budget, until));
-            if advances.is_empty() {
-                self.remove_group(id);
-                continue;
-            }
-            // `abandon_group` left empty leases to mark the claimed buckets. End those whose advance was just freed.
-            if advances.len() < before {
-                let is_over =
-                    |lease: &u32| !advances.contains_key(&self.buckets[self.leases[*lease].bucket].budget);
-                for lease in self.leases_of(id).filter(is_over).collect::<Vec<_>>() {
-                    self.end_lease(lease);
-                }
-                self.invalidate_advances();
-            }
-            self.group_mut(id).advances = advances;
+            self.expire_advances_of(id);
         }
+    }
+
+    /// Frees the advances that a lost group cannot have spent in the current windows. Removes the group once it has no
+    /// advance left.
+    fn expire_advances_of(&mut self, id: SessionId) {
+        let mut advances = std::mem::take(&mut self.group_mut(id).advances);
+        let until = self.group_mut(id).until;
+        let count_before = advances.len();
+        advances.retain(|budget, state| state.withheld.amount > 0 && self.may_have_spent(*budget, until));
+        if advances.is_empty() {
+            self.remove_group(id);
+            return;
+        }
+
+        // `abandon_group` left empty leases to mark the claimed buckets. End those whose advance was just freed.
+        if advances.len() < count_before {
+            let is_freed =
+                |lease: &u32| !advances.contains_key(&self.buckets[self.leases[*lease].bucket].budget);
+            for lease in self.leases_of(id).filter(is_freed).collect::<Vec<_>>() {
+                self.end_lease(lease);
+            }
+            self.invalidate_advances();
+        }
+        self.group_mut(id).advances = advances;
     }
 
     /// Whether a lost group, whose grant permit ended at `until`, could have spent from the budget's current window.

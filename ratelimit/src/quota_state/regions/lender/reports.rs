@@ -12,13 +12,14 @@
 //! `id` is a group's session, `lease` is the index of a lease, and `slot` is the index of a bucket. `rules` is set once
 //! the cluster has data format 4. Until then, a report must have the effect that it has in older releases.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Phase;
 use crate::budget::BudgetId;
 use crate::quota_state::QuotaState;
 use crate::quota_state::command::{NodeId, SessionId};
-use crate::quota_state::grant::RECALL_RETRY_MS;
 use crate::quota_state::lease::Recall;
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
 use crate::quota_state::regions::messages::{
@@ -62,41 +63,28 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
         let group = self.live_group(id)?;
-        let now = self.now;
         let was_silent = !self.is_active(id);
         if report.sequence <= group.reports {
             return Ok(());
         }
-        // The report must be the next one, and can only confirm notices that were sent.
-        if report.sequence != group.reports + 1
-            || !(group.confirmed..=group.notice_count()).contains(&report.notices_applied)
-        {
+        let is_next = report.sequence == group.reports + 1;
+        let confirms_sent_notices =
+            (group.confirmed..=group.notice_count()).contains(&report.notices_applied);
+        if !is_next || !confirms_sent_notices {
             return self.abandon_group(id); // The global log lost entries that the group relied on.
         }
 
-        let session = self.sessions.get_mut(&id).ok_or(Rejected::UnknownSession)?;
-        session.status = SessionStatus::Active;
-        // A group drafts a report only after it has learned that the previous one was applied. The time of that
-        // previous report is therefore the last contact that both sides know of.
-        let confirmed_at = std::mem::replace(&mut session.last_seen_at, now);
-        let group = self.group_mut(id);
-        let newly_confirmed = usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0);
-        group.notices.drain(..newly_confirmed);
-        group.reports = report.sequence;
-        group.confirmed = report.notices_applied;
-        group.confirmed_at = confirmed_at;
-        group.voters = voters.to_vec();
-        if group.phase == Phase::Forming && report.notices_applied > 0 {
-            group.phase = Phase::Open;
-        }
-        group.push_notice(NoticeKind::ReportApplied { at: now });
-
+        self.acknowledge_report(id, voters, report)?;
         for (key, row) in &report.rows {
             self.record_row(key, row);
         }
         // The budgets on which the group's spend now calls for a different advance.
-        let outgrown =
-            report.deltas.iter().filter_map(|delta| self.apply_delta(id, delta, notifications)).collect();
+        let mut outgrown = BTreeSet::new();
+        for delta in &report.deltas {
+            if let Some(budget) = self.apply_delta(id, delta, notifications) {
+                outgrown.insert(budget);
+            }
+        }
 
         if report.is_last {
             self.remove_group(id);
@@ -113,6 +101,34 @@ impl QuotaState {
             }
         }
         self.renew_group(id, outgrown);
+        Ok(())
+    }
+
+    /// Records the contact with a group, drops the notices that it has confirmed, and tells it that its report arrived.
+    fn acknowledge_report(
+        &mut self,
+        id: SessionId,
+        voters: &[NodeId],
+        report: &Report,
+    ) -> Result<(), Rejected> {
+        let now = self.now;
+        let session = self.sessions.get_mut(&id).ok_or(Rejected::UnknownSession)?;
+        session.status = SessionStatus::Active;
+        // A group drafts a report only after it has learned that the previous one was applied. The time of that
+        // previous report is therefore the last contact that both sides know of.
+        let confirmed_at = std::mem::replace(&mut session.last_seen_at, now);
+
+        let group = self.group_mut(id);
+        let newly_confirmed = usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0);
+        group.notices.drain(..newly_confirmed);
+        group.reports = report.sequence;
+        group.confirmed = report.notices_applied;
+        group.confirmed_at = confirmed_at;
+        group.voters = voters.to_vec();
+        if group.phase == Phase::Forming && report.notices_applied > 0 {
+            group.phase = Phase::Open;
+        }
+        group.push_notice(NoticeKind::ReportApplied { at: now });
         Ok(())
     }
 
@@ -143,8 +159,24 @@ impl QuotaState {
         let outgrown = self.record_demand(lease, used, need);
         self.set_demand(lease, demand);
 
-        match delta.request {
-            BucketRequest::Share { .. } if demand.wanted > 0 => {
+        self.serve_bucket_request(lease, delta.request, notifications);
+        if self.rules.is_some() && delta.request != BucketRequest::Close {
+            self.lend_reserve(lease, notifications);
+        }
+        self.recall_owed(slot);
+        self.notify_denied(slot, notifications);
+        outgrown
+    }
+
+    /// Does what a group has asked for its lease.
+    fn serve_bucket_request(
+        &mut self,
+        lease: u32,
+        request: BucketRequest,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        match request {
+            BucketRequest::Share { demand, need } if demand.wanted > 0 => {
                 self.set_need(lease, need);
                 self.grant_share(lease, notifications);
             }
@@ -154,19 +186,13 @@ impl QuotaState {
                 self.lend_more(lease, want, WaitingNeed { smallest: min_need, total: need }, notifications);
             }
             BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Share { .. } => {
-                // Nothing is lent, but the group must learn that more of its overrun is covered.
+                // Nothing is lent, but the group must learn if more of its overrun is covered.
+                let id = self.leases[lease].session;
                 if self.groups()[&id].leases[&lease].covered < self.leases[lease].covered {
                     self.lend(lease, 0);
                 }
             }
         }
-
-        if self.rules.is_some() && delta.request != BucketRequest::Close {
-            self.lend_reserve(lease, notifications);
-        }
-        self.recall_owed(slot);
-        self.notify_denied(slot, notifications);
-        outgrown
     }
 
     /// Serves a group that wants `want` to restock, and whose waiting requests lack `need`.
@@ -267,7 +293,8 @@ impl QuotaState {
     fn claim_lease(&mut self, id: SessionId, delta: &BucketDelta) -> Option<u32> {
         let open = self.find(&delta.bucket, delta.window.start);
         let known = open.and_then(|slot| self.lease_of(id, slot));
-        if known.is_some() || delta.claim.is_none() {
+        let needs_new_lease = known.is_none() && delta.claim.is_some();
+        if !needs_new_lease {
             return known;
         }
         // Prefer this quota state's own view of the window, and fall back to the one that the group has reported.
@@ -409,7 +436,7 @@ impl QuotaState {
     }
 
     /// The leases that active groups hold on a bucket.
-    fn leases_of_groups(&self, slot: u32) -> Vec<u32> {
+    pub(super) fn leases_of_groups(&self, slot: u32) -> Vec<u32> {
         self.groups()
             .keys()
             .filter(|id| self.is_active(**id))
@@ -435,63 +462,5 @@ impl QuotaState {
     /// Tells groups how much they can now get of a bucket, after an adjustment or a job has changed that.
     pub(in crate::quota_state) fn send_availability(&mut self, slot: u32) {
         self.leases_of_groups(slot).into_iter().for_each(|lease| self.lend(lease, 0));
-    }
-
-    /// Recalls from groups if leases and advances together exceed the bucket's balance.
-    pub(in crate::quota_state) fn recall_owed(&mut self, slot: u32) {
-        let advanced = || self.unclaimed(slot).map(|(_, amount)| i128::from(amount)).sum();
-        // The bucket may have just closed. Its free amount already excludes the leases, but not the advances.
-        if self.buckets.get(slot).is_some() && self.free(slot) < advanced() {
-            self.recall_groups(slot, None, Urgency::Owed);
-        }
-    }
-
-    /// Asks all active groups but `except` to return what they do not need of a bucket.
-    pub(in crate::quota_state) fn recall_groups(
-        &mut self,
-        slot: u32,
-        except: Option<SessionId>,
-        urgency: Urgency,
-    ) {
-        let now = self.now;
-        if self.buckets[slot].window.end <= now {
-            return;
-        }
-        // A group that has not claimed its advance has no lease to record the recall on. `recalled` records it instead,
-        // so that the group is asked only once.
-        for (id, _) in self.unclaimed(slot).collect::<Vec<_>>() {
-            if self.is_active(id) && self.group_mut(id).recalled.insert(slot) {
-                self.send_recall(id, slot, urgency);
-            }
-        }
-        for lease_slot in self.leases_of_groups(slot) {
-            if self.shares.is_share(lease_slot) && urgency != Urgency::Owed {
-                continue; // A share is resized instead.
-            }
-            let lease = &mut self.leases[lease_slot];
-            let is_due = match lease.recall {
-                Recall::No => true,
-                Recall::Needless => false,
-                Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
-            };
-            let id = lease.session;
-            if (is_due || urgency == Urgency::Owed) && lease.outstanding() > 0 && Some(id) != except {
-                // A recall that only rebalances is not recorded, so it does not delay a later one for a waiting
-                // request.
-                if !matches!(urgency, Urgency::Wanted { .. }) {
-                    lease.recall = Recall::Requested(now);
-                }
-                self.send_recall(id, slot, urgency);
-            }
-        }
-    }
-
-    /// Sends a group a recall. The group may keep the rest of its region's reserve, unless the amount is owed.
-    pub(super) fn send_recall(&mut self, id: SessionId, slot: u32, urgency: Urgency) {
-        let reserved = self.reserve_left(slot, &self.groups()[&id].region);
-        let keep = if urgency == Urgency::Owed { 0 } else { reserved };
-        let bucket = self.buckets[slot].name();
-        let window = self.buckets[slot].window;
-        self.group_mut(id).push_notice(NoticeKind::Recall { bucket, window, urgency, keep });
     }
 }
