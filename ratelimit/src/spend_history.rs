@@ -63,17 +63,24 @@ impl SpendHistory {
             return None;
         }
 
-        // Measure from the newest sample that is a quarter of a window old, or else from the oldest sample.
-        let quarter_ago = self.0.iter().rfind(|(at, _)| now.since(*at) >= length_ms / 4);
-        let from = quarter_ago.or(self.0.first()).filter(|(at, _)| now.since(*at) >= min_ms);
-        let (then, before) = from.copied().unwrap_or((window.start, 0));
-        let increase = spent.saturating_sub(before);
-        let elapsed_ms = now.since(then);
+        let (measured_from, spent_before) =
+            self.baseline(now, length_ms / 4, min_ms).unwrap_or((window.start, 0));
+        let increase = spent.saturating_sub(spent_before);
+        let elapsed_ms = now.since(measured_from);
 
+        // The spend rate is `increase` per `elapsed_ms`.
         let at_end = spent.saturating_add(scaled(window.end.since(now), increase, elapsed_ms));
-        let runs_out = (at_end > allowed || spent >= allowed)
-            .then(|| now.plus(scaled(allowed.saturating_sub(spent), elapsed_ms, increase)));
-        Some(Forecast { spent: at_end, runs_out })
+        let is_exhausted_in_window = at_end > allowed || spent >= allowed;
+        let ms_left = scaled(allowed.saturating_sub(spent), elapsed_ms, increase);
+        Some(Forecast { spent: at_end, runs_out: is_exhausted_in_window.then_some(now.plus(ms_left)) })
+    }
+
+    /// The sample from which to measure the spend rate: the newest that is at least `wanted_age_ms` old, or else the
+    /// oldest. `None` if that sample is younger than `min_age_ms`.
+    fn baseline(&self, now: Timestamp, wanted_age_ms: u64, min_age_ms: u64) -> Option<(Timestamp, Amount)> {
+        let old_enough = self.0.iter().rfind(|(at, _)| now.since(*at) >= wanted_age_ms);
+        let &(at, spent) = old_enough.or(self.0.first())?;
+        (now.since(at) >= min_age_ms).then_some((at, spent))
     }
 }
 

@@ -1,8 +1,14 @@
-//! Renews the session that a consumer's requests share if they name none. Since data format 9.
+//! Resets the bucket of a *shared session*, so that a client that never pauses is not locked out for ever. Since data
+//! format 9.
 //!
-//! A refused request keeps an agent's own session alive, so that a run stays stopped. A service without sessions never
-//! stops sending, and would be locked out for ever. Its shared session therefore starts again once it has spent nothing
-//! for the idle timeout. Nodes still have leases on the bucket then, so it is emptied instead of being closed.
+//! A budget can have one bucket per agent session, which is one run of an agent and not a node session. Such a bucket
+//! closes after an idle timeout. Even refused requests keep it open, so that a run that has exhausted it stays stopped.
+//!
+//! All of a consumer's requests without a session ID use one bucket, the shared session. A service that never stops
+//! sending would keep that bucket open and exhausted. It is therefore *renewed* once it has spent nothing for the idle
+//! timeout. Nodes still have leases on it then, so its spend is cleared instead of the bucket being closed.
+//!
+//! The timeout is the bucket's scheduled check, which `tick` runs. `slot` is the index of a bucket.
 
 use super::outcome::LeaseNotification;
 use super::{ClosedWindow, QuotaState};
@@ -19,11 +25,13 @@ impl QuotaState {
     /// The idle timeout of a bucket, if it is a shared session that is renewed. A rolling bucket refills instead.
     pub(super) fn shared_session_idle_ms(&self, slot: u32) -> Option<u64> {
         let bucket = &self.buckets[slot];
-        if !self.renews_shared_sessions || self.group_state().is_some() || bucket.minted.is_some() {
+        let is_rolling = bucket.minted.is_some();
+        if !self.renews_shared_sessions || self.group_state().is_some() || is_rolling {
             return None;
         }
         let budget = self.budget_by_id(bucket.budget)?;
-        budget.idle_ms().filter(|_| bucket.key.is_shared_session(&budget.per))
+        let idle_ms = budget.idle_ms()?;
+        bucket.key.is_shared_session(&budget.per).then_some(idle_ms)
     }
 
     /// Starts the idle timeout of a shared session again, because it has spent something.
@@ -36,8 +44,9 @@ impl QuotaState {
 
     /// Starts the idle timeout of a shared session that has refused a request, unless it is running.
     pub(super) fn watch_shared_session(&mut self, slot: u32) {
-        let due = self.buckets[slot].due;
-        if self.shared_session_idle_ms(slot).is_some_and(|idle_ms| due > self.now.plus(idle_ms)) {
+        let Some(idle_ms) = self.shared_session_idle_ms(slot) else { return };
+        let is_timeout_running = self.buckets[slot].due <= self.now.plus(idle_ms);
+        if !is_timeout_running {
             self.touch_shared_session(slot);
         }
     }

@@ -1,7 +1,9 @@
-//! Returns the concurrency slots of a dead node. Since data format 9.
+//! Frees the concurrency slots of a dead node. Since data format 9.
 //!
-//! A dead node's requests have ended with it, and a slot is never spent. So its slots are given back instead of being
-//! forfeited. If the node is only cut off, its requests run on beside those that take its slots.
+//! A concurrency limit is a budget whose leases count *slots*, one per running request. Other leases of a lost node are
+//! forfeited, because it may have spent them. A slot is never spent, and a dead node's requests have ended with it, so
+//! its slots are given back instead. If the node is only cut off, its requests keep running alongside those that take
+//! its slots.
 
 use std::collections::BTreeSet;
 

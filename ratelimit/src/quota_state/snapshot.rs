@@ -20,8 +20,9 @@ use crate::wire::snapshot::{Chunk, Reader, SnapshotError, Writer};
 /// The quota state's section numbers always stay below this. Higher ones are for other data in the same snapshot.
 pub const SECTIONS: u8 = 100;
 
-/// Sections in write order. Those named `EMPTY_` list the vacant slots of a table. The numbers are part of the format
-/// and must never change.
+// The section numbers, in write order. They are part of the format and must never change. The rows have 20 to 23.
+
+// Each of these sections is a list of items. Those named `EMPTY_` list the vacant slots of a table.
 const HEAD: u8 = 1;
 const BUDGETS: u8 = 2;
 const SESSIONS: u8 = 3;
@@ -33,7 +34,8 @@ const EMPTY_LEASES: u8 = 8;
 const FORFEITED: u8 = 9;
 const OVERRUNS: u8 = 10;
 const ADJUSTMENTS: u8 = 11;
-/// Each of the remaining sections is a single value, split into chunks, and is omitted if the value is the default.
+
+// Each of these sections is a single value, split into chunks, and is omitted if the value is the default.
 /// Since data format 3.
 const REGIONS: u8 = 12;
 /// Since data format 4.
@@ -46,11 +48,13 @@ const JOBS: u8 = 17;
 /// Since data format 7.
 const OVERRIDES: u8 = 18;
 const EXEMPTIONS: u8 = 19;
-/// Since data format 8. The rows have the sections from 20 to 23.
+/// Since data format 8.
 const EXCESS: u8 = 24;
 /// Since data format 9.
 const FORFEITS: u8 = 25;
 const TIMELINE: u8 = 26;
+
+/// The size of the pieces into which a single value is split.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The quota state's scalar fields.

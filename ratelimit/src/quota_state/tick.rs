@@ -1,7 +1,8 @@
 //! Time-driven maintenance: closes windows, marks unresponsive sessions as fenced, carries debts forward and rolls up
 //! old rows. It never frees an amount that a node may have spent.
 //!
-//! A *check* is a scheduled visit to one bucket, which closes the bucket if it is over.
+//! A *check* is a scheduled visit to one bucket, which closes the bucket if it is over. `slot` is the index of a
+//! bucket. An unresponsive node session is *fenced*: requests no longer wait for its leases.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -19,13 +20,12 @@ const FORFEIT_AFTER_MS: u64 = 7 * DAY_MS;
 
 impl QuotaState {
     pub(super) fn tick(&mut self, notifications: &mut Vec<LeaseNotification>) -> Outcome {
-        // A session that has stopped responding is fenced: requests no longer wait for its leases.
         self.fence_silent();
         self.expire_lost_groups();
         self.expire_forfeits();
         self.timeline.expire(self.now);
         self.jobs.expire(self.now);
-        // The buckets that open jobs have reserved from. `close_if_idle` computes the set when it first needs it.
+        // The buckets that open jobs have reserved from. `has_job` computes the set when it first needs it.
         let with_jobs = OnceCell::new();
         for slot in self.take_due() {
             self.close_or_wait(slot, &with_jobs, notifications);
@@ -76,26 +76,20 @@ impl QuotaState {
         due
     }
 
-    /// Closes the bucket of a per-session budget if no node has leased it since its check was scheduled, and no job
-    /// will settle into it. Its debt ends with it. Returns whether it was closed. `with_jobs` caches the buckets that
-    /// jobs have reserved from.
-    fn close_if_idle(&mut self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
+    /// Whether a due bucket without leases belongs to an agent session whose idle timeout has passed. It stays open
+    /// while a job will settle into it.
+    fn is_idle_agent_session(&self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
         let bucket = &self.buckets[slot];
-        let is_session = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
+        let has_idle_timeout = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
         // Rolling buckets, ended windows and the buckets of a regional group are left to `close_if_over`.
-        let is_idle = is_session
+        has_idle_timeout
             && bucket.minted.is_none()
             && self.now < bucket.window.end
             && self.group_state().is_none()
-            && !self.has_job(slot, with_jobs);
-        if is_idle {
-            self.overruns.remove(&slot);
-            self.close(slot);
-        }
-        is_idle
+            && !self.has_job(slot, with_jobs)
     }
 
-    /// Whether a job will settle into the bucket.
+    /// Whether a job will settle into the bucket. `with_jobs` caches all such buckets for one tick.
     fn has_job(&self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
         let reserved = || {
             let parts = self.jobs.open.values().flat_map(|job| &job.parts);
@@ -111,35 +105,58 @@ impl QuotaState {
         with_jobs: &OnceCell<BTreeSet<u32>>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let now = self.now;
         let Some(bucket) = self.buckets.get(slot) else { return };
-        // The bucket has no leases.
-        if bucket.first_lease == NONE {
-            if !self.close_if_idle(slot, with_jobs) {
-                self.close_if_over(slot);
-            }
-            return;
-        }
-        if bucket.window.end > now && self.shared_session_idle_ms(slot).is_some() {
-            if self.has_job(slot, with_jobs) {
-                self.touch_shared_session(slot);
-            } else if bucket.outstanding > 0 {
-                self.recall_shared_session(slot, notifications);
-            } else {
-                self.renew_shared_session(slot, notifications);
-            }
-            return;
-        }
-        if bucket.window.end > now {
+        let has_leases = bucket.first_lease != NONE;
+        let window_end = bucket.window.end;
+
+        if !has_leases {
+            self.check_unleased_bucket(slot, with_jobs);
+        } else if window_end <= self.now {
+            self.await_last_settlements(slot);
+        } else if self.shared_session_idle_ms(slot).is_some() {
+            self.check_shared_session(slot, with_jobs, notifications);
+        } else {
             // The check was for a rolling bucket to be full, or for an idle timeout. A node has taken a lease since it
             // was scheduled, so the bucket stays open.
-            self.schedule_check(slot, bucket.window.end);
+            self.schedule_check(slot, window_end);
             self.notify_denied(slot, notifications);
-            return;
         }
-        // The holders have yet to settle. Unresponsive ones are waited for only up to `FORFEIT_AFTER_MS`.
-        let late = now.since(bucket.window.end) >= FORFEIT_AFTER_MS;
-        if late {
+    }
+
+    fn check_unleased_bucket(&mut self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) {
+        if self.is_idle_agent_session(slot, with_jobs) {
+            // The session's debt ends with it.
+            self.overruns.remove(&slot);
+            self.close(slot);
+        } else {
+            self.close_if_over(slot);
+        }
+    }
+
+    /// Resets the bucket of a consumer's requests without a session ID (see `shared_session`), unless a job or a lease
+    /// may still report spend.
+    fn check_shared_session(
+        &mut self,
+        slot: u32,
+        with_jobs: &OnceCell<BTreeSet<u32>>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        if self.has_job(slot, with_jobs) {
+            self.touch_shared_session(slot);
+        } else if self.buckets[slot].outstanding > 0 {
+            self.recall_shared_session(slot, notifications);
+        } else {
+            self.renew_shared_session(slot, notifications);
+        }
+    }
+
+    /// Keeps a bucket whose window has ended open until its holders have settled. Unresponsive holders are waited for
+    /// only up to `FORFEIT_AFTER_MS`.
+    fn await_last_settlements(&mut self, slot: u32) {
+        let now = self.now;
+        let bucket = &self.buckets[slot];
+        let is_overdue = now.since(bucket.window.end) >= FORFEIT_AFTER_MS;
+        if is_overdue {
             let abandoned: Vec<u32> = self
                 .bucket_leases(bucket)
                 .filter(|(_, lease)| !self.is_active(lease.session))
@@ -149,10 +166,12 @@ impl QuotaState {
                 self.forfeit(lease);
             }
         }
-        // Forfeiting the last lease may have closed the bucket. If it is still open, check it again.
-        if self.buckets.get(slot).is_some_and(|bucket| bucket.window.end <= now) {
-            let next_check =
-                if late { now.plus(DAY_MS) } else { self.buckets[slot].window.end.plus(FORFEIT_AFTER_MS) };
+
+        // Forfeiting the last lease may have closed the bucket, and a new one may have taken its slot.
+        let Some(bucket) = self.buckets.get(slot) else { return };
+        let window_end = bucket.window.end;
+        if window_end <= now {
+            let next_check = if is_overdue { now.plus(DAY_MS) } else { window_end.plus(FORFEIT_AFTER_MS) };
             self.schedule_check(slot, next_check);
         }
     }

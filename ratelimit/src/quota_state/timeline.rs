@@ -1,4 +1,5 @@
-//! Advances cluster time from the stamps of commands, and limits the damage of a clock that was wrong.
+//! Advances cluster time from the *stamps* of commands, which are readings of the leader's clock, and limits the damage
+//! of a clock that was wrong.
 //!
 //! Cluster time never runs backwards by itself. If a node without peers starts with its date a month ahead, cluster
 //! time jumps by a month, and stays ahead when the clock is right again. Since data format 9:
@@ -114,7 +115,7 @@ impl Timeline {
 }
 
 impl QuotaState {
-    /// Selects the behavior that the cluster's data format has. Snapshots do not store it.
+    /// Sets what time does while it is ahead, which depends on the cluster's data format. Snapshots do not store it.
     pub const fn set_time_ahead(&mut self, time_ahead: TimeAhead) {
         self.time_ahead = time_ahead;
     }
@@ -126,7 +127,7 @@ impl QuotaState {
             self.now = stamp;
             return;
         }
-        // A regional group whose time is ahead is replaced instead.
+        // A regional group needs no recovery, because it is replaced if its time is ahead.
         if self.time_ahead == TimeAhead::Stops || self.group_state().is_some() {
             self.now = self.now.max(stamp);
             return;

@@ -171,14 +171,8 @@ impl Growth {
         let generated = progress.tokens + self.ahead(progress);
         let was_just_refused = now < self.retry_at;
         if was_just_refused && generated > self.reserved {
-            // The reservation is used up, so there is no time to wait for the retry. Ask once for the bare minimum,
-            // without a lead. If the lead is already 0, that is what was just refused.
-            if self.lead_ms == 0 {
-                return GrowthAction::Truncate;
-            }
-            self.lead_ms = 0;
-            self.is_pending = true;
-            return GrowthAction::Reserve(generated);
+            // The reservation is used up, so there is no time to wait for the retry.
+            return self.reserve_minimum_or_truncate(generated);
         }
 
         let lead = self.tokens_in_ms(self.lead_ms);
@@ -191,6 +185,17 @@ impl Growth {
         let has_full_lead = self.lead_ms == self.full_lead_ms;
         let step = if has_full_lead { lead.max(progress.tokens / GROWTH_DIVISOR) } else { lead };
         GrowthAction::Reserve((generated + lead + step).min(self.max_tokens))
+    }
+
+    /// Asks once for only the `generated` tokens, without a lead. If the lead is already 0, that is what was just
+    /// refused.
+    fn reserve_minimum_or_truncate(&mut self, generated: u64) -> GrowthAction {
+        if self.lead_ms == 0 {
+            return GrowthAction::Truncate;
+        }
+        self.lead_ms = 0;
+        self.is_pending = true;
+        GrowthAction::Reserve(generated)
     }
 
     /// Records that the reservation was extended to `to` tokens.

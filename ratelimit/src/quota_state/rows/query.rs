@@ -79,6 +79,20 @@ impl Rows {
     }
 }
 
+impl Line {
+    fn add_entry(&mut self, entry: &Entry) {
+        self.row.merge(&entry.row);
+        self.change.merge(&entry.change);
+        if entry.row.is_unpriced() {
+            self.unpriced_requests = self.unpriced_requests.saturating_add(entry.row.requests);
+        }
+        // An entry with an empty row has only a correction.
+        if !entry.row.is_empty() && self.last.is_none_or(|last| last <= entry.term) {
+            self.last = Some(entry.term);
+        }
+    }
+}
+
 impl Query {
     /// Sums the matching entries into one line per group.
     pub(super) fn sum(&self, entries: &[Entry]) -> Vec<Line> {
@@ -104,22 +118,18 @@ impl Query {
                 ..Line::default()
             });
 
-            line.row.merge(&entry.row);
-            line.change.merge(&entry.change);
-            if entry.row.is_unpriced() {
-                line.unpriced_requests = line.unpriced_requests.saturating_add(entry.row.requests);
-            }
-            // An entry with an empty row has only a correction.
-            if !entry.row.is_empty() && line.last.is_none_or(|last| last <= entry.term) {
-                line.last = Some(entry.term);
-            }
-
-            let is_too_long = granularity.is_some_and(|granularity| entry.term.granularity > granularity);
-            let starts_earlier = entry.term.first_hour < self.since_hour;
-            let ends_later = self.until_hour.is_some_and(|until_hour| until_hour < entry.term.end_hour());
-            line.coarse |= is_too_long || starts_earlier || ends_later;
+            line.add_entry(entry);
+            line.coarse |= self.is_too_coarse(entry.term, granularity);
         }
         lines.into_values().collect()
+    }
+
+    /// Whether a row's period is longer than the requested `granularity`, or extends beyond the requested hours.
+    fn is_too_coarse(&self, term: TimePeriod, granularity: Option<Granularity>) -> bool {
+        let is_too_long = granularity.is_some_and(|granularity| term.granularity > granularity);
+        let starts_earlier = term.first_hour < self.since_hour;
+        let ends_later = self.until_hour.is_some_and(|until_hour| until_hour < term.end_hour());
+        is_too_long || starts_earlier || ends_later
     }
 
     /// The shortest period that the query groups by.
