@@ -1,4 +1,4 @@
-//! The limits of JSON that clients send: how deeply it may nest, and how much memory parsing it can take.
+//! Validates the JSON that clients send, and limits how deeply it may nest and how much memory parsing it can take.
 
 mod memory;
 
@@ -77,9 +77,9 @@ pub(crate) fn members<'a, const N: usize>(
     let mut values = [None; N];
     let mut duplicate = None;
     object(body, |name, value| {
-        if let Some(at) = names.iter().position(|wanted| *wanted == name)
-            && values[at].replace(value.as_bytes()).is_some()
-        {
+        let Some(at) = names.iter().position(|wanted| *wanted == name) else { return };
+        let earlier = values[at].replace(value.as_bytes());
+        if earlier.is_some() {
             duplicate = Some(names[at]);
         }
     })?;

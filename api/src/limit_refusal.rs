@@ -1,5 +1,7 @@
-//! The response body for a request that one of the gateway's own limits refuses. Each API has its own sign that tells
-//! clients whether to wait or to stop.
+//! Builds the response body for a request that one of the gateway's own limits refuses.
+//!
+//! Clients decide from an error's body whether to retry or to give up, and each provider's clients look at different
+//! fields. This module sets those fields as the client's provider would.
 
 use std::time::Duration;
 
@@ -10,8 +12,9 @@ use serde_json::{Value, json};
 use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
 
-/// `RetryInfo` cannot say "never", and Gemini CLI retries a 429 without it. It stops at a delay above five minutes
-/// (`classifyGoogleError` in `@google/gemini-cli-core`).
+/// The retry delay for a Gemini client if waiting does not help. Google's `RetryInfo` cannot say "never", and Gemini
+/// CLI retries a 429 that has none. The CLI gives up if the delay is above five minutes (`classifyGoogleError` in
+/// `@google/gemini-cli-core`).
 const DELAY_WITHOUT_RESET: Duration = Duration::from_hours(24);
 
 /// The limit that refused a request.
@@ -26,25 +29,33 @@ pub struct LimitRefusal<'a> {
 }
 
 impl LimitRefusal<'_> {
-    /// Encodes `error` like [`ApiError::render`], with the dialect's signs for this refusal.
+    /// Encodes `error` like [`ApiError::render`], and sets the field that tells the client whether to retry.
     pub fn render(&self, error: &ApiError, dialect: Dialect, request_id: &str) -> Bytes {
         let plain = error.render(dialect, request_id);
-        let (field, value) = match (dialect, error.status == StatusCode::PAYMENT_REQUIRED) {
-            // `BillingErrorObject` in Anthropic's SDK. Even with status 402, opencode retries a body that contains
-            // `rate_limit` or `RESOURCE_EXHAUSTED`, or a number such as 500, so these bodies have no details.
-            (Dialect::Anthropic, true) => ("type", json!("billing_error")),
-            (Dialect::Gemini, true) => ("status", json!("FAILED_PRECONDITION")),
-            // `EnforcedSpendLimitReachedErrorDetails` in Anthropic's SDK.
-            (Dialect::Anthropic, false) if self.is_spent && error.kind == ErrorKind::QuotaExhausted => {
-                ("details", json!({"error_code": "enforced_spend_limit_reached"}))
-            }
-            (Dialect::Gemini, false) => ("details", self.google_details(error)),
-            // OpenAI's sign is the code `insufficient_quota`. Cohere's is only the status.
-            (Dialect::Anthropic | Dialect::OpenAi | Dialect::Cohere, _) => return plain,
-        };
+        let Some((field, value)) = self.retry_field(error, dialect) else { return plain };
         let mut body: Value = serde_json::from_slice(&plain).unwrap_or_default();
         body["error"][field] = value;
         body.to_string().into()
+    }
+
+    /// The name and value of the field to set in the error object, or `None` if the plain error is enough.
+    fn retry_field(&self, error: &ApiError, dialect: Dialect) -> Option<(&'static str, Value)> {
+        // Even with status 402, the client opencode retries a body that contains `rate_limit` or `RESOURCE_EXHAUSTED`,
+        // or a number such as 500. A 402 therefore gets another error type, and no details.
+        let is_payment_required = error.status == StatusCode::PAYMENT_REQUIRED;
+        let is_budget_spent = self.is_spent && error.kind == ErrorKind::QuotaExhausted;
+        match dialect {
+            // `BillingErrorObject` in Anthropic's SDK.
+            Dialect::Anthropic if is_payment_required => Some(("type", json!("billing_error"))),
+            // `EnforcedSpendLimitReachedErrorDetails` in Anthropic's SDK.
+            Dialect::Anthropic if is_budget_spent => {
+                Some(("details", json!({"error_code": "enforced_spend_limit_reached"})))
+            }
+            Dialect::Gemini if is_payment_required => Some(("status", json!("FAILED_PRECONDITION"))),
+            Dialect::Gemini => Some(("details", self.google_details(error))),
+            // OpenAI's clients read the code `insufficient_quota`, and Cohere's only the status.
+            Dialect::Anthropic | Dialect::OpenAi | Dialect::Cohere => None,
+        }
     }
 
     /// `QuotaFailure` and `RetryInfo` of `google/rpc/error_details.proto`.

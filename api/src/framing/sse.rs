@@ -42,13 +42,13 @@ pub struct Block<'a> {
 impl<'a> Block<'a> {
     /// Parses the lines.
     pub fn event(self) -> Event<'a> {
-        block(self.raw, self.is_first)
+        parse_block(self.raw, self.is_first)
     }
 }
 
 /// Parses one block whose position in the stream is unknown, so a byte order mark is accepted.
 pub fn parse(raw: &[u8]) -> Event<'_> {
-    block(raw, true)
+    parse_block(raw, true)
 }
 
 /// Rewrites the block `raw` with new data. Its other fields are kept.
@@ -150,7 +150,7 @@ impl Splitter {
         if self.is_between_blocks() {
             return None;
         }
-        Some(block(&self.pending, !self.has_started))
+        Some(parse_block(&self.pending, !self.has_started))
     }
 
     /// The bytes after the last complete block.
@@ -193,7 +193,9 @@ impl Scan {
     /// Advances `at` past the end of the block and returns true, or to the end of the chunk and returns false.
     fn block_end(&mut self, chunk: &[u8], at: &mut usize) -> bool {
         while let Some(&byte) = chunk.get(*at) {
-            if std::mem::take(&mut self.after_carriage_return) && byte == b'\n' {
+            // A CRLF can be split between two chunks.
+            let follows_carriage_return = std::mem::take(&mut self.after_carriage_return);
+            if follows_carriage_return && byte == b'\n' {
                 *at += 1;
                 continue;
             }
@@ -218,13 +220,13 @@ impl Scan {
             }
 
             // A blank line ends a block. A comment that no field precedes is a block by itself.
-            let ends = match std::mem::take(&mut self.line) {
+            let is_block_end = match std::mem::take(&mut self.line) {
                 Line::Empty => true,
                 Line::Comment => !self.in_block,
                 Line::Field => false,
             };
-            self.in_block = !ends;
-            if ends {
+            self.in_block = !is_block_end;
+            if is_block_end {
                 return true;
             }
         }
@@ -234,9 +236,9 @@ impl Scan {
 
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
-/// Parses a block of lines. `first` says that it may be the stream's first block, which can have a byte order mark.
-fn block(mut lines: &[u8], first: bool) -> Event<'_> {
-    if first {
+/// Parses a block of lines. Only the stream's first block can have a byte order mark.
+fn parse_block(mut lines: &[u8], may_be_first: bool) -> Event<'_> {
+    if may_be_first {
         lines = lines.strip_prefix(BYTE_ORDER_MARK).unwrap_or(lines);
     }
     let mut name = None;

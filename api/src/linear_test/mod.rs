@@ -1,6 +1,11 @@
 //! Checks that time and memory grow linearly with a request's body, and that `parsed_bytes` bounds the memory.
 //!
-//! Each request is grown to two sizes. Work is counted, not timed: the bytes that the scanner visits, and allocations.
+//! A test takes a small request from `requests`, and grows it to two sizes with `shapes`. A [`Meter`] runs each *step*,
+//! a function that reads the body, and counts its work instead of timing it: the bytes that the JSON scanner visits,
+//! and allocations. A step fails if its work grows faster than the body, or if its peak memory exceeds its limit.
+//!
+//! A step is *charged* if the node reserves `parsed_bytes` of its memory limit before running it. Any other step may
+//! take only a little more than the body's size.
 
 mod requests;
 mod shapes;
@@ -27,13 +32,15 @@ use shapes::{Place, SHAPES, Shape};
 
 /// The bytes that a change adds to the smaller request. The larger one gets four times as many.
 const SMALL_BYTES: usize = 8 * 1024;
-/// Linear work grows 4 times and quadratic work 16 times. Lists that double make it uneven.
+/// Linear work grows 4 times and quadratic work 16 times. The margin allows for lists that double their capacity.
 const MAX_GROWTH: u64 = 6;
-/// Work of each kind per byte of the body that is acceptable however it grew. Quadratic steps take many times more.
+/// The bytes visited, allocations and bytes allocated, per byte of the body, that are acceptable however fast they
+/// grew. Quadratic steps take many times more.
 const CHEAP_WORK: [u64; 3] = [32, 1, 64];
 const SEEDS: u64 = 100;
 
-/// One for each upstream format, and for each repair of a request that passes through.
+/// The upstreams to prepare requests for: one for each upstream format, and for each repair of a request that passes
+/// through.
 const TARGETS: [(Schema, &str, ApiSupport); 9] = [
     (Schema::OpenAi, "gpt-4o", ApiSupport::Responses),
     (Schema::OpenAi, "gpt-5-pro", ApiSupport::Responses),
@@ -49,12 +56,14 @@ const TARGETS: [(Schema, &str, ApiSupport); 9] = [
 /// The work of the steps that read one body.
 struct Meter {
     body: Bytes,
-    /// The limit for steps that the node charges to its memory limit, and for those that it does not.
+    /// The peak memory allowed for a charged step.
     charged_bytes: usize,
+    /// The peak memory allowed for any other step.
     uncharged_bytes: usize,
     steps: Vec<Step>,
 }
 
+/// The measurements of one step on one body.
 struct Step {
     name: String,
     body_bytes: u64,
@@ -65,7 +74,7 @@ struct Step {
 }
 
 impl Step {
-    fn has_jumped(&self, before: &Self) -> bool {
+    fn grew_too_fast(&self, before: &Self) -> bool {
         (0..self.work.len()).any(|kind| self.work[kind] > MAX_GROWTH * before.work[kind])
     }
 
@@ -78,7 +87,7 @@ impl Meter {
     fn new(body: String) -> Self {
         let charged_bytes = parsed_bytes(body.as_bytes());
         let uncharged_bytes = body.len() * 3 / 2 + 32 * 1024;
-        // A clone of `Bytes` allocates the first time.
+        // The first clone of `Bytes` allocates, so it is made here, outside of the measured steps.
         Self { body: Bytes::from(body).clone(), charged_bytes, uncharged_bytes, steps: Vec::new() }
     }
 
@@ -192,12 +201,13 @@ fn violations(case: &str, body: impl Fn(usize) -> String, steps: impl Fn(&mut Me
     let small = run(1);
     let large = run(4);
     let mut found = Vec::new();
-    // A step may change its method at some size, such as when an index is full. Quadratic work jumps every time.
+    // A linear step can jump once, when it changes its method at some size, such as when an index is full. Quadratic
+    // work jumps at every size, so a third size confirms it.
     let larger = LazyCell::new(|| run(16));
     for (index, (before, step)) in small.iter().zip(&large).enumerate() {
         let Step { name, work, peak_bytes, max_bytes, .. } = step;
-        if step.has_jumped(before)
-            && larger.get(index).is_some_and(|next| next.has_jumped(step) && !next.is_cheap())
+        if step.grew_too_fast(before)
+            && larger.get(index).is_some_and(|next| next.grew_too_fast(step) && !next.is_cheap())
         {
             found.push(format!("{case}, {name}: the work grew from {:?} to {work:?}", before.work));
         }
@@ -210,8 +220,14 @@ fn violations(case: &str, body: impl Fn(usize) -> String, steps: impl Fn(&mut Me
     found
 }
 
-/// `percent` scales both sizes, because the peak of a list depends on when it last doubled.
-fn grown(request: &str, changes: &[(Place, Shape)], percent: u64, steps: impl Fn(&mut Meter)) -> Vec<String> {
+/// The violations of `request` when it is grown by `changes`. `percent` scales both sizes, because the peak of a list
+/// depends on when it last doubled.
+fn violations_when_grown(
+    request: &str,
+    changes: &[(Place, Shape)],
+    percent: u64,
+    steps: impl Fn(&mut Meter),
+) -> Vec<String> {
     let case: Vec<_> = changes.iter().map(|(place, shape)| format!("{} {shape:?}", place.path)).collect();
     violations(
         &case.join(" and "),
@@ -251,7 +267,7 @@ fn randomly_grown_requests_take_linear_time_and_memory() {
         let places = shapes::places(request);
         let changes: Vec<_> = (0..=rng.below(2)).map(|_| (rng.pick(&places), rng.pick(&SHAPES))).collect();
         found.extend(
-            grown(request, &changes, 50 + rng.below(50), steps)
+            violations_when_grown(request, &changes, 50 + rng.below(50), steps)
                 .iter()
                 .map(|text| format!("seed {seed}, {endpoint:?}: {text}")),
         );
@@ -293,7 +309,7 @@ fn known_worst_cases_take_linear_time_and_memory() {
     for (endpoint, request, changes) in rows {
         let place = |path| shapes::places(request).into_iter().find(|place| place.path == path).unwrap();
         let changes: Vec<_> = changes.iter().map(|(path, shape)| (place(*path), *shape)).collect();
-        found.extend(grown(request, &changes, 76, |meter| meter.model_request(endpoint)));
+        found.extend(violations_when_grown(request, &changes, 76, |meter| meter.model_request(endpoint)));
     }
     assert!(found.is_empty(), "{found:#?}");
 }

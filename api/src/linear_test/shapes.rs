@@ -1,4 +1,7 @@
-//! Grows a request at any of its values, in the ways that could take more than linear time or memory.
+//! Grows a JSON request for the linearity tests, in the ways that could take more than linear time or memory.
+//!
+//! A [`Place`] says where the request grows, and a [`Shape`] says how. In repeated text, each `@` is replaced by the
+//! number of the copy, so that names and IDs stay unique.
 
 use std::ops::Range;
 
@@ -7,13 +10,13 @@ use crate::scan;
 /// A way to grow a value, or the object or array that it is in.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shape {
-    /// A string gets a long end of this text, and any other value becomes such a string.
+    /// Many copies of this text are appended to a string. Any other value is replaced by a string of such copies.
     Long(&'static str),
     /// The member or element is repeated.
     Repeated,
-    /// It gets many neighbours with this value, and with different names.
+    /// Many siblings with this JSON value are added. In an object, each has another name.
     Wide(&'static str),
-    /// It gets neighbours that are nested almost to the limit.
+    /// Siblings are added that are nested almost to the depth limit.
     Deep,
     /// A member's name is padded with underscores, which Google ignores.
     LongName,
@@ -33,6 +36,7 @@ pub(super) const SHAPES: [Shape; 12] = [
 pub(super) struct Place {
     /// As in `/messages/0/role`.
     pub(super) path: String,
+    /// The offset of a member's name, or of an element's value.
     start: usize,
     value: Range<usize>,
 }
@@ -71,6 +75,7 @@ pub(super) fn grow(request: &str, changes: &[(Place, Shape)], bytes: usize) -> S
     grown + &request[done..]
 }
 
+/// The range of `request` to replace, and its replacement. An empty range inserts.
 fn edit(
     request: &str,
     Place { start, value, .. }: &Place,
@@ -78,12 +83,13 @@ fn edit(
     bytes: usize,
 ) -> (Range<usize>, String) {
     let is_member = *start < value.start;
-    let copies = |item: &str| {
+    let insert_copies = |item: &str| {
         let copies =
             (0..bytes / (item.len() + 1)).map(|number| item.replace('@', &format!("{number:05}")) + ",");
         (*start..*start, copies.collect())
     };
-    let neighbours = |json: &str| copies(&[if is_member { r#""@":"# } else { "" }, json].concat());
+    let insert_siblings =
+        |json: &str| insert_copies(&[if is_member { r#""@":"# } else { "" }, json].concat());
     // Strings are cheap to read, and must be long enough to outweigh the allowance for the rest of the request.
     let long = |text: &str| text.repeat(8 * bytes / text.len());
     match shape {
@@ -92,8 +98,8 @@ fn edit(
         }
         Shape::Long(text) => (value.clone(), format!("\"{}\"", long(text))),
         Shape::LongName if is_member => (start + 1..start + 1, "_".repeat(bytes)),
-        Shape::Repeated | Shape::LongName => copies(&request[*start..value.end]),
-        Shape::Wide(json) => neighbours(json),
-        Shape::Deep => neighbours(&[r#"{"content":["#.repeat(44), "]}".repeat(44)].concat()),
+        Shape::Repeated | Shape::LongName => insert_copies(&request[*start..value.end]),
+        Shape::Wide(json) => insert_siblings(json),
+        Shape::Deep => insert_siblings(&[r#"{"content":["#.repeat(44), "]}".repeat(44)].concat()),
     }
 }

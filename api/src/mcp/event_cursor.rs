@@ -1,4 +1,7 @@
 //! Combines the event IDs of several MCP servers into one ID, so that any node can resume the client's stream.
+//!
+//! For example, `s0.17-2.abc` means that server 0 is at event `17` and server 2 at event `abc`. The servers' IDs are
+//! percent-encoded, so they contain no `.` or `-`.
 
 use std::collections::BTreeMap;
 

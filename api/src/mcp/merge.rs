@@ -68,8 +68,8 @@ pub fn merge_pages(method: &str, pages: Vec<Page>, (is_stateless, is_complete): 
     result
 }
 
-/// Removes a capability that the gateway does not offer. A server would list the tasks of all users who share its
-/// credential.
+/// Removes the `tasks.list` capability. The gateway does not offer it, because a server would list the tasks of all
+/// users who share the gateway's credential.
 pub fn remove_task_list(result: &mut Fields) {
     result.edit("capabilities", |capabilities| capabilities.edit("tasks", |tasks| tasks.remove("list")));
 }
@@ -103,7 +103,8 @@ fn server_info() -> impl Serialize {
     json!({"name": "tollgate", "version": env!("CARGO_PKG_VERSION")})
 }
 
-/// The union of the servers' capabilities. Every list can change, because servers fail and return.
+/// The union of the servers' capabilities. `listChanged` is always set, because a merged list changes whenever a server
+/// fails or recovers.
 fn capabilities(results: &[(&str, Fields)]) -> Value {
     let mut all = json!({});
     for (_, result) in results {

@@ -72,30 +72,7 @@ impl Message {
             return Err(JsonRpcError::invalid("`jsonrpc` must be \"2.0\""));
         }
 
-        // The first byte of raw JSON shows whether it is a string or a number.
-        let is_id = |id: &RawValue| matches!(id.get().as_bytes(), [b'"' | b'-' | b'0'..=b'9', ..]);
-        // The error response to an unparsable request has a null ID.
-        let is_error_response = fields.get("error").is_some() && fields.get("method").is_none();
-        let has_id = match fields.get("id") {
-            Some(id) if is_error_response && id.get() == "null" => true,
-            Some(id) if !is_id(id) => return Err(JsonRpcError::invalid("`id` must be a string or a number")),
-            id => id.is_some(),
-        };
-
-        let has_result = fields.get("result").is_some();
-        let has_error = fields.get("error").is_some();
-        let kind = match (fields.get("method"), has_id) {
-            (None, true) if has_result != has_error => Kind::Response,
-            (None, _) => {
-                return Err(JsonRpcError::invalid("expected `method`, or `id` with `result` or `error`"));
-            }
-            (Some(_), has_id) => {
-                let method = fields
-                    .text("method")
-                    .ok_or_else(|| JsonRpcError::invalid("`method` must be a string"))?;
-                if has_id { Kind::Request { method } } else { Kind::Notification { method } }
-            }
-        };
+        let kind = read_kind(&fields)?;
 
         let params = match fields.get("params") {
             Some(params) if params.get() != "null" => Fields::read(params)
@@ -244,6 +221,35 @@ impl<'de> Deserialize<'de> for Message {
         Self::from_fields(Fields::deserialize(deserializer)?)
             .map_err(|error| de::Error::custom(error.message))
     }
+}
+
+/// Determines a message's type from its `id`, `method`, `result` and `error` members.
+fn read_kind(fields: &Fields) -> Result<Kind, JsonRpcError> {
+    let has_method = fields.get("method").is_some();
+    let has_result = fields.get("result").is_some();
+    let has_error = fields.get("error").is_some();
+    let has_id = fields.get("id").is_some();
+
+    if let Some(id) = fields.get("id") {
+        // The first byte of raw JSON shows whether it is a string or a number.
+        let is_string_or_number = matches!(id.get().as_bytes(), [b'"' | b'-' | b'0'..=b'9', ..]);
+        // The error response to an unparsable request has a null ID.
+        let is_allowed_null = has_error && !has_method && id.get() == "null";
+        if !is_string_or_number && !is_allowed_null {
+            return Err(JsonRpcError::invalid("`id` must be a string or a number"));
+        }
+    }
+
+    if has_method {
+        let method =
+            fields.text("method").ok_or_else(|| JsonRpcError::invalid("`method` must be a string"))?;
+        return Ok(if has_id { Kind::Request { method } } else { Kind::Notification { method } });
+    }
+    // A response has exactly one of `result` and `error`.
+    if has_id && has_result != has_error {
+        return Ok(Kind::Response);
+    }
+    Err(JsonRpcError::invalid("expected `method`, or `id` with `result` or `error`"))
 }
 
 fn check_depth(body: &[u8]) -> Result<(), JsonRpcError> {

@@ -1,4 +1,14 @@
-//! Maps between an MCP server's names and IDs and those that clients see: `server__tool`, `server+file:///a`.
+//! Maps between an MCP server's names and IDs and those that clients see.
+//!
+//! A route presents several servers as one, so everything that a client can refer to must identify its server:
+//!
+//! | server's form | client's form |
+//! | --- | --- |
+//! | tool, prompt or task ID `search` | `server__search` |
+//! | resource `file:///a` | `server+file:///a` |
+//! | ID `7` of a request from server 2 to the client | `"2:7"` |
+//!
+//! A *task* is a long-running request whose result the client fetches later by its ID.
 
 use serde_json::value::RawValue;
 

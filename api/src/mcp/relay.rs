@@ -1,6 +1,8 @@
 //! Relays MCP streams: server-sent events that each contain a message, an ID for resumption, or both.
 //!
-//! A stateless client is one that uses MCP 2026-07-28, which has no sessions.
+//! The node creates a [`Relay`] for each stream from a server. It rewrites names and IDs for the client, and records
+//! how the request went. A *stateless* client uses MCP 2026-07-28, which has no sessions. A *task* is a long-running
+//! request whose result the client fetches later by its ID.
 
 use std::io::Write as _;
 

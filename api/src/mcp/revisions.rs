@@ -1,4 +1,7 @@
 //! Converts messages between protocol revisions, for a client and a server that use different ones.
+//!
+//! The *stateless* revision, MCP 2026-07-28, has no sessions. Each request instead carries the client's version and
+//! capabilities in `_meta`.
 
 use serde_json::json;
 

@@ -1,4 +1,7 @@
-//! Finds the task IDs in an MCP server's messages (MCP 2025-11-25, "Tasks", and the later tasks extension).
+//! Rewrites the task IDs in MCP messages (MCP 2025-11-25, "Tasks", and the later tasks extension).
+//!
+//! A *task* is a long-running request whose result the client fetches later by its ID. Clients see another ID than the
+//! server issued, so the ID must be replaced wherever a message can have one.
 
 use super::fields::Fields;
 use super::message::{Kind, Message};
