@@ -79,24 +79,24 @@ pub(crate) fn report_once(problems: &mut Vec<Problem>, problem: Problem) {
     }
 }
 
-/// Ends the `expected` text of the warning about a name that nothing has.
+/// Ends the `expected` text of the warning about a name or pattern that matches nothing.
 pub(crate) const MATCHES_NOTHING: &str = "(this pattern matches nothing)";
 /// Part of the `expected` text of the warning about a Team whose team has no Consumer.
 pub const BINDS_NOBODY: &str = "until then, this Team binds nobody";
 /// Ends the `expected` text of the warning about a restriction that has no value.
 pub(crate) const RESTRICTS_NOTHING: &str = "(a blank field restricts nothing)";
-/// Is part of the `expected` text of a problem that only follows from another resource's.
+/// Part of the `expected` text of a problem that is only a consequence of another resource's problem.
 pub(crate) const SEE_OTHER_PROBLEMS: &str = "see the problems reported for";
-/// Follows the name of a resource that a reference expects.
+/// Part of the `expected` text for a broken reference: `an existing Kind (namespace/name was not found)`.
 pub(crate) const NOT_FOUND: &str = "was not found";
 
 impl Problem {
-    /// Whether it says that a name matches nothing.
+    /// Whether the problem says that a name matches nothing.
     pub fn is_unmatched_name(&self) -> bool {
         self.expected.ends_with(MATCHES_NOTHING)
     }
 
-    /// Whether it says that a restriction has no value.
+    /// Whether the problem says that a restriction has no value.
     pub fn is_blank_field(&self) -> bool {
         self.expected.ends_with(RESTRICTS_NOTHING)
     }
@@ -104,26 +104,37 @@ impl Problem {
 
 /// Leaves out the problems that probably follow from another one, so that one mistake gives one error.
 pub fn without_consequences(mut problems: Vec<Problem>) -> Vec<Problem> {
-    let is_error = |problem: &&Problem| problem.severity == Severity::Rejected;
-    let is_cause = |problem: &&Problem| is_error(problem) && !problem.expected.contains(SEE_OTHER_PROBLEMS);
-    // A resource is named `Kind namespace/name`. A document that cannot be read may define any.
-    let invalid: HashSet<String> =
-        problems.iter().filter(is_cause).map(|problem| problem.resource.clone()).collect();
+    // The resources that have an error of their own, each as `Kind namespace/name`.
+    let invalid: HashSet<String> = problems
+        .iter()
+        .filter(|problem| {
+            problem.severity == Severity::Rejected && !problem.expected.contains(SEE_OTHER_PROBLEMS)
+        })
+        .map(|problem| problem.resource.clone())
+        .collect();
     if invalid.is_empty() {
         return problems;
     }
+
+    // A document that cannot be read could have defined any resource that seems to be missing.
     let has_unread_document = invalid.iter().any(|resource| resource.starts_with("document "));
-    let is_invalid_target = |problem: &Problem| {
-        let Some((reference, _)) = problem.expected.split_once(NOT_FOUND) else { return false };
-        // The text is `an existing Kind (namespace/name was not found)`.
-        let target = reference.trim_start_matches("an existing ").replace('(', "");
-        has_unread_document || invalid.contains(target.trim())
-    };
     problems.retain(|problem| {
         let is_unmatched = problem.is_unmatched_name() && problem.severity == Severity::Ignored;
-        !(is_unmatched || problem.expected.contains(SEE_OTHER_PROBLEMS) || is_invalid_target(problem))
+        let refers_to_invalid =
+            missing_resource(problem).is_some_and(|target| has_unread_document || invalid.contains(&target));
+        let is_consequence =
+            is_unmatched || refers_to_invalid || problem.expected.contains(SEE_OTHER_PROBLEMS);
+        !is_consequence
     });
     problems
+}
+
+/// If the problem is a broken reference, returns its target. For example, the `expected` text
+/// `an existing Secret (default/key was not found)` gives `Secret default/key`.
+fn missing_resource(problem: &Problem) -> Option<String> {
+    let (reference, _) = problem.expected.split_once(NOT_FOUND)?;
+    let target = reference.trim_start_matches("an existing ").replace('(', "");
+    Some(target.trim().to_owned())
 }
 
 impl fmt::Display for Severity {

@@ -1,4 +1,5 @@
-//! The providers that `provider` in an AIServiceBackend and the LiteLLM import know by name.
+//! The table of known providers, such as `openai` or `ollama`, with each one's API, URL and key variables. It is read
+//! from `providers.txt`. The `provider` field of an AIServiceBackend and the LiteLLM import both look names up here.
 
 use std::sync::LazyLock;
 
@@ -45,7 +46,7 @@ pub struct Provider {
     pub prefixes: Vec<&'static str>,
     /// The API that the provider serves.
     pub api: Api,
-    /// The path that the base URL omits.
+    /// The path to append to the base URL, which may be empty.
     pub suffix: &'static str,
     /// The base URL. `None` if the provider is self-hosted.
     pub default_url: Option<&'static str>,

@@ -67,7 +67,7 @@ fn branch(definition: &Definition) -> Value {
 /// Converts the CRD schema of one value, and of all values within it, to JSON Schema. `path` is the value's place in a
 /// resource of `kind`, such as `spec.rules[].name`.
 fn convert(mut schema: Value, kind: &str, path: &str) -> Value {
-    // Marks are Tollgate's own schema keywords, which editors do not know.
+    // This removes `x-tollgate-secret`, which marks the secret fields and means nothing to an editor.
     remove_marks(&mut schema);
     let Value::Object(mut fields) = schema else { return schema };
     let allows_unknown_fields = fields.contains_key("x-kubernetes-preserve-unknown-fields");

@@ -107,13 +107,13 @@ fn escaped(text: &str) -> String {
     escaped
 }
 
-/// Replaces a plaintext `key` with its hash, so that the key is not kept in the resource. The map is entry `i` of a
+/// Replaces a plaintext `key` with its hash, so that the key is not kept in the resource. `entry` is item `i` of a
 /// Consumer's `apiKeys`.
-fn hash_key(key: &mut Map<String, Value>, i: usize, lines: &Lines) {
-    let Some(value) = key.remove("key") else { return };
-    if key.contains_key("hash") {
+fn hash_key(entry: &mut Map<String, Value>, i: usize, lines: &Lines) {
+    let Some(value) = entry.remove("key") else { return };
+    if entry.contains_key("hash") {
         // Both `key` and `hash` are set. Leave an empty `key`, so that validation reports it without the secret.
-        key.insert("key".to_owned(), "".into());
+        entry.insert("key".to_owned(), "".into());
         return;
     }
     // YAML parses an all-digit key as a number. If the key came from a variable, `lines` still has its exact text.
@@ -128,8 +128,8 @@ fn hash_key(key: &mut Map<String, Value>, i: usize, lines: &Lines) {
         Some(text) if !text.is_empty() => format!("sha256:{}", hex::encode(digest(&SHA256, text.as_bytes()))),
         Some(_) | None => String::new(),
     };
-    key.insert("hash".to_owned(), hash.into());
-    key.entry("name").or_insert_with(|| format!("key-{}", i + 1).into());
+    entry.insert("hash".to_owned(), hash.into());
+    entry.entry("name").or_insert_with(|| format!("key-{}", i + 1).into());
 }
 
 #[cfg(test)]

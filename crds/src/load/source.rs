@@ -45,7 +45,7 @@ impl ResourceSource {
         (loaded.pop(), problems)
     }
 
-    /// Whether the manifest has this text. It is much faster than parsing.
+    /// Whether the source text contains `text`. This is much faster than parsing it to look for a field.
     pub fn contains(&self, text: &str) -> bool {
         self.text.contains(text)
     }
@@ -86,7 +86,7 @@ impl ResourceSource {
         Some(value)
     }
 
-    /// Whether both have the same text and variables, wherever they are.
+    /// Whether both have the same text and variables. The file and the line may differ.
     pub fn has_same_content(&self, other: &Self) -> bool {
         self.text == other.text && self.variables == other.variables && self.item == other.item
     }

@@ -18,29 +18,34 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Returns the documents that contain more than comments and directives.
 pub(super) fn documents(text: &str) -> Vec<Document<'_>> {
     let mut documents = Vec::new();
-    let mut start = 0;
+    // The byte offset and the line number at which the current document starts.
+    let mut document_start = 0;
     let mut first_line = 1;
-    let mut offset = 0;
+    let mut line_start = 0;
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
-        let next = offset + line.len();
-        let bare = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
-        let begin = next - bare.len();
-        if is_marker(bare, "---") && offset > start {
-            documents.push(Document { text: &text[start..offset], first_line });
-            start = begin;
+        let line_end = line_start + line.len();
+        let without_mark = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+        let after_mark = line_end - without_mark.len();
+        let current = &text[document_start..line_start];
+
+        if is_marker(without_mark, "---") && !current.is_empty() {
+            // The next document starts with this line.
+            documents.push(Document { text: current, first_line });
+            document_start = after_mark;
             first_line = number;
-        } else if begin > offset && !text[start..offset].lines().any(has_content) {
-            // A byte order mark comes before the document's content, so the document starts after the mark.
-            start = begin;
+        } else if line.starts_with(BYTE_ORDER_MARK) && !current.lines().any(has_content) {
+            // The mark comes before the document's content, so the document starts after the mark.
+            document_start = after_mark;
             first_line = number;
         } else if is_marker(line, "...") {
-            documents.push(Document { text: &text[start..offset], first_line });
-            start = next;
+            // The document ends here, and the next one starts on the next line.
+            documents.push(Document { text: current, first_line });
+            document_start = line_end;
             first_line = number + 1;
         }
-        offset = next;
+        line_start = line_end;
     }
-    documents.push(Document { text: &text[start..], first_line });
+    documents.push(Document { text: &text[document_start..], first_line });
     documents.retain(|document| document.text.lines().any(has_content));
     documents
 }
@@ -49,6 +54,7 @@ fn is_marker(line: &str, marker: &str) -> bool {
     line.strip_prefix(marker).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
 }
 
+/// Whether a line has more than `---`, white space, a comment or a `%` directive.
 fn has_content(line: &str) -> bool {
     let line = line.strip_prefix("---").unwrap_or(line);
     let rest = line.trim_start();

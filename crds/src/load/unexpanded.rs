@@ -1,4 +1,5 @@
-//! Warns about credentials that look like the name of a variable. A warning never shows the value, which may be real.
+//! Warns about credentials that look like a variable which was never substituted, such as `$API_KEY` written for
+//! `${API_KEY}`. A warning never shows the value, because it may be a real credential.
 
 use serde_json::Value;
 
@@ -11,7 +12,7 @@ use crate::variable_names::{is_unexpanded_variable, name_in};
 /// The fields under `spec` that can hold a credential in plain text.
 const CREDENTIAL_FIELDS: [&str; 3] = ["key", "apiKey", "inline"];
 
-/// A field that gets a warning.
+/// A credential field whose value looks like the name of a variable.
 pub(super) struct Suspect {
     field: String,
     expected: &'static str,
@@ -35,6 +36,7 @@ pub(super) fn warnings(loaded: &Loaded, mut suspects: Vec<Suspect>) -> Vec<Probl
     suspects.iter().map(|suspect| loaded.ignored(&suspect.field, suspect.expected)).collect()
 }
 
+/// Searches `value` recursively. `path` is its path, which is extended for each child and then restored.
 fn search(value: &Value, path: &mut String, suspects: &mut Vec<Suspect>) {
     let length = path.len();
     for (name, field) in value.as_object().into_iter().flatten() {

@@ -35,7 +35,7 @@ pub struct BackendTrafficPolicySpec {
     pub(crate) circuit_breaker: Option<CircuitBreaker>,
 }
 
-/// The supported fields.
+/// The paths of the supported fields within `spec`. Any other field gets a warning.
 pub(crate) const SUPPORTED_FIELDS: [&str; 31] = [
     "targetRef",
     "targetRefs",

@@ -1,4 +1,5 @@
-//! BillMapping: what the names on a provider's bill mean, where `tollgate reconcile` cannot tell.
+//! BillMapping: maps the names of charges on a provider's bill to models and token types, for the charges that
+//! `tollgate reconcile` cannot identify by itself.
 
 use schemars::JsonSchema;
 use serde::Deserialize;

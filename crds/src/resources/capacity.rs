@@ -1,4 +1,5 @@
-//! Capacity: what a provider account or a pool of model servers can take, and who gets it first.
+//! Capacity: the rate and concurrency limits of a provider account or a pool of model servers, and the order in which
+//! waiting requests are served.
 
 use schemars::JsonSchema;
 use serde::Deserialize;

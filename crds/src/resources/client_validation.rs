@@ -1,4 +1,5 @@
-//! The validation of client certificates, as Gateway API and Envoy Gateway's ClientTrafficPolicy each define it.
+//! The settings for validating client certificates (mTLS). They exist in two forms: the `Frontend*` types belong to a
+//! Gateway (Gateway API), and [`ClientValidationSpec`] belongs to a ClientTrafficPolicy (Envoy Gateway).
 
 use schemars::JsonSchema;
 use serde::Deserialize;
