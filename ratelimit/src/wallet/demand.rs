@@ -22,6 +22,8 @@ const ROUND_TRIPS: u64 = 4;
 const ITEM_COST_MS: u64 = 500;
 /// Fixed-point scale of rates, because many local buckets spend less than one unit per second.
 const RATE_SCALE: u128 = 1 << 16;
+/// Fixed-point scale of the weights in a moving average: this value stands for 1.
+const FULL_WEIGHT: u64 = 1 << 16;
 /// A shorter interval is merged into the next sample, because its rate would be noise.
 const MIN_SAMPLE_MS: u64 = 20;
 
@@ -90,14 +92,20 @@ impl Demand {
 
     /// How long a lease should last.
     pub(super) fn horizon_ms(&self, sizing: Sizing) -> u64 {
-        let trips = ROUND_TRIPS.saturating_mul(sizing.round_trip_ms);
-        // The economic order quantity balances the cost of asking for a lease against the cost of holding an unused
-        // amount: T = sqrt(2 * `ITEM_COST_MS` / r), where r is the request rate. `order` is T squared.
-        let typical = u128::from(sizing.typical.max(1));
-        let order = (2 * u128::from(ITEM_COST_MS) * 1_000 * typical * RATE_SCALE).checked_div(self.rate);
-        let order_ms = order.and_then(|order| u64::try_from(order.isqrt()).ok());
-        // Without any spend, the rate is 0 and there is no `order_ms`, so the longest horizon applies.
-        order_ms.unwrap_or(MAX_HORIZON_MS).max(trips).clamp(MIN_HORIZON_MS, MAX_HORIZON_MS)
+        let grant_delay_ms = ROUND_TRIPS.saturating_mul(sizing.round_trip_ms);
+        // Without any spend, the longest horizon applies.
+        let cheapest_ms = self.cheapest_horizon_ms(sizing.typical).unwrap_or(MAX_HORIZON_MS);
+        cheapest_ms.max(grant_delay_ms).clamp(MIN_HORIZON_MS, MAX_HORIZON_MS)
+    }
+
+    /// The horizon that balances the cost of asking for a lease against the cost of holding an unused amount. This is
+    /// the economic order quantity of inventory theory: `T = sqrt(2 * ITEM_COST_MS * ms between requests)`. For
+    /// example, one request per second gives 1,000 ms. `None` if the rate is 0.
+    fn cheapest_horizon_ms(&self, typical_request: Amount) -> Option<u64> {
+        let typical = u128::from(typical_request.max(1));
+        // The time between requests is `1_000 * typical * RATE_SCALE / self.rate`.
+        let squared = (2 * u128::from(ITEM_COST_MS) * 1_000 * typical * RATE_SCALE).checked_div(self.rate)?;
+        u64::try_from(squared.isqrt()).ok()
     }
 
     /// The amount to add to the lease.
@@ -109,20 +117,22 @@ impl Demand {
     }
 }
 
-/// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by 2^16, interpolated linearly between
-/// halvings.
+/// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by `FULL_WEIGHT`, interpolated
+/// linearly between halvings.
 fn decay_weight(passed_ms: u64) -> u128 {
     let Ok(halvings) = u32::try_from(passed_ms / HALF_LIFE_MS) else { return 0 };
-    let Some(whole) = (1_u64 << 16).checked_shr(halvings) else { return 0 };
-    let part = passed_ms % HALF_LIFE_MS;
-    u128::from(whole - whole * part / (2 * HALF_LIFE_MS))
+    let Some(halved) = FULL_WEIGHT.checked_shr(halvings) else { return 0 };
+    // Over the next half-life, the weight falls by half of its value.
+    let rest_ms = passed_ms % HALF_LIFE_MS;
+    u128::from(halved - halved * rest_ms / (2 * HALF_LIFE_MS))
 }
 
-/// The weighted average of two values. `weight` is that of `old`, scaled by 2^16.
+/// The weighted average of two values. `weight` is that of `old`, scaled by `FULL_WEIGHT`.
 fn blend(old: u128, new: u128, weight: u128) -> u128 {
     // The cap keeps the weighted sum from overflowing.
     let max = u128::MAX >> 18;
-    (old.min(max) * weight + new.min(max) * ((1 << 16) - weight)) >> 16
+    let full_weight = u128::from(FULL_WEIGHT);
+    (old.min(max) * weight + new.min(max) * (full_weight - weight)) / full_weight
 }
 
 fn clamp_amount(amount: u128) -> Amount {

@@ -82,7 +82,8 @@ pub(super) struct LeaseHandle {
     pub(super) balance: Balance,
     /// Statistics from which the reporter decides to shrink the lease.
     pub(super) usage: LeaseUse,
-    /// Whether the leader counts the lease's grants as spent, because the lease is exact.
+    /// Whether the leader counts the lease's grants as spent, because the lease is *exact*: it holds only what
+    /// requests are waiting for.
     is_counted: AtomicBool,
     /// Set when the leader grants the lease.
     pub(super) id: OnceLock<LeaseId>,
@@ -355,11 +356,14 @@ impl LeaseHandle {
 
     /// Takes all of `amount` or nothing.
     pub(super) fn take(&self, amount: Amount, precedence: Precedence, now: NodeTime) -> Option<Taken> {
-        let usable = match precedence {
+        let usable = if self.is_usable(now) {
+            match precedence {
+                Precedence::New => Usable::Lease,
+                Precedence::First => Usable::All,
+            }
+        } else {
             // No request may use a lease that is out of date.
-            Precedence::New | Precedence::First if !self.is_usable(now) => Usable::AllowanceOnly,
-            Precedence::New => Usable::Lease,
-            Precedence::First => Usable::All,
+            Usable::AllowanceOnly
         };
         let taken = self.balance.take(amount, usable)?;
         self.usage.record_balance(self.balance.lease.avail());

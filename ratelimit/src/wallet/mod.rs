@@ -278,8 +278,8 @@ impl Wallet {
         self.shared.set_cluster_time(cluster_time, now);
     }
 
-    /// Makes limits that are too small to divide use exact leases. Call this only for the wallet of the global quota
-    /// state, and only from data format 9 on.
+    /// Makes limits that are too small to divide among nodes use *exact* leases, which hold only what requests are
+    /// waiting for. Call this only for the wallet of the global quota state, and only from data format 9 on.
     pub fn use_exact_leases(&self) {
         self.shared.enable_exact_leases();
     }

@@ -1,13 +1,16 @@
-//! Decides how large a lease should be.
+//! Decides how much a node asks the leader to add to a lease. A larger lease saves round trips, but if the machine is
+//! lost, all of its leases count as spent.
 //!
-//! If a machine is lost, its leases count as spent. A bucket that refills within a minute soon recovers from that, so
-//! its leases are sized for what requests *reserve*. A *slow* bucket takes longer, so its leases are kept small: their
-//! unreserved part is sized for what requests *spend*, which is often a thousandth of what they reserve.
+//! A request *reserves* the most that it can cost, and then often *spends* a thousandth of that. Which of the two sizes
+//! the lease depends on how soon the bucket recovers from such a loss:
 //!
-//! - `Sizing` describes the local bucket now: its available balance, the amount that requests are waiting for (the
-//!   *backlog*), the size of the last reservation (`typical`), and the round-trip time to the leader.
-//! - `demand` measures the rate at which requests reserve, and `demand.want` is what the lease lacks for that rate.
-//!   `spend` measures the rate at which they spend.
+//! | bucket | the lease is sized for | measured by |
+//! | --- | --- | --- |
+//! | refills within a minute | what requests reserve | `self.demand` |
+//! | takes longer (a *slow* bucket) | what requests spend, to keep it small; see `target_balance` | `self.spend` |
+//!
+//! [`Sizing`] describes the local bucket now: its unreserved balance (`avail`), the amount that requests are waiting
+//! for (`backlog`), and the size of the last reservation (`typical`).
 
 use super::local_bucket_state::{LocalBucketState, MINOR_DIVISOR};
 use crate::fault::{self, PlantedFault};
@@ -37,33 +40,38 @@ impl LocalBucketState {
             return for_requests;
         }
 
-        let wanted_balance = self.local_bucket.wanted_for_streams().saturating_add(sizing.backlog);
-        let for_streams = wanted_balance.min(MAX_AMOUNT).saturating_sub(sizing.avail);
+        let for_streams = amount_to_reach(self.local_bucket.wanted_for_streams(), sizing);
         for_requests.max(for_streams)
     }
 
     /// The amount to add for the requests that are waiting or expected.
     fn want_for_requests(&self, sizing: Sizing) -> Amount {
         if self.local_bucket.refill().is_slow() {
-            let wanted_balance = self.target_balance(sizing).saturating_add(sizing.backlog);
-            return wanted_balance.min(MAX_AMOUNT).saturating_sub(sizing.avail);
+            return amount_to_reach(self.target_balance(sizing), sizing);
         }
-        if self.current().id().is_some() {
-            return self.demand.want(sizing);
-        }
+        let has_lease = self.current().id().is_some();
+        if has_lease { self.demand.want(sizing) } else { self.first_lease_size(sizing) }
+    }
 
-        // The first lease has no reliable rate to go by. It covers a fixed number of requests, up to a small part of
-        // the limit, but never less than what is required now.
+    /// The size of the first lease on a bucket that is not slow. There is no reliable rate to go by yet, so it covers a
+    /// fixed number of requests, up to a small part of the limit. It is never less than what is required now.
+    fn first_lease_size(&self, sizing: Sizing) -> Amount {
         let required = if sizing.backlog > 0 { sizing.backlog } else { self.demand.want(sizing) };
         let in_advance = required.max(sizing.typical).saturating_mul(REQUESTS_IN_ADVANCE);
-        in_advance.min(self.local_bucket.limit() / PRECAUTION_DIVISOR).max(required)
+        in_advance.min(self.max_precaution()).max(required)
+    }
+
+    /// The most that the node leases for requests that may never come.
+    fn max_precaution(&self) -> Amount {
+        self.local_bucket.limit() / PRECAUTION_DIVISOR
     }
 
     /// The amount to request for the next window.
     pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
+        // The next window's lease starts empty, and no request is waiting for it.
         let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
         if self.local_bucket.refill().is_slow() {
-            // Cover at least one reservation, but no more than a few requests actually cost.
+            // The lease covers at least one reservation or, if that is less, the actual cost of a few requests.
             let one_request = sizing.typical.min(self.cost_of_kept_requests());
             return self.target_balance(sizing).max(one_request).max(1);
         }
@@ -74,19 +82,24 @@ impl LocalBucketState {
     /// what the node spends during a leader election, and what new requests are expected to reserve.
     pub(super) fn target_balance(&self, sizing: Sizing) -> Amount {
         let recent_spend = self.spend.expected_in_ms(COVERED_SPEND_MS);
-        let for_election = recent_spend.min(self.local_bucket.limit() / PRECAUTION_DIVISOR);
-
-        // Leave room for more concurrent requests. One running request is not counted, because it gives no reason to
-        // expect another. For example, 9 running requests of 100 each give (900 - 100) / 4 = 200.
-        let held = self.current().handle.balance.lease.parts().held().unwrap_or(0);
-        let for_concurrency = held.saturating_sub(sizing.typical) / FLUCTUATION_DIVISOR;
+        let for_election = recent_spend.min(self.max_precaution());
 
         // Leasing all expected reservations would put too much at risk, because they are far larger than the spend. Cap
         // them at the recent spend or the room for concurrency, whichever is larger.
-        let expected = self.demand.want(Sizing { avail: 0, backlog: 0, ..sizing });
-        let for_reservations = expected.min(recent_spend.max(for_concurrency));
+        let max_for_reservations = recent_spend.max(self.room_for_concurrency(sizing));
+        let expected_reservations = self.demand.want(Sizing { avail: 0, backlog: 0, ..sizing });
+        let for_reservations = expected_reservations.min(max_for_reservations);
 
         self.min_target_balance().max(for_election).max(for_reservations)
+    }
+
+    /// What more concurrent requests would reserve: a quarter of what the running ones have. One of those is not
+    /// counted, because a single request gives no reason to expect another.
+    ///
+    /// For example, 9 running requests of 100 each give (900 - 100) / 4 = 200.
+    fn room_for_concurrency(&self, sizing: Sizing) -> Amount {
+        let reserved = self.current().handle.balance.lease.parts().held().unwrap_or(0);
+        reserved.saturating_sub(sizing.typical) / FLUCTUATION_DIVISOR
     }
 
     /// The smallest target: what `REQUESTS_IN_ADVANCE` requests cost, or one reservation if that is more. It is never
@@ -113,7 +126,12 @@ impl LocalBucketState {
     pub(super) fn min_for_distant_leader(&self, now: NodeTime) -> Amount {
         let handle = &self.current().handle;
         // The wallet is given the cluster time only if the cluster has several regions or a regional group.
-        let is_distant = handle.shared.cluster_time(now).is_some();
-        if is_distant { handle.balance.typical().max(1) } else { 0 }
+        let may_be_distant = handle.shared.cluster_time(now).is_some();
+        if may_be_distant { handle.balance.typical().max(1) } else { 0 }
     }
+}
+
+/// The amount to add to the lease so that `balance` is left after the waiting requests have been served.
+fn amount_to_reach(balance: Amount, sizing: Sizing) -> Amount {
+    balance.saturating_add(sizing.backlog).min(MAX_AMOUNT).saturating_sub(sizing.avail)
 }

@@ -79,6 +79,15 @@ impl LocalBucketState {
         NextLease::NotBefore(now.plus((left_ms / PREFETCH_RETRY_DIVISOR).max(MIN_PREFETCH_RETRY_MS)))
     }
 
+    /// When the lease becomes idle. If it is idle already but could not be returned, when to check it again. `None`
+    /// without a lease.
+    fn idle_check_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
+        self.current().id()?;
+        let idle_at = self.used_at.plus(self.release_after_ms(round_trip_ms));
+        let recheck_ms = (now.since(self.used_at) / 2).clamp(RECALL_COOLDOWN_MS, MAX_IDLE_RECHECK_MS);
+        Some(idle_at.max(now.plus(recheck_ms)))
+    }
+
     /// The time of the local bucket's next timer event, which is the earliest of several candidates.
     pub(super) fn due_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
         let tracked = self.current();
@@ -89,10 +98,7 @@ impl LocalBucketState {
         let rollover = next.map(|next| next.handle.balance.from().max(until));
         let window_end = (tracked.window.is_some() && until > now).then_some(until);
 
-        // The lease becomes idle. If it is idle already but could not be returned, it is checked again later.
-        let recheck_ms = (now.since(self.used_at) / 2).clamp(RECALL_COOLDOWN_MS, MAX_IDLE_RECHECK_MS);
-        let idle_at = || self.used_at.plus(self.release_after_ms(round_trip_ms)).max(now.plus(recheck_ms));
-        let idle = tracked.id().is_some().then(idle_at);
+        let idle = self.idle_check_at(now, round_trip_ms);
 
         // A lease request for a waiter, or a report of spend without a lease, is repeated.
         let needs_retry = !self.waiting.is_empty() && !self.is_sharing();

@@ -1,4 +1,5 @@
-//! One lease of this node, and the totals already reported for it.
+//! One lease of this node, and the totals already reported for it. These records belong to the *reporter*, the part
+//! of the wallet that talks to the leader.
 //!
 //! A node's *allowance* is what a budget that is not strict lets it spend without a lease. Such spend is *overrun*. The
 //! leader *covers* overrun by charging it to the bucket, and the node may then use that part of its allowance again.
@@ -38,7 +39,8 @@ pub(super) struct TrackedLease {
     pub(super) role: Role,
     /// The lease's window. `None` until the leader has granted the lease.
     pub(super) window: Option<Span>,
-    /// The time before which the last grant of an exact lease must not be used.
+    /// The time before which the last grant must not be used. The leader may grant an *exact* lease, which holds only
+    /// what requests are waiting for, before the bucket has refilled the amount.
     pub(super) usable_at: NodeTime,
     /// Whether the lease's window may have ended before its last grant arrived.
     pub(super) is_late: bool,
@@ -50,7 +52,7 @@ pub(super) struct TrackedLease {
     pub(super) restored: Amount,
     /// The leader has recalled the lease, and the node has not replied yet.
     pub(super) recalled: bool,
-    /// Set from when the lease becomes a standing share until the leader knows that it no longer is.
+    /// Set from when the lease becomes a share until the leader knows that it no longer is.
     pub(super) share: Option<Box<LeaseShare>>,
 }
 

@@ -1,6 +1,9 @@
-//! Tracks how much of a bounded budget's allowance (what a node may spend without a lease) was used in each window. The
-//! allowance applies once per window, across all balances. This matters because a local bucket can return to a window
-//! that it had left, if cluster time turns out to have stalled.
+//! Tracks how much of its *allowance* a node has used in each window. The allowance is what a bounded budget lets each
+//! node spend without a lease.
+//!
+//! Each lease of a local bucket has its own *balance* with a counter for the allowance, but the allowance applies only
+//! once per window. So when a balance is *retired* (replaced), what it used is recorded here. This matters because a
+//! local bucket can return to a window that it had left, if cluster time turns out to have stalled.
 
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
