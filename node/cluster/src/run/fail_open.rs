@@ -1,7 +1,9 @@
-//! An operator's order to serve strict budgets without a quorum, for a stated time.
+//! *Failing open*: an operator's *order* to serve strict budgets without a quorum, for a stated time. A strict budget
+//! normally refuses requests once the node has used up its leases and cannot reach the leader.
 //!
-//! The order cannot go through the replicated log, so each node that it reaches keeps its own copy, in a file that
-//! survives a restart. Each of those nodes also adds it to the audit log, as soon as there is a quorum again.
+//! Without a quorum, the order cannot go through the replicated log. Each node that it reaches therefore keeps its own
+//! copy, in a file that survives a restart, and adds it to the audit log as soon as there is a quorum again. On each
+//! node, the order *applies* only while that node's leader is silent.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -36,7 +38,8 @@ const ACCEPTED: &[u8] = b"accepted";
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Max orders that wait for the audit log.
 const MAX_UNAUDITED: usize = 1_000;
-/// While a node fails open, it computes again at this interval what its buckets have left, because windows begin.
+/// While a node fails open, it recomputes what its buckets have left at this interval, because a new window may have
+/// begun.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
 /// An operator's order.
@@ -73,7 +76,7 @@ pub struct FailOpen {
     changes: AtomicU64,
 }
 
-/// What decides, besides the order, whether `applies` and `changes` need an update.
+/// The inputs of `FailOpen::refresh`, besides the order itself.
 #[derive(Debug)]
 struct Conditions {
     is_leader_silent: bool,
@@ -81,10 +84,14 @@ struct Conditions {
     changed_at: Instant,
 }
 
+/// The contents of the file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Stored {
+    /// When the latest order was given.
     from: Timestamp,
+    /// When it ends.
     until: Timestamp,
+    /// The orders that are not in the audit log yet, oldest first.
     unaudited: Vec<AuditEntry>,
 }
 
@@ -116,7 +123,8 @@ impl FailOpen {
         self.applies.load(Ordering::Acquire)
     }
 
-    /// A number that grows whenever the terms of local buckets must be computed again. Costs one atomic load.
+    /// A number that grows whenever the limits of local buckets must be recomputed: when failing open begins or ends,
+    /// and every `REFRESH_INTERVAL` in between. Costs one atomic load.
     pub(super) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
@@ -139,7 +147,8 @@ impl FailOpen {
         }
     }
 
-    /// For how long the order still holds. A clock that is set back cannot make it longer than it was.
+    /// For how long the order still holds. If the clock was set back to before the order's start, the order counts as
+    /// over, because it would otherwise last longer than stated.
     pub(crate) fn remaining(&self) -> Duration {
         let stored = lock(&self.stored);
         let remaining_ms = stored.until.since(clock::stamp());
@@ -160,6 +169,7 @@ impl FailOpen {
         let action = "fail-open".to_owned();
         let entry =
             AuditEntry { at: now, by: order.by.clone(), action, resource: "budgets".to_owned(), detail };
+        // With a full backlog, only an order that ends failing open is accepted. One such order still fits in below.
         if lock(&self.stored).unaudited.len() >= MAX_UNAUDITED && !duration.is_zero() {
             return Err(io::Error::other(format!(
                 "{MAX_UNAUDITED} earlier orders still wait for the audit log"

@@ -1,4 +1,7 @@
 //! Starts a node's gossip, and keeps its keys current.
+//!
+//! Two types are called `Keyring`. Gossip's has the keys that encrypt datagrams. `keyring::Keyring` has the cluster
+//! secret, with which the gossip keys are encrypted in the replicated state.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex};

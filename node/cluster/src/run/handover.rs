@@ -1,5 +1,8 @@
-//! Lets a stopping voter wait until another node has taken its vote. The leaders make the change when gossip shows
-//! that the node is draining; see [`crate::members`].
+//! Lets a stopping voter wait until another node has taken its vote, in the global Raft group and in its regional
+//! group.
+//!
+//! This code only waits. The groups' leaders change the voters when gossip shows that the node is draining; see
+//! [`crate::members`]. The node waits only while there is a *successor*: another node that could take its vote.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +14,8 @@ use tollgate_ratelimit::quota_state::regions::Phase;
 use super::Node;
 use crate::gossip::view::ServingState;
 
-/// Covers a change of leader, after which a new voter must be caught up for three seconds.
+/// Long enough for a change of leader, plus the three seconds for which the new leader observes a node before it may
+/// vote.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -22,19 +26,22 @@ impl Node {
     /// Waits while this node has a vote that another node can take.
     pub(crate) async fn hand_over_votes(&self) {
         let started = Instant::now();
-        let successors = |region: Option<&str>| {
-            // The unseen members are read first, so that none is missed when gossip shows it between the two reads.
-            let is_discovering = started.elapsed() < Self::DISCOVERY_TIMEOUT;
-            let mut successors = if is_discovering { self.unseen_members(region) } else { BTreeSet::new() };
-            successors.extend(self.possible_voters(region));
-            successors
-        };
-        while self.can_hand_over_global_vote(successors) || self.can_hand_over_regional_vote(successors) {
+        while self.can_hand_over_global_vote(started) || self.can_hand_over_regional_vote(started) {
             if started.elapsed() >= HANDOVER_TIMEOUT {
                 return tracing::warn!("no other node has taken this node's vote; stopping as a voter");
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// The other members that could vote, in one region or anywhere. For `DISCOVERY_TIMEOUT` after the handover has
+    /// `started`, this includes the members that gossip does not show yet.
+    fn successors(&self, region: Option<&str>, started: Instant) -> BTreeSet<u64> {
+        // The unseen members are read first, so that none is missed when gossip shows it between the two reads.
+        let is_discovering = started.elapsed() < Self::DISCOVERY_TIMEOUT;
+        let mut successors = if is_discovering { self.unseen_members(region) } else { BTreeSet::new() };
+        successors.extend(self.possible_voters(region));
+        successors
     }
 
     /// The other members that should be running, but that gossip does not show, in one region or anywhere. They may
@@ -55,7 +62,7 @@ impl Node {
         })
     }
 
-    /// The other members that serve and may vote, in this node's region or anywhere.
+    /// The other members that serve and may vote, in one region or anywhere.
     pub(crate) fn possible_voters(&self, region: Option<&str>) -> BTreeSet<u64> {
         let view = self.gossip.peers().borrow().clone();
         let mut possible = BTreeSet::new();
@@ -70,27 +77,31 @@ impl Node {
         possible
     }
 
-    fn can_hand_over_global_vote(&self, successors: impl Fn(Option<&str>) -> BTreeSet<u64>) -> bool {
+    fn can_hand_over_global_vote(&self, started: Instant) -> bool {
         // During a change, these are the voters of both the old and the new set.
         let voters: BTreeSet<u64> = self.metrics().membership_config.voter_ids().collect();
         if !voters.contains(&self.id()) || self.quorum_problem().is_some() {
             return false;
         }
+        // If the cluster is configured with one voter, the vote must stay in this region.
         let wants_one_voter =
             self.replica().with_state(|state| state.cluster().is_some_and(|cluster| cluster.voters == 1));
         let region = if wants_one_voter { Some(self.member.region.as_str()) } else { None };
-        self.has_successor(&voters, &successors(region))
+        self.has_successor(&voters, &self.successors(region, started))
     }
 
-    fn can_hand_over_regional_vote(&self, successors: impl Fn(Option<&str>) -> BTreeSet<u64>) -> bool {
+    fn can_hand_over_regional_vote(&self, started: Instant) -> bool {
         let voters = self.replica().with_state(|state| {
             let mut open = state.quota().groups().values().filter(|group| group.phase == Phase::Open);
             let own = open.find(|group| group.voters.contains(&NodeId(self.id())))?;
             Some(own.voters.iter().map(|voter| voter.0).collect::<BTreeSet<u64>>())
         });
-        // The list of a group's voters is current only while the cluster's leader can be reached.
         let Some(voters) = voters else { return false };
-        self.quorum_problem().is_none() && self.has_successor(&voters, &successors(Some(&self.member.region)))
+        // The list of a group's voters is current only while the cluster's leader can be reached.
+        if self.quorum_problem().is_some() {
+            return false;
+        }
+        self.has_successor(&voters, &self.successors(Some(&self.member.region), started))
     }
 
     /// Whether one of the `possible` voters can replace this node, or is doing so.

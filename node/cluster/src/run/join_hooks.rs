@@ -51,7 +51,8 @@ pub(super) fn open_authority(replica: &Replica, keyring: &Keyring) -> Result<Aut
 }
 
 async fn register(forward: &Forward, replica: &Replica, applicant: Applicant) -> Result<u64, Refusal> {
-    // This node may have missed a rotation of the token that it has just accepted.
+    // The applicant's token was checked against this node's replica, which may be stale. Catch up, and refuse if the
+    // token has been replaced.
     let accepted = join_token(replica);
     forward.catch_up(REGISTER_TIMEOUT).await.map_err(Refusal::failed)?;
     if join_token(replica) != accepted {

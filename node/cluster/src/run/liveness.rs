@@ -1,5 +1,8 @@
-//! Tells a node that is down from one that gossip has not seen yet. A node serves requests several gossip rounds before
-//! it sees its peers, and before they see it.
+//! Distinguishes a node that is down from one that gossip has not seen yet. A node serves requests several gossip
+//! rounds before it sees its peers, and before they see it.
+//!
+//! Each start of a node raises its *incarnation* in the replicated state. A node whose incarnation differs from that of
+//! a few seconds ago has just started, and is presumed to be live.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

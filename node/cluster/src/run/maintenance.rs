@@ -16,13 +16,14 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::consensus::Changes;
 use crate::gossip::view::View;
-use crate::members::Step;
 use crate::members::history::{History, Observation, Thresholds};
 use crate::members::plan::{PlanInput, plan};
+use crate::members::{Membership, Step};
 use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
+use crate::state::State;
 use crate::transport::Peers;
 
 /// Time between two runs of the membership controller.
@@ -35,6 +36,27 @@ pub(super) struct Controller {
     pub(super) replica: Replica,
     /// The live nodes according to gossip.
     pub(super) view: watch::Receiver<View>,
+}
+
+/// What the replicated state says that the membership should be.
+struct Desired {
+    /// The members that have expired or were forgotten, and must leave.
+    removed: BTreeSet<u64>,
+    voter_count: u8,
+    /// The nodes that an operator prefers as voters.
+    preferred: Vec<u64>,
+}
+
+impl Desired {
+    fn read(state: &State, membership: &Membership) -> Self {
+        let members = membership.nodes.keys().copied();
+        let cluster = state.cluster();
+        Self {
+            removed: members.filter(|node| state.nodes().is_removed(*node)).collect(),
+            voter_count: cluster.map_or(1, |cluster| cluster.voters),
+            preferred: cluster.map_or_else(Vec::new, |cluster| cluster.preferred.clone()),
+        }
+    }
 }
 
 impl Controller {
@@ -56,15 +78,8 @@ impl Controller {
                 continue; // The membership has changed.
             }
 
-            // `wanted` is the desired number of voters, and `preferred` has the nodes that an operator prefers as
-            // voters.
-            let (removed, wanted, preferred) = self.replica.with_state(|state| {
-                let members = membership.nodes.keys().copied();
-                let removed: BTreeSet<u64> = members.filter(|node| state.nodes().is_removed(*node)).collect();
-                let cluster = state.cluster();
-                let wanted = cluster.map_or(1, |cluster| cluster.voters);
-                (removed, wanted, cluster.map_or_else(Vec::new, |cluster| cluster.preferred.clone()))
-            });
+            let Desired { removed, voter_count, preferred } =
+                self.replica.with_state(|state| Desired::read(state, &membership));
             let leader = replication.leader;
             let history = history.get_or_insert_with(|| History::new(Thresholds::default()));
             let statuses = {
@@ -82,7 +97,7 @@ impl Controller {
                 leader,
                 membership: &membership,
                 statuses: &statuses,
-                voter_count: wanted.into(),
+                voter_count: voter_count.into(),
                 preferred: &preferred,
             };
             let Some(change) = plan(input) else { continue };
@@ -107,6 +122,7 @@ impl Controller {
             .with_state(|state| state.nodes().all().map(|(id, node)| (id, node.member.clone())).collect());
         let mut moved = BTreeMap::new();
         for (node, registered_as) in &registered {
+            // Gossip has the node's current address and location, which may be newer than the registered ones.
             let gossiped = self.view.borrow().get(node).map(|peer| peer.info.member.clone());
             let current = gossiped.as_ref().unwrap_or(registered_as);
             match members.get_node(node) {

@@ -85,16 +85,20 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct Node {
     identity: Arc<Mutex<NodeIdentity>>,
     keyring: Keyring,
+    /// Makes sure that only this process runs as this node.
     pub(crate) claim: Claim,
     member: Member,
     /// Sends queries to other nodes, and serves theirs.
     peer_query: PeerQuery,
     gossip: Arc<Gossip>,
-    /// Each node's start counter as it was a few seconds ago. It tells a node that has just started, and that gossip
-    /// has not seen yet, from one that is down.
+    /// Each node's start counter as it was a few seconds ago. It distinguishes a node that has just started, and that
+    /// gossip has not seen yet, from one that is down.
     past_incarnations: liveness::PastIncarnations,
+    /// Shows whether this node's replica keeps up with the others.
     progress: Arc<Mutex<progress::Progress>>,
+    /// Stops a cluster that was founded by accident from serving.
     probation: Arc<Probation>,
+    /// An operator's order to serve strict budgets without a quorum.
     fail_open: Arc<FailOpen>,
     /// The server for RPCs from other nodes. `None` after `stop`.
     server: Mutex<Option<Server>>,
@@ -223,7 +227,8 @@ impl Node {
         self.replica().with_state(|state| crate::backup::object_key(state, self.keyring.cluster(), &secret))
     }
 
-    /// Returns the secret for stored prompts and responses in a version of the cluster key, if there is that version.
+    /// Returns the key for stored prompts and responses that belongs to `version` of the cluster key, or `None` if this
+    /// node does not have that version. Version 0 uses the object key.
     pub fn content_key(&self, version: u32) -> Option<[u8; 32]> {
         if version == 0 {
             return Some(self.object_key());

@@ -65,39 +65,10 @@ impl PeerQuery {
     /// here, and all others by the handler. `format` is the newest data format that this node accepts.
     pub fn serve(&self, handlers: &mut Handlers, format: u32, fail_open: Arc<FailOpen>) {
         let handler = Arc::clone(&self.handler);
-        let state = (handler, self.replica.clone(), fail_open);
-        handlers.unary_with(
-            Method::QueryPeer,
-            state,
-            move |(handler, replica, fail_open), caller, query| async move {
-                if query == duplicate::ADDRESS_QUERY {
-                    return Ok(duplicate::address_response(&replica, caller.node));
-                }
-                if let Some(order) = query.strip_prefix(fail_open::QUERY_PREFIX) {
-                    let order = order.to_vec();
-                    let response = tokio::task::spawn_blocking(move || fail_open.respond(&order)).await;
-                    return response.map_err(Refusal::failed)?.map_err(Refusal::failed);
-                }
-                if query == clock_check::QUERY {
-                    return Ok(clock_check::response());
-                }
-                // Until the handler is set, this node is starting, and could yet fail and be rolled back to an older
-                // release. So it does not confirm a format, and the query is refused below as busy.
-                if query == FORMAT_QUERY && handler.get().is_some() {
-                    return Ok(Bytes::from(format.to_string()));
-                }
-                // The handler may read from disk.
-                let response =
-                    tokio::task::spawn_blocking(move || handler.get().map(|handler| handler(&query)));
-                match response.await.map_err(Refusal::failed)? {
-                    Some(response) if response.len() <= MAX_RESPONSE_BYTES => Ok(Bytes::from(response)),
-                    Some(response) => {
-                        Err(Refusal::failed(format!("the response is too large: {} bytes", response.len())))
-                    }
-                    None => Err(Refusal::busy("this node is starting")),
-                }
-            },
-        );
+        let responder = Responder { handler, replica: self.replica.clone(), fail_open, format };
+        handlers.unary_with(Method::QueryPeer, responder, |responder, caller, query| async move {
+            responder.respond(caller.node, query).await
+        });
 
         let handler = Arc::clone(&self.relay_handler);
         handlers.streaming_with(Method::Relay, handler, |handler, _caller, mut messages| async move {
@@ -178,6 +149,50 @@ impl PeerQuery {
             }
         });
         stream::iter(calls).buffer_unordered(MAX_CONCURRENT).collect().await
+    }
+}
+
+/// The server side of queries.
+#[derive(Clone)]
+struct Responder {
+    /// Empty while the program is starting.
+    handler: Arc<OnceLock<PeerQueryHandler>>,
+    replica: Replica,
+    fail_open: Arc<FailOpen>,
+    /// The newest data format that this node accepts.
+    format: u32,
+}
+
+impl Responder {
+    /// Answers a query from the node `caller`.
+    async fn respond(self, caller: u64, query: Bytes) -> Result<Bytes, Refusal> {
+        let Self { handler, replica, fail_open, format } = self;
+        if query == duplicate::ADDRESS_QUERY {
+            return Ok(duplicate::address_response(&replica, caller));
+        }
+        if let Some(order) = query.strip_prefix(fail_open::QUERY_PREFIX) {
+            let order = order.to_vec();
+            let response = tokio::task::spawn_blocking(move || fail_open.respond(&order)).await;
+            return response.map_err(Refusal::failed)?.map_err(Refusal::failed);
+        }
+        if query == clock_check::QUERY {
+            return Ok(clock_check::response());
+        }
+        // Until the handler is set, this node is starting, and could yet fail and be rolled back to an older release.
+        // So it does not confirm a format, and the query is refused below as busy.
+        if query == FORMAT_QUERY && handler.get().is_some() {
+            return Ok(Bytes::from(format.to_string()));
+        }
+
+        // All other queries go to the program's handler, which may read from disk.
+        let response = tokio::task::spawn_blocking(move || handler.get().map(|handler| handler(&query)));
+        let Some(response) = response.await.map_err(Refusal::failed)? else {
+            return Err(Refusal::busy("this node is starting"));
+        };
+        if response.len() > MAX_RESPONSE_BYTES {
+            return Err(Refusal::failed(format!("the response is too large: {} bytes", response.len())));
+        }
+        Ok(Bytes::from(response))
     }
 }
 

@@ -52,7 +52,8 @@ impl Probation {
         fs::write(self.data.join(FOUNDED), clock::stamp().0.to_string())
     }
 
-    /// Ends the probation, because the cluster is evidently wanted. This does not replace a confirmation that is due.
+    /// Ends the probation, because the cluster is evidently wanted. A node that already refuses requests keeps doing so
+    /// until `confirm` is called.
     pub fn end(&self) {
         let _usually_absent = fs::remove_file(self.data.join(FOUNDED));
     }
@@ -89,15 +90,19 @@ impl Probation {
         while calls.changed().await.is_ok() {
             let Some(call) = *calls.borrow_and_update() else { continue };
             let was_always_alone = replica.with_state(|state| state.nodes().has_only_first_node());
-            if !was_always_alone || !self.is_running() {
+            let is_on_probation = was_always_alone && self.was_founded_recently();
+            if !is_on_probation {
                 tracing::debug!("ignoring a call from {} for another cluster", call.from.ip());
-            } else if !self.is_unconfirmed() {
+                continue;
+            }
+            if !self.is_unconfirmed() {
                 self.require_confirmation(call);
             }
         }
     }
 
-    fn is_running(&self) -> bool {
+    /// Whether the probation began less than `PROBATION` ago, and was not ended early.
+    fn was_founded_recently(&self) -> bool {
         let Ok(text) = fs::read_to_string(self.data.join(FOUNDED)) else { return false };
         let Ok(founded_at) = text.parse().map(Timestamp) else { return false };
         Duration::from_millis(clock::stamp().0.abs_diff(founded_at.0)) < PROBATION

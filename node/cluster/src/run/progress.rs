@@ -19,7 +19,8 @@ use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::sync::lock;
 
-/// A replica is stuck if another node has applied entries this long after it applied its last one.
+/// A replica is stuck if other nodes are still applying entries this long after it fell behind, and it has applied
+/// none.
 const STUCK_AFTER_MS: u64 = 20_000;
 /// A cluster with a quorum applies an entry every second, and elects a leader in less than this time.
 const OUTAGE_AFTER: Duration = Duration::from_secs(5);
@@ -54,7 +55,7 @@ struct Sample {
 /// The nodes that a replica is compared with.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reference {
-    /// Those of its region. A region that is cut off as a whole goes on serving from its regional group.
+    /// Only the nodes of its region, because a region that is cut off as a whole keeps serving from its regional group.
     Region,
     /// All nodes.
     Cluster,
@@ -88,6 +89,7 @@ impl Progress {
             Reference::Region => self.in_region,
             Reference::Cluster => self.anywhere,
         };
+        // Measure up to the others' latest advance, not up to the present.
         let stuck_ms = others.at.since(self.behind_since?);
         let is_stuck = others.index > self.own.index && stuck_ms >= STUCK_AFTER_MS;
         is_stuck.then(|| Duration::from_millis(stuck_ms))
@@ -128,7 +130,7 @@ fn sample(view: &View, node: u64, own: u64) -> Sample {
 }
 
 impl Node {
-    /// Completes once the cluster has evidently no quorum: no node that this one sees has applied an entry for a while.
+    /// Completes once the cluster evidently has no quorum: no node that this one sees has applied an entry for a while.
     /// It never completes on a node that has no stored configuration, or that was removed.
     ///
     /// As long as the cluster advances, a starting node waits for it, so that it does not serve with keys that were
@@ -153,7 +155,7 @@ impl Node {
         }
     }
 
-    /// Says that this node's replica is stuck, if it is.
+    /// Returns a message if this node's replica is stuck.
     pub(crate) fn stuck_replica(&self, reference: Reference) -> Option<String> {
         let stuck_s = lock(&self.progress).stuck_for(reference)?.as_secs();
         Some(format!("this node's replica is stuck: other nodes have gone on without it for {stuck_s} s"))

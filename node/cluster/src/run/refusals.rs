@@ -1,27 +1,32 @@
-//! Tracks how many recent requests were refused because no leader could be reached. A partitioned region that has run
-//! out of quota should not be ready, but one user who has used up an advance should not take the region out of service.
+//! Tracks how many recent requests were refused because no leader could be reached. The readiness check uses the
+//! result.
+//!
+//! A partitioned region that has run out of quota should not be ready, but one user who has used up an advance should
+//! not take the region out of service. Refusals therefore matter only if they are *considerable*: at least a tenth of
+//! the requests in the last three seconds.
 
 use std::collections::VecDeque;
 
 use tollgate_ratelimit::time::NodeTime;
 
-/// The requests in this time are compared.
+/// The length of the sliding window over which refusals and admissions are counted.
 const WINDOW_MS: u64 = 3_000;
 /// Refusals are considerable if they are at least one in this many requests.
 const ONE_IN: u64 = 10;
 /// Refusals count as considerable for this long afterwards, so that a load balancer's probes notice it.
 const HOLD_MS: u64 = 10_000;
-/// Refusals count as current for this long. An election affects all nodes at once, so this is about one probe interval.
+/// How long `Refusing::Now` lasts. It is only about one probe interval, because an election affects all nodes at once,
+/// and should not take them all out of service for long.
 const CURRENT_MS: u64 = 2_000;
 
 /// Whether a considerable part of the requests is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusing {
-    /// Not in the last 10 s.
+    /// Refusals were not considerable in the last 10 s.
     No,
-    /// In the last 10 s.
+    /// Refusals were considerable in the last 10 s.
     Recently,
-    /// In the last 2 s, and the leader was silent in the last 10 s.
+    /// Refusals were considerable in the last 2 s, and the leader was silent in the last 10 s.
     Now,
 }
 

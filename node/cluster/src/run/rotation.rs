@@ -1,4 +1,8 @@
-//! Proposes a new version of the cluster key, and optionally a new CA. Each node then follows by itself.
+//! Rotates the cluster key, and optionally the CA, by proposing one log entry.
+//!
+//! The entry has one *envelope* per member: the new version of the key, encrypted with that member's public key. It
+//! also has all earlier versions, encrypted with the new one. Each node stores the new key once it applies the entry;
+//! see `credentials`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -20,14 +24,15 @@ use crate::transport::{CallError, Refusal};
 
 /// Timeout of each exchange with the leader. It covers an election.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a rotation is tried again while nodes join or leave.
+/// How long a rotation is retried. It needs an envelope for exactly the current members, so it can fail while nodes
+/// join or leave.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// What to rotate.
 #[derive(Clone, Copy, Debug)]
 pub struct RotationOrder {
-    /// How long the sign-in tokens that are valid now stay so. With `None`, they end at once.
+    /// For how long the existing sign-in tokens stay valid. With `None`, they become invalid at once.
     pub overlap: Option<Duration>,
     /// Whether the CA and the join token are replaced too.
     pub replaces_authority: bool,
@@ -107,8 +112,12 @@ impl Node {
         });
         let earlier = Ciphertext(secret.encrypt_earlier(cluster));
         let rotation = Rotation { version: secret.version(), at, overlap, envelopes, earlier };
-        let successor = order.replaces_authority.then(|| self.new_authority(&secret, order.token_expires));
-        let (authority, join_token) = successor.transpose()?.unzip();
+        let (authority, join_token) = if order.replaces_authority {
+            let (authority, join_token) = self.new_authority(&secret, order.token_expires)?;
+            (Some(authority), Some(join_token))
+        } else {
+            (None, None)
+        };
 
         let proposal = Proposal::Keys(Box::new(KeyChange::Rotate { rotation, authority }));
         let written = self.forward().write_idempotent(proposal, LEADER_TIMEOUT).await;

@@ -165,6 +165,7 @@ async fn start_services(
         .map_err(StartError::Consensus)?;
     let Consensus { peers, replica, forward, .. } = &global;
     let keyring = Keyring::new(&identity, replica.clone());
+    // Now that the replica is loaded, add what it knows about earlier CAs to the TLS credentials.
     keys.replace(&credentials::for_tls(&identity, replica)).map_err(|error| failed(&error))?;
     let identity = Arc::new(Mutex::new(identity));
     let group_handlers = handlers.groups().clone();

@@ -1,4 +1,7 @@
 //! Notices that a wrong clock has moved cluster time ahead, and sets it back at an operator's request.
+//!
+//! *Cluster time* is the quota state's clock. It follows the leader's timestamps and does not go back by itself, so it
+//! stays ahead even after the wrong clock was corrected.
 
 use std::time::Duration;
 

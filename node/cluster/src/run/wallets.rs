@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{Instant, timeout};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::Heartbeats;
@@ -74,7 +74,7 @@ struct LogProgress {
 
 impl Wallets {
     /// Opens the global wallet. Returns once the global leader has opened a session or, if it does not respond, once
-    /// the regional group has. If the whole cluster stands still, a node that was a member before returns without a
+    /// the regional group has. If the whole cluster has no quorum, a node that was a member before returns without a
     /// session. The future is boxed for the same reason as that of [`Node::start`].
     pub fn start<'a>(node: &'a Node, data: &'a Path) -> BoxFuture<'a, io::Result<Arc<Self>>> {
         Box::pin(Self::open(node, data))
@@ -90,34 +90,7 @@ impl Wallets {
         let opened = Arc::clone(&global);
         let mut opening = tokio::spawn(async move { drop(opened.set(open.await)) });
 
-        let started = Instant::now();
-        let first = loop {
-            let is_finished = timeout(POLL_INTERVAL, &mut opening).await.is_ok();
-            match global.get() {
-                Some(Ok(wallet)) => {
-                    if !wallet.has_session() {
-                        tracing::warn!(
-                            "the cluster has no quorum: serving what needs no lease, from the stored configuration"
-                        );
-                    }
-                    break wallet.clone();
-                }
-                Some(Err(error)) => return Err(io::Error::new(error.kind(), error.to_string())),
-                // The task has ended without a result, so it has panicked.
-                None if is_finished => {
-                    return Err(io::Error::other("internal error: cannot open the wallet"));
-                }
-                None if started.elapsed() < GLOBAL_START_WAIT => {}
-                None => {
-                    if let Some(wallet) = usable_regional_wallet(&groups) {
-                        tracing::warn!(
-                            "the cluster's leader does not respond: serving from the regional group"
-                        );
-                        break wallet;
-                    }
-                }
-            }
-        };
+        let first = wait_for_first_wallet(&global, &mut opening, &groups).await?;
 
         let wallets = Arc::new(Self {
             global,
@@ -150,8 +123,8 @@ impl Wallets {
         self.fail_open.applies()
     }
 
-    /// Returns a number that grows whenever cached local buckets become outdated: another wallet pays, or they have
-    /// other terms because of `is_failing_open`. Costs two atomic loads.
+    /// Returns a number that grows whenever cached local buckets become outdated: another wallet pays, or their
+    /// limits must be recomputed because of `is_failing_open`. Costs two atomic loads.
     pub fn changes(&self) -> u64 {
         self.switches.load(Ordering::Acquire) + self.fail_open.changes()
     }
@@ -268,22 +241,24 @@ impl Wallets {
 
     /// Tells the wallets the number of nodes, and whether to keep shares of rate limits, which refill without a request
     /// to the leader. Shares need data format 4, and are useful only if the cluster has more than one region or a
-    /// regional group. Also enables exact leases, for the limits that are too small to share.
+    /// regional group. Also enables *exact leases*, which are taken per request, for limits that are too small to
+    /// share.
     fn update_sharing(&self) {
         let setup = &self.groups.setup;
 
-        let (is_useful, node_count) = setup.global.with_state(|state| {
+        let (uses_shares, node_count) = setup.global.with_state(|state| {
             let has_other_region =
                 || state.nodes().all().any(|(_, node)| node.member.region != setup.member.region);
             let is_distributed = !state.quota().groups().is_empty() || has_other_region();
             // `rules()` is `Some` from data format 4 on, which also introduced shares.
             let supports_shares = state.quota().rules().is_some();
             // The windows of shares follow this node's clock, which must agree with cluster time.
-            (supports_shares && is_distributed && !clock::is_far_ahead(state), state.nodes().all().count())
+            let uses_shares = supports_shares && is_distributed && !clock::is_far_ahead(state);
+            (uses_shares, state.nodes().all().count())
         });
         for wallet in self.all() {
             // Shares need the cluster's time. Passing `None` instead turns them off.
-            wallet.leases().use_shares(is_useful.then(clock::stamp), clock::now());
+            wallet.leases().use_shares(uses_shares.then(clock::stamp), clock::now());
             wallet.leases().set_node_count(node_count);
         }
 
@@ -342,11 +317,7 @@ async fn run(wallets: Weak<Wallets>) {
         wallets.record_global_progress();
         wallets.record_refusals();
 
-        let local_groups = wallets.groups.local_groups().into_iter();
-        let unwanted: Vec<_> = local_groups
-            .filter(|local_group| !local_group.is_wanted())
-            .filter_map(|local_group| local_group.wallet.get().cloned())
-            .collect();
+        let unwanted = unwanted_wallets(&wallets.groups);
         let is_in_use =
             |wallet: &NodeWallet| wallet.ptr_eq(&wallets.current()) || wallet.leases().is_in_use();
         if unwanted.is_empty() || unwanted.iter().any(is_in_use) {
@@ -362,6 +333,48 @@ async fn run(wallets: Weak<Wallets>) {
         }
         drop(wallets);
         next_tick(POLL_INTERVAL).await;
+    }
+}
+
+/// The wallets of the groups that no longer pay for this node's requests.
+fn unwanted_wallets(groups: &Groups) -> Vec<NodeWallet> {
+    groups
+        .local_groups()
+        .into_iter()
+        .filter(|group| !group.is_wanted())
+        .filter_map(|group| group.wallet.get().cloned())
+        .collect()
+}
+
+/// Waits until the task `opening` has stored the global wallet in `global`. After `GLOBAL_START_WAIT`, also settles for
+/// a usable regional wallet.
+async fn wait_for_first_wallet(
+    global: &OnceLock<io::Result<NodeWallet>>,
+    opening: &mut JoinHandle<()>,
+    groups: &Groups,
+) -> io::Result<NodeWallet> {
+    let started = Instant::now();
+    loop {
+        let is_finished = timeout(POLL_INTERVAL, &mut *opening).await.is_ok();
+        if let Some(opened) = global.get() {
+            let wallet = opened.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
+            if !wallet.has_session() {
+                tracing::warn!(
+                    "the cluster has no quorum: serving what needs no lease, from the stored configuration"
+                );
+            }
+            return Ok(wallet.clone());
+        }
+        // The task has ended without a result, so it has panicked.
+        if is_finished {
+            return Err(io::Error::other("internal error: cannot open the wallet"));
+        }
+        if started.elapsed() >= GLOBAL_START_WAIT
+            && let Some(wallet) = usable_regional_wallet(groups)
+        {
+            tracing::warn!("the cluster's leader does not respond: serving from the regional group");
+            return Ok(wallet);
+        }
     }
 }
 
