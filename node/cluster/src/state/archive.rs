@@ -5,6 +5,9 @@
 //!  the table in the quota state ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a segment
 //! ```
 //!
+//! `Seal` freezes the table and starts a new one. `Offer` announces the file that the leader has written from the
+//! frozen rows. `Commit` drops those rows, once a quorum has stored the file.
+//!
 //! Each step names its segment number. Duplicate steps and steps from a deposed leader are ignored. Expired segments
 //! keep their numbers.
 //!
@@ -142,18 +145,18 @@ impl Archive {
     /// Sets `replacing` to the valid ones of `offered`. If none is valid, as in a late duplicate whose old segments are
     /// already gone, `replacing` stays as it is.
     pub(super) fn offer_replacements(&mut self, offered: &[Replacement]) {
-        let is_valid = |Replacement { old, new }: &&Replacement| {
-            // The two files may differ only in digest and size. The new digest must never have been used.
-            let covers_same_rows = *old == Segment { digest: old.digest, bytes: old.bytes, ..*new };
-            let mut known = self.segments.iter().chain(self.replaced.iter().map(|one| &one.old));
-            self.segments.contains(old)
-                && covers_same_rows
-                && known.all(|segment| segment.digest != new.digest)
-        };
-        let valid: Vec<_> = offered.iter().take(MAX_REPLACING).filter(is_valid).copied().collect();
+        let valid: Vec<_> =
+            offered.iter().take(MAX_REPLACING).filter(|one| self.is_valid(one)).copied().collect();
         if !valid.is_empty() && self.replaced.len() < MAX_SEGMENTS {
             self.replacing = valid;
         }
+    }
+
+    /// Whether the old segment exists, the two files differ only in digest and size, and the new digest was never used.
+    fn is_valid(&self, Replacement { old, new }: &Replacement) -> bool {
+        let covers_same_rows = *old == Segment { digest: old.digest, bytes: old.bytes, ..*new };
+        let mut used = self.segments.iter().chain(self.replaced.iter().map(|one| &one.old));
+        self.segments.contains(old) && covers_same_rows && used.all(|segment| segment.digest != new.digest)
     }
 
     /// Commits the offered replacements whose new files have these digests.

@@ -1,4 +1,8 @@
-//! Turns one cluster's state into the first state of another. These changes are made to a copy, never through the log.
+//! The changes that backup and restore make to the state, to turn one cluster's state into the first state of another.
+//! They are made to a copy, never through the log.
+//!
+//! The *object key* protects the IDs that clients get for objects stored at providers, such as files. The new cluster
+//! inherits it, so that those IDs stay valid.
 
 use super::ciphertext::Ciphertext;
 use super::cluster::Secrets;
@@ -27,12 +31,12 @@ impl State {
         self.revisions.reencrypt(&convert)
     }
 
-    /// The encrypted key of the IDs of stored objects, if it is inherited from another cluster.
+    /// The encrypted object key, if it is inherited from another cluster.
     pub(crate) const fn object_key(&self) -> Option<&Ciphertext> {
         self.object_key.as_ref()
     }
 
-    /// Stores the encrypted key of the IDs of stored objects, so that the next cluster inherits it.
+    /// Stores the encrypted object key, so that the next cluster inherits it.
     pub(crate) fn set_object_key(&mut self, encrypted: Ciphertext) {
         self.object_key = Some(encrypted);
     }
@@ -45,14 +49,18 @@ impl State {
             cluster.preferred = Vec::new();
         }
         self.nodes = Nodes::default();
-        // The files may be newer than the backup, so they apply in full.
+        // Forget which configuration files were loaded. The new nodes' files may be newer than the backup, so they must
+        // be applied in full.
         self.file_versions = FileVersions::default();
         self.quota.release_all();
+        // A backup has no segment files. It has the rows of an unfinished segment, so the new leader writes that file
+        // again. Offered replacements of segments are dropped.
         if let Some(closing) = &mut self.history.archive.closing {
-            closing.offered = None; // A backup has the rows but not the file, so the new leader writes it again.
+            closing.offered = None;
         }
-        self.history.archive.replacing.clear(); // A backup lacks these files too.
-        // The backup may be old, so the operator gets time to keep its oldest segments.
+        self.history.archive.replacing.clear();
+        // The backup may be so old that segments are due to expire. Pause that, so that the operator can extend the
+        // retention first.
         self.history.archive.retention.pause(entry.at);
         if self.keeps_history() {
             self.history.audit(entry);

@@ -1,7 +1,7 @@
-//! The people who were pseudonymized, so that a node that was away can change its logs when it returns.
+//! Records the people who were pseudonymized, so that a node that was offline can rewrite its logs when it returns.
 //!
-//! An erasure has only keyed hashes of names. Erasures are numbered from 1, and each node remembers how many it has
-//! applied.
+//! An *erasure* identifies one such person, by keyed hashes of their names and never by the names themselves. Erasures
+//! are numbered from 1, and each node remembers how many it has applied.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

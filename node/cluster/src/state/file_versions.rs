@@ -1,7 +1,11 @@
-//! The versions of the configuration files that nodes have loaded, in the order in which they took effect.
+//! Orders the configuration files that nodes load, so that a node with old files cannot undo newer ones.
 //!
-//! Files have no order of their own. This list gives them one, so that a node with old files cannot undo newer ones,
-//! and it shows which nodes have other files than the newest.
+//! Each node loads its own copy of the files, and during a rollout the copies differ. Files have no order of their own,
+//! so the cluster numbers each *version* (one content of all files) when it first takes effect. Each node has a
+//! *position*: the number of the version that it has reached.
+//!
+//! For example, take the versions 1, 2 and 3. If a node at position 1 loads version 2, it is only catching up, and
+//! version 3 stays in effect. If a node at position 3 loads version 2, that is a revert, which becomes version 4.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,9 +19,9 @@ const MAX_VERSIONS: usize = 10_000;
 /// Identifies the contents of a node's files, whatever their names. Both values are keyed hashes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest {
-    /// Covers the text of the documents.
+    /// The hash of the documents' text.
     pub text: u64,
-    /// Covers the text without its comments and layout, and the values of its variables.
+    /// The hash of the text without its comments and layout, together with the values of its variables.
     pub content: u64,
 }
 
@@ -49,7 +53,7 @@ pub enum Standing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct NodeFiles {
     digest: Digest,
-    /// The number of the version up to which the node has come.
+    /// The number of the version that the node has reached.
     position: u64,
 }
 
@@ -72,21 +76,19 @@ impl FileVersions {
         self.nodes.get(&node).map(|files| files.digest)
     }
 
-    /// Where these files stand for `node`.
+    /// Classifies the files that `node` is loading.
     pub fn standing(&self, node: u64, digest: Digest) -> Standing {
         let Some(newest) = self.newest() else { return Standing::Unordered };
         let position = self.nodes.get(&node).map_or(0, |files| files.position);
-        let mut later = self.versions.iter().filter(|(number, _)| *number > position);
+        let mut ahead = self.versions_after(position);
         if digest.text != newest.text {
-            let is_known = later.any(|(_, version)| version.text == digest.text);
-            return if is_known { Standing::Superseded } else { Standing::New };
+            let is_catching_up = ahead.any(|(_, version)| version.text == digest.text);
+            return if is_catching_up { Standing::Superseded } else { Standing::New };
         }
-        // Only the variables can be old.
-        if digest != newest && later.any(|(_, version)| *version == digest) {
-            Standing::Superseded
-        } else {
-            Standing::Newest
-        }
+
+        // The text is the newest, but the values of its variables may be those of a superseded version.
+        let has_old_variables = digest != newest && ahead.any(|(_, version)| *version == digest);
+        if has_old_variables { Standing::Superseded } else { Standing::Newest }
     }
 
     /// The nodes whose files are not the newest.
@@ -98,7 +100,7 @@ impl FileVersions {
         differing.map(|(node, _)| *node)
     }
 
-    /// Applies a report. `is_known` tells the nodes that have not been removed.
+    /// Applies a report. First drops the nodes for which `is_known` is false, which have left the cluster.
     pub(super) fn record(&mut self, loaded: FilesLoaded, is_known: impl Fn(u64) -> bool) {
         self.nodes.retain(|node, _| is_known(*node));
         let Some(digest) = loaded.digest else {
@@ -115,7 +117,8 @@ impl FileVersions {
         self.nodes.insert(loaded.node, NodeFiles { digest, position });
     }
 
-    /// Where a node is once it has loaded these files. If they occur several times, it has reached only the first.
+    /// A node's position once it has loaded these files. Unless they are the newest version, this is the first later
+    /// version that matches them, exactly or else by text. Without a match, the position does not change.
     fn position_after(&self, node: u64, digest: Digest) -> u64 {
         if self.newest() == Some(digest) {
             return self.newest_number();
@@ -125,10 +128,15 @@ impl FileVersions {
         if earlier.is_some_and(|files| files.digest == digest) {
             return position;
         }
-        let later = || self.versions.iter().filter(|(number, _)| *number > position);
-        let exact = later().find(|(_, version)| *version == digest);
-        let found = exact.or_else(|| later().find(|(_, version)| version.text == digest.text));
+        let exact = self.versions_after(position).find(|(_, version)| *version == digest);
+        let found =
+            exact.or_else(|| self.versions_after(position).find(|(_, version)| version.text == digest.text));
         found.map_or(position, |(number, _)| *number)
+    }
+
+    /// The versions that a node at `position` has not reached yet, oldest first.
+    fn versions_after(&self, position: u64) -> impl Iterator<Item = &(u64, Digest)> {
+        self.versions.iter().filter(move |(number, _)| *number > position)
     }
 
     fn newest_number(&self) -> u64 {

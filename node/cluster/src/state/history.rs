@@ -105,28 +105,21 @@ pub struct History {
 impl Record {
     /// Fails if a cluster with this data format must not apply the record.
     pub(super) fn check(&self, format: u32) -> Result<(), Refused> {
+        let require = |since: u32| {
+            if format >= since {
+                return Ok(());
+            }
+            Err(Refused::invalid("format", &format!("data format {since} or newer"), format))
+        };
         match self {
             Self::Retention(days, _) => retention::check(format, *days),
             // Without a number of days, only the format is checked.
             Self::Expire => retention::check(format, None),
-            Self::OfferReplacements(_) | Self::Replace(_) | Self::Exhausted(_)
-                if format < REPLACEMENT_FORMAT =>
-            {
-                Err(Refused::invalid("format", &format!("data format {REPLACEMENT_FORMAT} or newer"), format))
+            Self::OfferReplacements(_) | Self::Replace(_) | Self::Exhausted(_) => require(REPLACEMENT_FORMAT),
+            Self::Erasure(_) => require(erasures::SINCE_FORMAT),
+            Self::Segment(..) | Self::Audit(_) | Self::Samples(_) | Self::Levels(_) | Self::Delivered(_) => {
+                Ok(())
             }
-            Self::Erasure(_) if format < erasures::SINCE_FORMAT => {
-                let expected = format!("data format {} or newer", erasures::SINCE_FORMAT);
-                Err(Refused::invalid("format", &expected, format))
-            }
-            Self::Segment(..)
-            | Self::Erasure(_)
-            | Self::Audit(_)
-            | Self::Samples(_)
-            | Self::Levels(_)
-            | Self::Delivered(_)
-            | Self::OfferReplacements(_)
-            | Self::Replace(_)
-            | Self::Exhausted(_) => Ok(()),
         }
     }
 }

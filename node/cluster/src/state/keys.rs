@@ -1,8 +1,12 @@
-//! The versions of the cluster key, and the nodes that hold them. Since data format 9.
+//! The versions of the cluster key, and which of them each node has. Since data format 9.
 //!
-//! Each node *reports* its public keys once, and the newest version that it has stored whenever that changes. A
-//! *rotation* is one log entry, so a change of leader cannot interrupt it. It has the new version in one *envelope* for
-//! each member, and the earlier versions encrypted with the new one. An earlier version therefore opens nothing new.
+//! The cluster key encrypts the secrets in the replicated state. A *rotation* adds a version of it. A rotation is one
+//! log entry, so a change of leader cannot interrupt it. The entry has one *envelope* per member, which is the new
+//! version encrypted with that member's public key. It also has the earlier versions, encrypted with the new one. So
+//! the new version reveals the earlier ones, but an earlier one reveals nothing newer.
+//!
+//! Each node *reports* its public keys once, and the newest version that it has stored whenever that changes. The
+//! record of a node's reports is its [`Holder`].
 
 use std::collections::BTreeMap;
 
@@ -16,7 +20,7 @@ use super::refused::{Refused, check_size};
 
 /// The first data format in which the cluster key and the CA can be replaced.
 pub const SINCE_FORMAT: u32 = 9;
-/// All versions must fit into one chunk of a snapshot.
+/// The highest version. It is limited because all versions must fit into one chunk of a snapshot.
 pub const MAX_VERSION: u32 = 10_000;
 /// The number of CA rotations that a node can miss. webpki follows at most six intermediate certificates.
 pub const MAX_LINKS: usize = 5;
@@ -42,7 +46,7 @@ pub enum KeyChange {
     },
 }
 
-/// What one node holds.
+/// A node's public keys, and the version of the cluster key that it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
     /// Its public keys, which never change.
@@ -69,9 +73,9 @@ pub struct Rotation {
     pub version: u32,
     /// When it was made.
     pub at: Timestamp,
-    /// The earlier sign-ins that stay valid for a while, if any do.
+    /// Set if sign-in tokens of earlier versions stay valid for a while. Otherwise they become invalid at once.
     pub overlap: Option<Overlap>,
-    /// The key, for each member.
+    /// The new version, encrypted for each member, by node ID.
     pub envelopes: BTreeMap<u64, Ciphertext>,
     /// All earlier versions, encrypted with this one.
     pub earlier: Ciphertext,
@@ -97,24 +101,25 @@ pub struct NewAuthority {
     pub join_token: [u8; 32],
 }
 
-/// The cluster's keys, as far as they are not among its settings.
+/// The state of key rotations. The current CA and the gossip keys are in the cluster settings instead.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keys {
-    /// Includes removed nodes, so that they can be told that they were removed.
+    /// Each node's report, by node ID. Removed nodes are kept, so that they can still connect and learn of their
+    /// removal.
     pub(super) holders: BTreeMap<u64, Holder>,
     pub(super) latest: Option<Rotation>,
     pub(super) lineage: Option<Lineage>,
 }
 
-/// How the CA follows from the earlier ones.
+/// The chain of trust from the recent CAs to the current one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     /// The version of the cluster key with which the CA was made.
     pub version: u32,
     /// When it was made.
     pub at: Timestamp,
-    /// The certificate of each recent CA as signed by the one before it, newest first. Through these, a node that has
-    /// missed a rotation verifies the others.
+    /// The certificate of each recent CA as signed by the one before it, newest first. With these *links*, a node that
+    /// has missed a rotation, and so trusts an earlier CA, can verify its peers' certificates.
     pub links: Vec<Vec<u8>>,
 }
 
@@ -175,7 +180,8 @@ impl Keys {
         }
         let members = nodes.all().map(|(node, _)| node);
         let has_reported = |node| self.holders.contains_key(node);
-        if !members.eq(rotation.envelopes.keys().copied()) || !rotation.envelopes.keys().all(has_reported) {
+        let is_for_all_members = members.eq(rotation.envelopes.keys().copied());
+        if !is_for_all_members || !rotation.envelopes.keys().all(has_reported) {
             return Err(Refused::invalid("envelopes", "one for each member", "those for other nodes"));
         }
         for envelope in rotation.envelopes.values() {

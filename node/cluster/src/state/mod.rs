@@ -134,20 +134,27 @@ impl State {
         Ok(effect.unwrap_or_else(|refused| Effect::new(Applied::Refused(refused), None)))
     }
 
-    /// Applies a proposal or refuses it. The arms that do not return early change the cluster settings, the nodes or
-    /// the resources, after which the quota state's settings are refreshed.
+    /// Applies a proposal or refuses it.
     fn try_apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, Refused> {
         if self.cluster.is_none() && !matches!(proposal, Proposal::Bootstrap(_)) {
             return Err(Refused::NotBootstrapped);
         }
+        self.check_format(proposal)?;
+
         let (applied, part) = match proposal {
+            // These proposals build their own effect.
             Proposal::Quota { at, commands } => {
-                self.check_commands_supported(commands)?;
                 let (outcomes, notifications) = quota::apply(&mut self.quota, &self.nodes, *at, commands)?;
                 return Ok(Effect { applied: Applied::Quota(outcomes), notifications, changed: None });
             }
+            Proposal::Record(record) => {
+                self.history.record(index, &mut self.quota, record);
+                return Ok(Effect::new(Applied::Nothing, None));
+            }
             Proposal::Forget(removal) => return self.forget(*removal),
             Proposal::Keys(change) => return self.change_keys(index, change),
+
+            // These change one part of the state, after which the quota state's settings are refreshed.
             Proposal::Bootstrap(bootstrap) => (self.bootstrap(index, bootstrap)?, Part::Cluster),
             Proposal::Change(change) => {
                 let cluster = self.cluster.as_mut().ok_or(Refused::NotBootstrapped)?;
@@ -155,21 +162,11 @@ impl State {
             }
             Proposal::Register(request) => (self.nodes.register(index, request)?, Part::Nodes),
             Proposal::RecordStart(start) => (self.nodes.record_start(start)?, Part::Nodes),
-            Proposal::Presence(_) if !self.has_format(presence::SINCE_FORMAT) => {
-                return Err(Refused::invalid(
-                    "format",
-                    "a data format in which nodes expire",
-                    "an older one",
-                ));
-            }
             Proposal::Presence(change) => {
                 self.nodes.change_presence(change)?;
                 (Applied::Nothing, Part::Nodes)
             }
             Proposal::Edit(edits) => (self.resources.edit(index, edits, self.capacity())?, Part::Resources),
-            Proposal::AuditedEdit(..) | Proposal::Record(_) if !self.keeps_history() => {
-                return Err(Refused::invalid("format", "a data format with a history", "an older one"));
-            }
             Proposal::AuditedEdit(edits, audit_entries) => {
                 let applied = self.resources.edit(index, edits, self.capacity())?;
                 for change in audit_entries {
@@ -178,34 +175,49 @@ impl State {
                 (applied, Part::Resources)
             }
             Proposal::RecordedEdit(edit) => (self.apply_recorded_edit(index, edit)?, Part::Resources),
-            Proposal::FilesLoaded(_) if !self.has_format(file_versions::SINCE_FORMAT) => {
-                return Err(Refused::invalid(
-                    "format",
-                    "a data format with versions of files",
-                    "an older one",
-                ));
-            }
             Proposal::FilesLoaded(loaded) => {
                 let nodes = &self.nodes;
                 self.file_versions
                     .record(*loaded, |node| nodes.node(node).is_some() || nodes.is_expired(node));
                 (Applied::Nothing, Part::Resources)
             }
-            Proposal::Record(record) => {
-                record.check(self.cluster.as_ref().map_or(0, |cluster| cluster.format))?;
-                self.history.record(index, &mut self.quota, record);
-                return Ok(Effect::new(Applied::Nothing, None));
-            }
         };
         self.configure_quota_state();
         Ok(Effect::new(applied, Some(part)))
     }
 
+    /// Fails if a proposal needs a newer data format than the cluster's.
+    fn check_format(&self, proposal: &Proposal) -> Result<(), Refused> {
+        let require = |format: u32, expected: &str| {
+            if self.has_format(format) {
+                return Ok(());
+            }
+            Err(Refused::invalid("format", expected, "an older one"))
+        };
+        match proposal {
+            Proposal::Quota { commands, .. } => self.check_commands_supported(commands),
+            Proposal::Record(record) => {
+                require(history::SINCE_FORMAT, "a data format with a history")?;
+                record.check(self.cluster.as_ref().map_or(0, |cluster| cluster.format))
+            }
+            Proposal::AuditedEdit(..) => require(history::SINCE_FORMAT, "a data format with a history"),
+            Proposal::Presence(_) => require(presence::SINCE_FORMAT, "a data format in which nodes expire"),
+            Proposal::RecordedEdit(_) => require(revisions::SINCE_FORMAT, "a data format with revisions"),
+            Proposal::FilesLoaded(_) => {
+                require(file_versions::SINCE_FORMAT, "a data format with versions of files")
+            }
+            Proposal::Keys(_) => require(keys::SINCE_FORMAT, "a data format with versions of keys"),
+            Proposal::Bootstrap(_)
+            | Proposal::Change(_)
+            | Proposal::Register(_)
+            | Proposal::RecordStart(_)
+            | Proposal::Forget(_)
+            | Proposal::Edit(_) => Ok(()),
+        }
+    }
+
     /// Changes resources, and adds the change to the revisions and to the audit log.
     fn apply_recorded_edit(&mut self, index: u64, edit: &RecordedEdit) -> Result<Applied, Refused> {
-        if !self.has_format(revisions::SINCE_FORMAT) {
-            return Err(Refused::invalid("format", "a data format with revisions", "an older one"));
-        }
         let revision = edit.revision(index, &self.resources);
         let applied = self.resources.edit(index, &edit.edits, self.capacity())?;
         self.revisions.push(revision);
@@ -229,7 +241,8 @@ impl State {
         {
             return needs("a data format with overrides");
         }
-        // The log of a regional group keeps the format with which it began. Its leader checks the cluster's format.
+        // A regional group's log keeps the format with which it began, so the next two checks skip it. The group's
+        // leader checks the cluster's format instead, before it proposes these commands.
         let is_global = self.quota.group_state().is_none();
         let undoes_forfeits =
             |command| matches!(command, &Command::WriteOff { .. } | &Command::ReturnForfeits { .. });
@@ -346,9 +359,6 @@ impl State {
     }
 
     fn change_keys(&mut self, index: u64, change: &KeyChange) -> Result<Effect, Refused> {
-        if !self.has_format(keys::SINCE_FORMAT) {
-            return Err(Refused::invalid("format", "a data format with versions of keys", "an older one"));
-        }
         match change {
             KeyChange::Report { node, holder } => {
                 self.keys.report(*node, *holder, &self.nodes)?;
@@ -366,6 +376,7 @@ impl State {
         rotation: &Rotation,
         authority: Option<&NewAuthority>,
     ) -> Result<Effect, Refused> {
+        // A retry of the latest rotation has no effect.
         if self.keys.latest() == Some(rotation) {
             return Ok(Effect::new(Applied::Nothing, None));
         }

@@ -1,9 +1,10 @@
-//! Which nodes are away, and which were removed for that. Since data format 9.
+//! Tracks which nodes are absent, and which were removed for their absence. Since data format 9.
 //!
 //! A node that is absent for too long *expires*: it stops being a member, and its leases are written off. Unlike a node
 //! that an operator removed, it may come back with its data directory, and is then a member again under its old ID.
 //!
-//! The absences are replicated, because the leader of an autoscaled cluster changes more often than a node expires.
+//! A node's *absence* is the total time for which leaders have seen it to be gone. The totals are replicated, because
+//! the leader of an autoscaled cluster may change several times before a node has been absent long enough to expire.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use super::refused::Refused;
 pub const SINCE_FORMAT: u32 = 9;
 /// The number of expired nodes that can return. Older ones must join as new nodes.
 pub const MAX_EXPIRED: usize = 10_000;
-/// A weekend's outage of one machine removes nothing.
+/// Three days, so that a machine that is down over a weekend is not removed.
 const DEFAULT_REMOVE_AFTER_MS: u64 = 72 * 3_600_000;
 
 /// How long a node may be absent before it expires.
@@ -33,7 +34,7 @@ pub enum RemoveAfter {
 pub struct Run {
     /// The node ID.
     pub node: u64,
-    /// The incarnation that the run recorded when it started.
+    /// The number of the run, which the node recorded when it started. Each start has a higher one.
     pub incarnation: u64,
 }
 

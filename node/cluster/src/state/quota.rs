@@ -1,5 +1,8 @@
 //! Applies commands to the quota state. Only registered nodes may open sessions, and the quota state checks everything
 //! else.
+//!
+//! This file also lists the *data format* in which each quota feature first appeared. The cluster's data format is a
+//! version number that rises once all nodes support the next one, and a feature may be used only from its format on.
 
 use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::quota_state::command::{Command, NodeId};
@@ -22,7 +25,7 @@ pub const JOBS_FORMAT: u32 = 6;
 pub const OVERRIDES_FORMAT: u32 = 7;
 /// The first data format in which a rolling bucket keeps its spend when its limit changes.
 pub const RESIZING_FORMAT: u32 = 8;
-/// The first data format with budgets per session, and with those of Capacities.
+/// The first data format with budgets per session, and with the budgets of `Capacity` resources.
 pub const SESSIONS_FORMAT: u32 = 8;
 /// The first data format with the current limits on budgets and resources.
 pub const LARGE_LIMITS_FORMAT: u32 = 8;
@@ -32,11 +35,11 @@ pub const LATE_REFUNDS_FORMAT: u32 = 9;
 pub const FORFEITS_FORMAT: u32 = 9;
 /// The first data format in which cluster time keeps running while it is ahead, and can be set back.
 pub const REWIND_FORMAT: u32 = 9;
-/// The first data format with exact leases.
+/// The first data format with exact leases, which are taken per request for limits that are too small to divide.
 pub const EXACT_LEASES_FORMAT: u32 = 9;
 /// The first data format that can release the concurrency slots of a dead node.
 pub const SLOTS_FORMAT: u32 = 9;
-/// The first data format in which refusals do not keep a shared session alive.
+/// The first data format in which refused requests do not keep a budget's shared session (`none`) from expiring.
 pub const SHARED_SESSIONS_FORMAT: u32 = 9;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.

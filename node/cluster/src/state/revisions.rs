@@ -1,7 +1,9 @@
 //! The latest changes to the configuration, so that operators can see and undo them.
 //!
-//! A revision keeps what it has replaced. What it has written is in the next revision that changed the same resource,
-//! or else in the store. An import therefore costs little more than its keys.
+//! A *revision* is one committed change. It stores only the *previous* value of each resource that it changed. The new
+//! value is not stored again: it is the previous value in the next revision that changed the same resource, or else the
+//! current value in the resource store. A revision that only creates resources, such as a large import, therefore
+//! stores little more than their keys.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -22,7 +24,8 @@ pub const MAX_REVISIONS: usize = 10_000;
 /// The total size of the keys and manifests in all revisions.
 pub const MAX_BYTES: u64 = 16 << 20;
 
-/// Snapshot section numbers, which must never change. The changes are apart, because one item must fit into a chunk.
+/// Snapshot section numbers, which must never change. Each change is an item of its own, apart from its revision's
+/// header, because an item must fit into one chunk.
 pub(super) const HEADERS: u8 = 153;
 pub(super) const CHANGES: u8 = 154;
 
@@ -31,7 +34,8 @@ pub(super) const CHANGES: u8 = 154;
 pub struct RecordedEdit {
     /// The changes.
     pub edits: Vec<Edit>,
-    /// The positions of the edits that the revision lists. The others are bookkeeping, such as a new line number.
+    /// The indexes into `edits` of those that appear in the revision. The other edits are only bookkeeping, such as a
+    /// resource's new line number.
     pub listed: Vec<usize>,
     /// The entries for the audit log.
     pub audit: Vec<AuditEntry>,
@@ -46,7 +50,7 @@ pub struct Authorship {
     pub at: Timestamp,
     /// The author, as in the audit log.
     pub by: String,
-    /// The means.
+    /// How the change was made.
     pub source: ChangeSource,
 }
 
@@ -95,7 +99,7 @@ pub struct Revisions {
 }
 
 impl RecordedEdit {
-    /// The revision that this proposal makes at the log entry `index`, where the store has `resources`.
+    /// Builds the revision for this proposal at the log entry `index`. `resources` is the store before the edits.
     pub(super) fn revision(&self, index: u64, resources: &Resources) -> Revision {
         let mut changes = Vec::new();
         for edit in self.listed.iter().filter_map(|position| self.edits.get(*position)) {

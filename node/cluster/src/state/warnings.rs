@@ -1,5 +1,8 @@
 //! The state behind budget warnings: spending history, crossed thresholds and undelivered warnings. It is replicated so
 //! that each crossing produces one warning, even if the leader changes.
+//!
+//! The leader proposes a bucket's *level*, which is its usage at one moment. Applying a level creates one warning for
+//! each threshold that the bucket has crossed since its last recorded level.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -118,8 +121,8 @@ impl Warnings {
             && crossed.percent < level.percent
     }
 
-    /// Warns of 100 %, but remembers the percentage that was really spent. If the bucket goes on to pay for smaller
-    /// requests, its real end is therefore reported too.
+    /// Creates a 100 % warning for each newly exhausted bucket, but records the percentage that was really spent, such
+    /// as 97. If the bucket goes on to pay for smaller requests, it therefore warns again when it really reaches 100 %.
     pub(super) fn record_exhausted(&mut self, index: u64, at: Timestamp, levels: &[Level]) {
         self.expire(at);
         for (sequence, level) in (0..).zip(levels) {
