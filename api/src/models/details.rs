@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{ModelDetails, TokenPrices};
 
-/// Nano-dollars per million tokens, in one dollar per token.
+/// Prices are in nano-dollars per million tokens. This is one dollar per token in that unit.
 const ONE_USD_PER_TOKEN: u64 = 1_000_000_000_000_000;
 
 /// `pricing` as in OpenRouter's model list: US dollars per token, as decimal strings.
@@ -50,6 +50,7 @@ pub(super) fn without_nulls(mut object: Value) -> Value {
     object
 }
 
+/// Formats a price as a decimal without trailing zeros. For example, $3 per million tokens is `0.000003`.
 fn usd_per_token(price: u64) -> String {
     let text = format!("{}.{:015}", price / ONE_USD_PER_TOKEN, price % ONE_USD_PER_TOKEN);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()

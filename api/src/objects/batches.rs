@@ -1,8 +1,11 @@
-//! The formats of batches: where their requests are, when they have ended, and where their responses are. The fields
-//! are from the types of the `openai`, `anthropic` and `google-genai` packages.
+//! Parses the batch APIs of OpenAI, Anthropic and Gemini, so that the node can reserve and settle a batch's cost.
+//!
+//! [`input`] locates the requests of a new batch, [`progress`] says whether a batch has ended and where its results
+//! are, and [`response_of_line`] locates the response in one result. The fields are from the types of the `openai`,
+//! `anthropic` and `google-genai` packages.
 //!
 //! In a client's request, a member that appears twice is an error, because a provider might read the other one.
-//! `nested` reads such requests. `member` reads a provider's responses, and does not check for duplicates.
+//! `unique_member` reads such requests. `value_at` reads a provider's responses, and does not check for duplicates.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -56,13 +59,13 @@ pub fn input(dialect: Dialect, body: &[u8]) -> Result<(Endpoint, Input), Malform
         }
         Dialect::Gemini => {
             let [batch] = json::members(body, ["batch"])?;
-            let config = nested(required(batch, "batch")?, &["inputConfig", "input_config"])?;
-            let list = nested(required(config, "inputConfig")?, &["requests"])?.ok_or_else(|| {
+            let config = unique_member(required(batch, "batch")?, &["inputConfig", "input_config"])?;
+            let list = unique_member(required(config, "inputConfig")?, &["requests"])?.ok_or_else(|| {
                 let message = "send the requests inline: Google does not let a gateway read an uploaded file";
                 Malformed::at("inputConfig", message)
             })?;
             // The array is at `inputConfig.requests.requests`.
-            let requests = required(nested(list, &["requests"])?, "requests")?;
+            let requests = required(unique_member(list, &["requests"])?, "requests")?;
             Ok((Endpoint::GenerateContent, inline(body, requests)?))
         }
         Dialect::OpenAi | Dialect::Cohere => {
@@ -89,7 +92,7 @@ fn inline(body: &[u8], list: &[u8]) -> Result<Input, Malformed> {
             ));
         }
         // Anthropic wraps each request in `params`, and Gemini in `request`.
-        let request = required(nested(element, &["params", "request"])?, "params")?;
+        let request = required(unique_member(element, &["params", "request"])?, "params")?;
         requests.push(scan::range(body, request));
     }
     Ok(Input::Inline(requests))
@@ -127,13 +130,13 @@ fn read_line(line: &[u8]) -> Result<(Endpoint, Range<usize>), Malformed> {
 pub fn named_models(request: &[u8]) -> Result<Vec<String>, Malformed> {
     let [model, batch] = json::members(request, ["model", "batch"])?;
     // A missing `batch` becomes an empty text, which has no members.
-    let models = model.into_iter().chain(nested(batch.unwrap_or_default(), &["model"])?);
+    let models = model.into_iter().chain(unique_member(batch.unwrap_or_default(), &["model"])?);
     models.map(|model| text(Some(model), "model").map(Cow::into_owned)).collect()
 }
 
 /// The value of one member of a validated object, unless it is missing or null. `spellings` are alternative names for
 /// that member, not a path. Fails if the member appears twice.
-fn nested<'a>(object: &'a [u8], spellings: &[&str]) -> Result<Option<&'a [u8]>, Malformed> {
+fn unique_member<'a>(object: &'a [u8], spellings: &[&str]) -> Result<Option<&'a [u8]>, Malformed> {
     let value = scan::unique_member(object, spellings).map_err(|_| json::given_twice(spellings[0]))?;
     Ok(value.filter(|value| *value != b"null"))
 }
@@ -207,7 +210,7 @@ pub fn progress(dialect: Dialect, body: &[u8]) -> Option<Progress> {
             Some(Progress::Download(results))
         }
         (Dialect::Gemini, _) if done => {
-            let output = response.or_else(|| member(metadata?, &["output"]));
+            let output = response.or_else(|| value_at(metadata?, &["output"]));
             gemini_responses(body, output)
         }
         _ => Some(Progress::Running),
@@ -219,13 +222,13 @@ pub fn progress(dialect: Dialect, body: &[u8]) -> Option<Progress> {
 fn gemini_responses(body: &[u8], output: Option<&RawValue>) -> Option<Progress> {
     let Some(output) = output else { return Some(Progress::Inline(Vec::new())) };
     // The list is wrapped in an object of the same name.
-    let Some(list) = member(output, &["inlinedResponses", "inlinedResponses"]) else {
-        let has_file = member(output, &["responsesFile"]).is_some();
+    let Some(list) = value_at(output, &["inlinedResponses", "inlinedResponses"]) else {
+        let has_file = value_at(output, &["responsesFile"]).is_some();
         return if has_file { None } else { Some(Progress::Inline(Vec::new())) };
     };
 
     let results: Vec<&RawValue> = parse(list.get().as_bytes()).ok()?;
-    let responses = results.iter().filter_map(|result| member(result, &["response"]));
+    let responses = results.iter().filter_map(|result| value_at(result, &["response"]));
     Some(Progress::Inline(responses.map(|response| range(body, response)).collect()))
 }
 
@@ -233,11 +236,11 @@ fn gemini_responses(body: &[u8], output: Option<&RawValue>) -> Option<Progress> 
 pub fn response_of_line(dialect: Dialect, line: &[u8]) -> Result<Option<Range<usize>>, Malformed> {
     let result: &RawValue = parse(line)?;
     let response = if dialect == Dialect::Anthropic {
-        member(result, &["result", "message"])
+        value_at(result, &["result", "message"])
     } else {
         let is_success =
-            member(result, &["response", "status_code"]).is_some_and(|status| status.get() == "200");
-        if is_success { member(result, &["response", "body"]) } else { None }
+            value_at(result, &["response", "status_code"]).is_some_and(|status| status.get() == "200");
+        if is_success { value_at(result, &["response", "body"]) } else { None }
     };
     Ok(response.map(|response| range(line, response)))
 }
@@ -251,7 +254,7 @@ fn endpoint(path: &str) -> Result<Endpoint, Malformed> {
 }
 
 /// The value at `path` in nested objects, unless it is missing or null.
-fn member<'a>(value: &'a RawValue, path: &[&str]) -> Option<&'a RawValue> {
+fn value_at<'a>(value: &'a RawValue, path: &[&str]) -> Option<&'a RawValue> {
     path.iter().try_fold(value, |value, name| {
         let mut members: std::collections::BTreeMap<String, &RawValue> =
             serde_json::from_str(value.get()).ok()?;

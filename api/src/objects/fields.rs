@@ -1,5 +1,8 @@
 //! Finds the IDs of stored objects in a JSON text, and replaces them without changing any other byte.
 //!
+//! Providers store objects such as files and responses. The node uses this module to convert between a provider's IDs
+//! and those that clients see, in both requests and responses.
+//!
 //! The field names are from the types of the `openai`, `anthropic` and `google-genai` packages. Subtrees that hold a
 //! user's own data are skipped, because a tool argument that is named `file_id` is not a provider's file.
 
@@ -146,12 +149,7 @@ impl Search<'_> {
                 self.read_string(at..end);
                 return Some(end);
             }
-            // The top-level `input` of an interaction may be a single file.
-            b'{' if (self.levels.len(), &*self.key) != (1, "input")
-                && self.levels.last().is_some_and(|parent| is_user_data(parent, &self.key)) =>
-            {
-                return scan::value_end(self.text, at);
-            }
+            b'{' if self.is_user_data_object() => return scan::value_end(self.text, at),
             b'[' if USER_DATA_LISTS.contains(&&*self.key) => return scan::value_end(self.text, at),
             b'{' | b'[' => {
                 let key = self.key.clone();
@@ -166,6 +164,13 @@ impl Search<'_> {
             _ => {}
         }
         Some(at + 1)
+    }
+
+    /// Whether the object that starts at the current position is a user's own data.
+    fn is_user_data_object(&self) -> bool {
+        // The top-level `input` of one of Google's interactions may be a single file, so it is searched.
+        let is_top_level_input = self.levels.len() == 1 && self.key == "input";
+        !is_top_level_input && self.levels.last().is_some_and(|parent| is_user_data(parent, &self.key))
     }
 
     /// Reads a member's name or a string value.
@@ -271,7 +276,7 @@ fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Optio
     let level = levels.last()?;
     // Whether the string is directly in the object that the text describes. That is the root, the object that an event
     // wraps, as in `{"response": {…}}`, or an element of a list, as in `{"data": [{…}]}`.
-    let is_own = match levels {
+    let is_in_described_object = match levels {
         [_] => true,
         [_, event] => matches!(&*event.key, "response" | "message" | "file" | "interaction"),
         [_, list, _] => list.is_array && matches!(&*list.key, "data" | "files" | "cachedContents"),
@@ -290,13 +295,13 @@ fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Optio
             Role::Comparison
         }
         (_, "id" | "first_id" | "last_id" | "response_id" | "interaction_id")
-            if is_own && author == Author::Provider =>
+            if is_in_described_object && author == Author::Provider =>
         {
             Role::Own
         }
         (parent, key) if REFERENCES.contains(&key) || (parent, key) == ("container", "id") => Role::Reference,
         // The sandbox of one of Google's interactions.
-        (_, "environment" | "environment_id") if is_own => Role::Reference,
+        (_, "environment" | "environment_id") if is_in_described_object => Role::Reference,
         (_, "encrypted_content") => Role::Reasoning,
         // These may be URLs of uploads at Google, which translation turns into a `fileUri`. `is_stored` checks that.
         (_, "url" | "uri" | "image_url" | "file_url")
@@ -307,8 +312,8 @@ fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Optio
         // The remaining roles occur only in a provider's text.
         _ if author == Author::Client => return None,
         (_, "filename" | "document_title") => Role::Name,
-        (_, "name" | "uri") if is_own && is_google_resource(string) => Role::Own,
-        (_, "name" | "displayName") if is_own => Role::Name,
+        (_, "name" | "uri") if is_in_described_object && is_google_resource(string) => Role::Own,
+        (_, "name" | "displayName") if is_in_described_object => Role::Name,
         _ => return None,
     })
 }

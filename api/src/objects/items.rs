@@ -1,7 +1,9 @@
-//! The output items of translated responses of the Responses API, which a client may send back by ID alone
-//! (`ItemReference` in OpenAI's SDK). No provider knows these IDs, so each names the node that keeps the item.
+//! Lets a Responses API client refer by ID to the output items of a translated response.
 //!
-//! An item is one element of `input` or `output`: a message, a piece of reasoning, a tool call or a tool result.
+//! An *item* is one element of `input` or `output`: a message, a piece of reasoning, a tool call or a tool result. A
+//! client may send an earlier item back as a *reference*, which has only its ID (`ItemReference` in OpenAI's SDK). The
+//! gateway created the IDs of a translated response, so no provider knows them. Each ID therefore names the node that
+//! stores the item, and [`expand`] replaces references with the stored items.
 
 use std::borrow::Cow;
 
@@ -24,7 +26,7 @@ const MAX_REFERENCES: usize = 16_384;
 
 /// The members that identify an item.
 #[derive(Default)]
-struct Head<'a> {
+struct ItemIdentity<'a> {
     kind: Option<Cow<'a, str>>,
     id: Option<Cow<'a, str>>,
     has_role: bool,
@@ -32,21 +34,22 @@ struct Head<'a> {
     is_wrapped: bool,
 }
 
-impl<'a> Head<'a> {
+impl<'a> ItemIdentity<'a> {
     fn of(item: &'a [u8]) -> Self {
-        let mut head = Self::default();
+        let mut identity = Self::default();
         for member in scan::members(item).filter(|member| member.value != b"null") {
             match scan::text(member.key).as_deref() {
-                Some("type") => head.kind = scan::text(member.value),
-                Some("id") => head.id = scan::text(member.value),
-                Some("role") => head.has_role = true,
+                Some("type") => identity.kind = scan::text(member.value),
+                Some("id") => identity.id = scan::text(member.value),
+                Some("role") => identity.has_role = true,
                 Some("encrypted_content") => {
-                    head.is_wrapped = scan::text(member.value).is_some_and(|text| text.starts_with(ENVELOPE));
+                    identity.is_wrapped =
+                        scan::text(member.value).is_some_and(|text| text.starts_with(ENVELOPE));
                 }
                 Some(_) | None => {}
             }
         }
-        head
+        identity
     }
 
     /// The ID, if the item is a reference to an item of the gateway. A reference may omit its type. So may a message,
@@ -96,7 +99,7 @@ pub fn finished(text: &[u8]) -> Vec<(String, &str)> {
 
     let mut finished = Vec::new();
     for item in holder.output.into_iter().chain(holder.item) {
-        if let Some(id) = Head::of(item.get().as_bytes()).id {
+        if let Some(id) = ItemIdentity::of(item.get().as_bytes()).id {
             finished.push((id.into_owned(), item.get()));
         }
     }
@@ -110,7 +113,7 @@ pub fn references(body: &Bytes) -> Vec<String> {
     }
     let input = Draft::read(body.clone()).value("input").unwrap_or_default();
     scan::elements(&input)
-        .filter_map(|item| Head::of(item).reference())
+        .filter_map(|item| ItemIdentity::of(item).reference())
         .take(MAX_REFERENCES)
         .map(Cow::into_owned)
         .collect()
@@ -122,7 +125,7 @@ pub fn expand(body: &Bytes, find: impl Fn(&str) -> Option<Bytes>) -> Bytes {
     let mut references = 0;
     // The closure always returns true, because no item is removed.
     edit_input(&mut draft, |splice, item| {
-        let Some(id) = Head::of(item).reference() else { return true };
+        let Some(id) = ItemIdentity::of(item).reference() else { return true };
         references += 1;
         if references <= MAX_REFERENCES
             && let Some(stored) = find(&id)
@@ -142,7 +145,7 @@ pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
         return;
     }
     edit_input(draft, |splice, item| {
-        let Head { kind, id, is_wrapped, .. } = Head::of(item);
+        let ItemIdentity { kind, id, is_wrapped, .. } = ItemIdentity::of(item);
         // An item with neither the gateway's ID nor its envelope is kept as it is.
         if !is_wrapped && id.as_deref().and_then(node_of).is_none() {
             return true;

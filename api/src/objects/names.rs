@@ -1,4 +1,6 @@
-//! Adds a prefix to the name in a request that creates or renames an object.
+//! Adds a prefix to the name in a request that creates or renames a stored object, such as a file or a vector store.
+//!
+//! Several consumers can share one provider account. The prefix, or *mark*, records at the provider who owns an object.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -30,7 +32,8 @@ pub fn mark_display_name(body: Bytes, prefix: &str) -> Bytes {
 pub fn mark_upload(body: &[u8], prefix: &str) -> Result<Bytes, Malformed> {
     parse(body)?;
     let file = scan::member(body, "file").unwrap_or_default();
-    // The ID of a deleted file would give access to the next file with the same name.
+    // At Google, `name` is the file's ID. If clients could choose it, the owner of a deleted file could access the next
+    // file with that name.
     if scan::members(file).any(|member| member.is("name") && member.value != b"null") {
         return Err(Malformed::at(
             "file.name",
@@ -44,23 +47,25 @@ pub fn mark_upload(body: &[u8], prefix: &str) -> Result<Bytes, Malformed> {
     Ok(marked.into())
 }
 
-/// Copies `object` with exactly one name, in the first of `spellings`. Any other value counts as an empty object.
+/// Copies `object` with `prefix` before its name. The name may be in any of `spellings`, and is written once, in the
+/// first. A value that is not an object counts as an empty one.
 fn with_name(object: &[u8], spellings: &[&str], prefix: &str) -> Vec<u8> {
-    /// Room for an envelope around the object.
+    /// Room for the wrapper that `mark_upload` puts around the object.
     const SPARE_BYTES: usize = 16;
     let name = spellings.iter().find_map(|spelling| scan::member(object, spelling));
     // This is the old name without its opening quote. A missing name is empty, which leaves only the closing quote.
     let name_and_quote = name.and_then(|name| name.strip_prefix(b"\"")).unwrap_or(b"\"");
-    let start = format!("{}:{}", Value::from(spellings[0]), Value::from(prefix));
+    // For example, `"name":"prefix"`.
+    let prefix_member = format!("{}:{}", Value::from(spellings[0]), Value::from(prefix));
 
-    let mut out = Vec::with_capacity(object.len() + start.len() + SPARE_BYTES);
+    let mut out = Vec::with_capacity(object.len() + prefix_member.len() + SPARE_BYTES);
     out.push(b'{');
     for member in scan::members(object).filter(|member| !spellings.iter().any(|name| member.is(name))) {
         out.extend_from_slice(member.json);
         out.push(b',');
     }
     // The name continues the prefix's string, so the prefix's closing quote is left out.
-    out.extend_from_slice(&start.as_bytes()[..start.len() - 1]);
+    out.extend_from_slice(&prefix_member.as_bytes()[..prefix_member.len() - 1]);
     out.extend_from_slice(name_and_quote);
     out.push(b'}');
     out

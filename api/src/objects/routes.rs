@@ -130,19 +130,14 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
         Dialect::Gemini => &GEMINI[..],
         Dialect::Cohere => &[],
     };
-    // `given` are the segments of the path. A trailing `:verb` becomes a segment of its own.
+    // A trailing `:verb` becomes a segment of its own.
     let (path, verb) = path.split_at(path.rfind(':').unwrap_or(path.len()));
     let mut given: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
     if !verb.is_empty() {
         given.push(verb);
     }
 
-    let is_match = |(pattern, given): (&str, &&str)| {
-        pattern == *given || pattern == "%" || (matches!(pattern, "$" | "*") && is_plain(given))
-    };
-    let (pattern, methods) = rows.iter().find(|(pattern, _)| {
-        pattern.split('/').count() == given.len() && pattern.split('/').zip(&given).all(is_match)
-    })?;
+    let (pattern, methods) = rows.iter().find(|(pattern, _)| matches_pattern(pattern, &given))?;
     let Some((_, action)) = methods.iter().find(|(allowed, _)| allowed == method) else {
         let (allowed, _) = methods.first()?;
         return Some(Err(allowed.clone()));
@@ -161,7 +156,18 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
     Some(Ok(Route { dialect, action: *action, collection, segments }))
 }
 
-/// Whether a segment cannot lead an upstream to another path, however it decodes and normalizes it.
+/// Whether the segments of a path match the pattern of a [`Row`].
+fn matches_pattern(pattern: &str, segments: &[&str]) -> bool {
+    if pattern.split('/').count() != segments.len() {
+        return false;
+    }
+    pattern.split('/').zip(segments).all(|(expected, segment)| {
+        expected == *segment || expected == "%" || (matches!(expected, "$" | "*") && is_plain(segment))
+    })
+}
+
+/// Whether a segment has only letters, digits, `-` and `_`. Such a segment cannot be used for path traversal, however
+/// the upstream decodes and normalizes it.
 fn is_plain(segment: &str) -> bool {
     !segment.is_empty() && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
@@ -240,7 +246,7 @@ impl Api<'_> {
         Ok(if query.is_empty() { path } else { format!("{path}?{query}") })
     }
 
-    /// The path and query of a Realtime session. Azure has a path for each protocol, and its dated one refuses the
+    /// The path and query of a Realtime session. Azure has a path for each protocol, and its preview path refuses the
     /// current protocol's events (openai/openai-python#2638).
     pub fn realtime_path(self, model: &str, protocol: RealtimeProtocol) -> Result<String, Untranslatable> {
         let path = |name: &str| self.path(&["realtime"], &[(name.to_owned(), model.to_owned())]);

@@ -20,7 +20,6 @@ const MAX_DEPTH: u8 = 6;
 /// by a session header, by `prompt_cache_key`, or by its text up to the first user message. Returns `None` for a
 /// request that is not a chat, or that is short and names no conversation.
 pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]) -> Option<u32> {
-    // A compaction request carries a conversation too.
     if !endpoint.takes_conversation() {
         return None;
     }

@@ -1,6 +1,8 @@
-//! The turns that the gateway keeps for `previous_response_id`, where the provider keeps none.
+//! Supports `previous_response_id` for providers that store no responses.
 //!
-//! A *turn* is one request of the Responses API with its response. Its ID names the node that served it.
+//! A *turn* is one request of the Responses API with its response. The node that serves a turn stores it, and gives the
+//! response an ID that names that node. When a later request continues the turn, the stored items are put in front of
+//! its input. This module has the IDs and the edits of the bodies, but not the storage.
 
 use bytes::Bytes;
 use memchr::memmem;
@@ -31,7 +33,8 @@ pub fn previous(body: &Bytes) -> Option<String> {
     scan::text(&value).filter(|id| is_kept(id)).map(Into::into)
 }
 
-/// A request's input as a JSON array of items, in memory of its own. Returns `None` if it has the wrong type.
+/// A request's input as a JSON array of items, copied so that it does not keep the body alive. Returns `None` if it has
+/// the wrong type.
 pub fn input(body: &Bytes) -> Option<Bytes> {
     let Some(input) = Draft::read(body.clone()).value("input") else {
         return Some(Bytes::from_static(b"[]"));
@@ -39,12 +42,12 @@ pub fn input(body: &Bytes) -> Option<Bytes> {
     match input.first()? {
         b'[' => Some(Bytes::copy_from_slice(&input)),
         b'"' => Some([&br#"[{"role":"user","content":"#[..], &input, b"}]"].concat().into()),
-        b'n' => Some(Bytes::from_static(b"[]")),
+        b'n' => Some(Bytes::from_static(b"[]")), // `null`
         _ => None,
     }
 }
 
-/// Makes a request stand alone, with the items of all `arrays` as its input.
+/// Replaces a request's input with the items of all `arrays`, and removes `previous_response_id`.
 pub fn with_input<'a>(body: &Bytes, arrays: impl Iterator<Item = &'a Bytes>) -> Bytes {
     let mut draft = Draft::read(body.clone());
     draft.set("input", json_list(arrays.flat_map(|array| scan::elements(array))));
@@ -52,7 +55,7 @@ pub fn with_input<'a>(body: &Bytes, arrays: impl Iterator<Item = &'a Bytes>) -> 
     draft.finish().concat()
 }
 
-/// What the response of a kept turn says about itself.
+/// The IDs that the gateway writes into the response of a stored turn.
 #[derive(Clone, Debug)]
 pub struct Label {
     /// The turn's ID.

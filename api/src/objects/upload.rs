@@ -1,4 +1,7 @@
-//! Reads the start of an upload's form (RFC 7578), up to the file's content. The rest is forwarded as it arrives.
+//! Reads the start of a file upload's form (RFC 7578), up to the file's content. The rest is forwarded as it arrives.
+//!
+//! That start is the *head*. The gateway reads it to learn the `model` field, which selects the backend, and to add a
+//! prefix to the file's name, which marks the file's owner.
 
 use std::ops::Range;
 
@@ -33,7 +36,7 @@ pub struct HeadReader {
     delimiter: String,
     received: Vec<u8>,
     /// The offset in `received` of the current field's boundary.
-    part: usize,
+    field_start: usize,
     /// The end of the current field's headers, once they have arrived.
     headers_end: Option<usize>,
     /// The offset at which the current search continues.
@@ -49,7 +52,7 @@ impl HeadReader {
         Ok(Self {
             delimiter,
             received: Vec::new(),
-            part: 0,
+            field_start: 0,
             headers_end: None,
             searched: 0,
             head: Head::default(),
@@ -62,37 +65,40 @@ impl HeadReader {
         // Matches alternate between the end of a field's headers and the end of its content. `headers_end` is set in
         // between.
         while let Some(found) = self.search() {
-            let Some(headers_end) = self.headers_end.take() else {
-                // The headers of a field have ended.
-                let (headers, rest) = self.received[self.part..].split_at(found.start - self.part);
-                if self.head.push_file(headers, rest)? {
-                    return Ok(Some(std::mem::take(&mut self.head)));
-                }
-                self.headers_end = Some(found.start);
-                self.searched = found.end;
+            if let Some(headers_end) = self.headers_end.take() {
+                self.end_text_field(headers_end, found.start);
                 continue;
-            };
-
-            // The content of a field other than the file has ended.
-            let headers =
-                String::from_utf8_lossy(&self.received[self.part..headers_end]).to_ascii_lowercase();
-            let is_model = |parameter: &str| matches!(parameter.trim(), "name=\"model\"" | "name=model");
-            // The next field starts at its boundary, after the delimiter's CRLF.
-            let next = found.start + 2;
-            if headers.split([';', '\n']).any(is_model) {
-                let content = &self.received[headers_end + HEADERS_END.len()..found.start];
-                self.head.model = Some(String::from_utf8_lossy(content).into_owned());
-            } else {
-                self.head.bytes.extend_from_slice(&self.received[self.part..next]);
             }
-            self.part = next;
-            self.searched = next;
+            let (headers, rest) = self.received[self.field_start..].split_at(found.start - self.field_start);
+            let is_file = self.head.push_file(headers, rest)?;
+            if is_file {
+                return Ok(Some(std::mem::take(&mut self.head)));
+            }
+            self.headers_end = Some(found.start);
+            self.searched = found.end;
         }
         if self.received.len() > MAX_HEAD_BYTES {
             let message = format!("no file starts in the form's first {MAX_HEAD_BYTES} bytes");
             return Err(Malformed::at("file", message));
         }
         Ok(None)
+    }
+
+    /// Handles a complete field that precedes the file. The `model` field is taken out, and any other is forwarded.
+    fn end_text_field(&mut self, headers_end: usize, content_end: usize) {
+        let headers =
+            String::from_utf8_lossy(&self.received[self.field_start..headers_end]).to_ascii_lowercase();
+        let is_model = |parameter: &str| matches!(parameter.trim(), "name=\"model\"" | "name=model");
+        // The next field starts at its boundary, after the delimiter's CRLF.
+        let next_start = content_end + 2;
+        if headers.split([';', '\n']).any(is_model) {
+            let content = &self.received[headers_end + HEADERS_END.len()..content_end];
+            self.head.model = Some(String::from_utf8_lossy(content).into_owned());
+        } else {
+            self.head.bytes.extend_from_slice(&self.received[self.field_start..next_start]);
+        }
+        self.field_start = next_start;
+        self.searched = next_start;
     }
 
     /// Finds the end of the current field's headers, or else of its content.
