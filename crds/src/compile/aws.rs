@@ -109,8 +109,10 @@ mod tests {
         ];
         for (file, is_tenant, expected) in rows {
             let result = match profile_source(&file, "default", is_tenant) {
-                Ok((AwsSource::Role(_), None)) => "role",
-                Ok((AwsSource::Keys(_), Some(_))) => "keys and a warning",
+                Ok(ProfileSource { source: AwsSource::Role(_), role_problem: None }) => "role",
+                Ok(ProfileSource { source: AwsSource::Keys(_), role_problem: Some(_) }) => {
+                    "keys and a warning"
+                }
                 Ok(_) => "something else",
                 Err(_) => "error",
             };

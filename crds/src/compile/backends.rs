@@ -98,7 +98,7 @@ pub(super) fn target(route: &Loaded, reference: &BackendRef) -> ResourceName {
 }
 
 /// The name of the referenced object in the backend table. A pool's name is changed by `pool_name`, so that it cannot
-/// collide with that of an AIServiceBackend.
+/// collide with an AIServiceBackend's name.
 pub(super) fn backend_name(route: &Loaded, reference: &BackendRef) -> ResourceName {
     let target = target(route, reference);
     if reference.kind.is_some() { pool_name(&target) } else { target }
@@ -132,18 +132,13 @@ fn prepare_one<'a>(
     let marker_choices = [("auto", CacheMarkers::Auto), ("never", CacheMarkers::Never)];
     let cache_markers = choice(loaded, "tollgate.dev/cache-markers", &marker_choices, problems);
     let price_region = choice(loaded, "tollgate.dev/price-region", &PriceRegion::ALL, problems);
-    let uses_version = matches!(schema, Schema::AzureOpenAi | Schema::AwsAnthropic | Schema::GcpAnthropic);
-    if version.is_some() && !uses_version {
-        let expected =
-            "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
-        problems.push(loaded.ignored("spec.schema.version", expected));
-    }
+    let version = api_version(loaded, schema, version.as_deref(), problems);
     let edits = edits::read(loaded, "spec", header_mutation.as_ref(), body_mutation.as_ref(), problems);
     let upstream = upstreams.resolve(loaded, backend_ref, problems);
     if let Err(expected) = &upstream {
         problems.push(loaded.problem("spec.backendRef", excerpt(&backend_ref.name), expected.clone()));
     }
-    // `inline` has the `apiKey` of the short form, which configuration files allow instead of a policy.
+    // A configuration file may set `apiKey` and `provider` directly on the backend. `inline` returns those fields.
     let auth = match (&loaded.inline().api_key, auth) {
         (Some(_), Some(_)) => {
             let expected = "either apiKey or a BackendSecurityPolicy, not both (the backend is disabled)";
@@ -163,11 +158,6 @@ fn prepare_one<'a>(
     }
     // The errors of `upstream` and `edits` were reported above, and disable the backend here.
     let prepared = PreparedBackend::new(loaded, loaded.name.clone(), upstream.ok()?, auth);
-    let version = match version {
-        Some(version) if uses_version && !version.is_empty() => Some(version.clone()),
-        Some(_) | None if schema == Schema::AzureOpenAi => Some(DEFAULT_AZURE_VERSION.to_owned()),
-        Some(_) | None => None,
-    };
     let stops = loaded.inline().provider.is_some_and(Provider::stops_on_disconnect);
     let on_disconnect = stops.then_some(OnDisconnect::Stops);
     let preset = loaded.inline().provider.or_else(|| preset_by_host(&prepared.backend)).map(Provider::name);
@@ -184,6 +174,26 @@ fn prepare_one<'a>(
         ..prepared.backend
     };
     Some(PreparedBackend { loaded, backend, edits: edits?, fallback: prepared.fallback })
+}
+
+/// The API version to send upstream. Reports a configured version that the schema does not use.
+fn api_version(
+    loaded: &Loaded,
+    schema: Schema,
+    configured: Option<&str>,
+    problems: &mut Vec<Problem>,
+) -> Option<String> {
+    let uses_version = matches!(schema, Schema::AzureOpenAi | Schema::AwsAnthropic | Schema::GcpAnthropic);
+    if !uses_version {
+        if configured.is_some() {
+            let expected =
+                "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
+            problems.push(loaded.ignored("spec.schema.version", expected));
+        }
+        return None;
+    }
+    let default = (schema == Schema::AzureOpenAi).then_some(DEFAULT_AZURE_VERSION);
+    configured.filter(|version| !version.is_empty()).or(default).map(str::to_owned)
 }
 
 /// The hosted provider at whose address the backend is.

@@ -26,7 +26,7 @@ const DEFAULT_BASE_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_INTERVAL_FACTOR: u32 = 10;
 const MAX_DURATION: Duration = Duration::from_hours(24);
 
-/// A field of the policy, which may be absent.
+/// A field of the policy's raw JSON, with its path for warnings. The value of an absent field is `null`.
 struct Field<'a> {
     path: String,
     value: &'a Value,
@@ -72,6 +72,7 @@ pub(super) fn back_off(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<B
     or_warn(back_off, loaded, problems)
 }
 
+/// Returns the value that was read. An invalid one is reported as a warning, and counts as absent.
 fn or_warn<T>(result: Result<Option<T>, Invalid>, loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<T> {
     result.unwrap_or_else(|Invalid { path, expected }| {
         let ignored = if path.starts_with("spec.healthCheck.active") { "active check" } else { "setting" };
@@ -158,6 +159,7 @@ impl<'a> Field<'a> {
         Field { path: format!("{}.{name}", self.path), value: &self.value[name] }
     }
 
+    /// Reads the field with `read`, or returns `None` if it is absent.
     fn optional<T>(&self, read: impl FnOnce(&Self) -> Result<T, Invalid>) -> Result<Option<T>, Invalid> {
         if self.value.is_null() { Ok(None) } else { read(self).map(Some) }
     }

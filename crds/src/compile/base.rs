@@ -1,4 +1,5 @@
-//! Compiles everything but Consumers and Budgets.
+//! Compiles all resources except Consumers and Budgets into a [`Base`]. Those two kinds refer to the base, and are
+//! compiled separately, so that a change to one of them does not compile everything again.
 //!
 //! ```text
 //! index ─▶ security ─▶ clients ─▶ gateways ─▶ attach (routes to listeners) ─┐
@@ -45,7 +46,8 @@ pub(super) struct Base {
     pub(super) known_names: KnownNames,
     /// The patterns of Capacities, Guardrails and ContentLogs that should match a Consumer.
     pub(super) checks: Vec<ConsumerCheck>,
-    /// The kind and name of each invalid policy that refuses all requests, because it does not say which it is for.
+    /// The kind and name of each invalid policy whose targets cannot be determined. Such a policy fails closed, and
+    /// refuses all requests.
     pub(super) blanket_refusals: BTreeSet<(&'static str, ResourceName)>,
     pub(super) problems: Vec<Problem>,
 }
@@ -112,9 +114,8 @@ fn blanket_refusals(index: &Index<'_>, snapshot: &Snapshot) -> BTreeSet<(&'stati
     let mut found = index.untargeted.clone();
     found.extend(snapshot.teams.unnamed.iter().map(|team| ("Team", team.resource.clone())));
     for (kind, name, coverage) in guardrails.chain(logs) {
-        if coverage.selector.matchers.is_empty()
-            && let Some((namespace, name)) = name.split_once('/')
-        {
+        let covers_everything = coverage.selector.matchers.is_empty();
+        if covers_everything && let Some((namespace, name)) = name.split_once('/') {
             found.insert((kind, ResourceName::new(namespace, name)));
         }
     }
@@ -153,11 +154,11 @@ fn compile_routing(
     // A backend's egress, which is direct or through a proxy, depends on the Gateways whose routes use it.
     let prepared = backends::prepare(index, &upstreams, problems);
     let mut egress_by_backend = egress::by_backend(&routes, &prepared, problems);
-    let usable = prepared.into_iter().map(|(name, prepared)| {
+    let mut usable = BTreeMap::new();
+    for (name, backend) in prepared {
         let egress = egress_by_backend.remove(&name).unwrap_or_default();
-        (name, prepared.finish(egress))
-    });
-    let usable: BTreeMap<_, _> = usable.collect();
+        usable.insert(name, backend.finish(egress));
+    }
 
     // `table` gets the rules of all route kinds and the matches by model. `http`, below, gets the matches by URL path.
     let mut table = TableBuilder::default();

@@ -1,4 +1,5 @@
-//! The Consumers or Budgets that an update must compile again.
+//! The input of an incremental compilation. When the configuration is updated, only the Consumers and Budgets that are
+//! listed here are compiled again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

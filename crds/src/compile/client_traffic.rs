@@ -1,5 +1,7 @@
-//! Compiles ClientTrafficPolicies into settings of listeners. If a policy sets client certificates or client IP
-//! detection and cannot be enforced, its targets are disabled.
+//! Compiles ClientTrafficPolicies into settings of listeners. A policy's *target* is a Gateway or one of its listeners.
+//!
+//! Client certificates and client IP detection protect a listener, so they fail closed: if a policy sets one of them
+//! and cannot be enforced, its targets are disabled instead of served without it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,28 +48,32 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Cli
             disable_targets(index, loaded);
             continue;
         };
-        for (field, target) in targets.all(index, loaded) {
-            match resolve_target(index, loaded, &target)
-                .and_then(|target| settings.check_protocol(index, target))
-            {
-                Ok(target) if policies.by_target.contains_key(&target) => {
-                    // The older policy wins. If only this one requires client certificates, the target must not stay
-                    // open.
-                    if settings.validation.is_some() && policies.by_target[&target].validation.is_none() {
-                        disable_targets(index, loaded);
-                    }
-                    let expected = "a target without another ClientTrafficPolicy (the older policy applies)";
-                    problems.push(loaded.problem(&field, "", expected));
-                }
-                Ok(target) => {
-                    policies.by_target.insert(target, settings.clone());
-                }
+        for (field, reference) in targets.all(index, loaded) {
+            let resolved = resolve_target(index, loaded, &reference)
+                .and_then(|target| settings.check_protocol(index, target));
+            let target = match resolved {
+                Ok(target) => target,
                 // `part` is the invalid field within the reference, such as `.name`.
                 Err((part, expected)) => {
-                    problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
+                    problems.push(loaded.problem(
+                        &format!("{field}{part}"),
+                        excerpt(&reference.name),
+                        expected,
+                    ));
                     disable_targets(index, loaded);
+                    continue;
                 }
+            };
+            let Some(older) = policies.by_target.get(&target) else {
+                policies.by_target.insert(target, settings.clone());
+                continue;
+            };
+            // The older policy wins. If only this one requires client certificates, the target must not stay open.
+            if settings.validation.is_some() && older.validation.is_none() {
+                disable_targets(index, loaded);
             }
+            let expected = "a target without another ClientTrafficPolicy (the older policy applies)";
+            problems.push(loaded.problem(&field, "", expected));
         }
         if targets.is_empty() {
             problems.push(loaded.problem("spec.targetRefs", "none", "at least one target"));

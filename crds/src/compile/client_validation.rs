@@ -1,4 +1,5 @@
-//! Compiles the validation of client certificates. A listener whose validation is invalid is not opened.
+//! Compiles the settings with which a listener validates client certificates (mutual TLS). They come from a Gateway or
+//! from a ClientTrafficPolicy. A listener whose settings are invalid is not opened.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Compiles `llmRequestCosts`. A route's costs override its Gateway's costs with the same key.
+//! Compiles Envoy AI Gateway's `llmRequestCosts`. Each cost gives a name (`metadataKey`) to a measure of a request's
+//! usage: a token count or a CEL expression. A route's costs override its Gateway's costs with the same key.
 
 use std::sync::Arc;
 

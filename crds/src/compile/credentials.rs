@@ -62,15 +62,13 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMa
             } else {
                 (index.pools.find(&name).is_some(), pool_name(&name))
             };
-            let error = if !exists {
-                Some(index.missing(&target.kind, &name))
+            if !exists {
+                let expected = index.missing(&target.kind, &name);
+                problems.push(policy.loaded.problem(&field, excerpt(&target.name), expected));
             } else if let Entry::Vacant(vacant) = by_backend.entry(backend) {
                 vacant.insert(auth.clone());
-                None
             } else {
-                Some("a backend without another BackendSecurityPolicy (the first policy applies)".to_owned())
-            };
-            if let Some(expected) = error {
+                let expected = "a backend without another BackendSecurityPolicy (the first policy applies)";
                 problems.push(policy.loaded.problem(&field, excerpt(&target.name), expected));
             }
         }
@@ -78,7 +76,8 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMa
     by_backend
 }
 
-/// The credential for the `apiKey` of a backend's short form, in the header that its API expects.
+/// The credential for an `apiKey` that a configuration file sets directly on a backend, instead of in a policy. It is
+/// sent in the header that the backend's API expects.
 pub(super) fn inline_key(schema: Schema, key: &Sensitive) -> BackendAuth {
     let kind = if schema == Schema::Anthropic {
         CredentialKind::AnthropicApiKey
@@ -87,7 +86,7 @@ pub(super) fn inline_key(schema: Schema, key: &Sensitive) -> BackendAuth {
     } else {
         CredentialKind::ApiKey
     };
-    // A backend's keys are numbered from 1, and the short form has only one.
+    // A backend's keys are numbered from 1, and this backend has only one.
     let credential = Credential { kind, keys: vec![ApiKey { number: 1, secret: key.clone() }] };
     BackendAuth::Usable {
         configured: Box::new(ConfiguredCredential::Key(credential)),

@@ -1,5 +1,8 @@
-//! Compiles a ClientTrafficPolicy's `headers.earlyRequestHeaders`. The field is not in the schema, because released
-//! versions accept any value for it. An entry that cannot be applied gets a warning.
+//! Compiles a ClientTrafficPolicy's `headers.earlyRequestHeaders`: the headers that a listener adds to a request or
+//! removes from it before routing.
+//!
+//! The field is read from the raw JSON and is not in the schema, because released versions accept any value for it. An
+//! entry that cannot be applied is skipped with a warning.
 
 use http::{HeaderName, HeaderValue};
 use regex::Regex;

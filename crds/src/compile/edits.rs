@@ -63,22 +63,22 @@ pub(super) fn merge(route: &Edits, backend: &Edits) -> (HeaderEdits, BodyEdits) 
 /// The names and values to set, and the names to remove.
 type Level<'a, N, V> = (&'a [(N, V)], &'a [N]);
 
-/// Merges one kind of mutation. If both levels mention a name, `upper` applies.
+/// Merges one kind of mutation. If both levels mention a name, the route's mutation applies.
 fn merge_level<N: Clone + PartialEq, V: Clone>(
-    upper: Level<'_, N, V>,
-    lower: Level<'_, N, V>,
+    route: Level<'_, N, V>,
+    backend: Level<'_, N, V>,
 ) -> (Vec<(N, V)>, Vec<N>) {
-    let (upper_set, upper_remove) = upper;
-    let (lower_set, lower_remove) = lower;
+    let (route_set, route_remove) = route;
+    let (backend_set, backend_remove) = backend;
 
-    let is_in_upper =
-        |name: &N| upper_set.iter().any(|(other, _)| other == name) || upper_remove.contains(name);
-    let inherited = lower_set.iter().filter(|(name, _)| !is_in_upper(name));
-    let set: Vec<(N, V)> = upper_set.iter().chain(inherited).cloned().collect();
+    let is_in_route =
+        |name: &N| route_set.iter().any(|(other, _)| other == name) || route_remove.contains(name);
+    let inherited = backend_set.iter().filter(|(name, _)| !is_in_route(name));
+    let set: Vec<(N, V)> = route_set.iter().chain(inherited).cloned().collect();
 
     // A name is removed only if the merged result does not set it.
     let mut remove: Vec<N> = Vec::new();
-    for name in upper_remove.iter().chain(lower_remove) {
+    for name in route_remove.iter().chain(backend_remove) {
         if !set.iter().any(|(other, _)| other == name) && !remove.contains(name) {
             remove.push(name.clone());
         }
@@ -147,12 +147,12 @@ mod tests {
             (vec![("a", 1)], vec!["a"], vec![], vec![],            vec![("a", 1)],           vec![]),    // set over removed
             (vec![("a", 1)], vec!["b"], vec![("c", 3)], vec!["b"], vec![("a", 1), ("c", 3)], vec!["b"]), // the rest adds up
         ];
-        for (upper_set, upper_remove, lower_set, lower_remove, set, remove) in rows {
-            let got = merge_level((&upper_set, &upper_remove), (&lower_set, &lower_remove));
+        for (route_set, route_remove, backend_set, backend_remove, set, remove) in rows {
+            let got = merge_level((&route_set, &route_remove), (&backend_set, &backend_remove));
             assert_eq!(
                 got,
                 (set, remove),
-                "{upper_set:?} {upper_remove:?} over {lower_set:?} {lower_remove:?}"
+                "{route_set:?} {route_remove:?} over {backend_set:?} {backend_remove:?}"
             );
         }
     }

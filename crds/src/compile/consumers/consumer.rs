@@ -1,4 +1,8 @@
 //! Compiles one Consumer: its identity, its credentials and its concurrency limits.
+//!
+//! `ConsumerSet` does this in two steps. [`prepare`] reads the resource and its Secrets. [`Prepared::register`] then
+//! adds the credentials to the shared table, where another Consumer may already own one of them. A Team resource
+//! *binds* the Consumers of its team, which means that its settings apply to them too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,6 +99,7 @@ pub(in crate::compile) fn prepare(
         end_user: None,
         is_tenant: index.is_tenant(loaded),
     };
+    // An alias is useless if the Consumer's Team does not allow its model.
     if let Some(team) = teams.binding(unbound.team.as_deref()) {
         for (alias, _) in unbound.model_aliases.iter().filter(|(_, model)| !team.reaches(model)) {
             let field = format!("spec.modelAliases[{}]", excerpt(alias));
@@ -272,8 +277,8 @@ pub(super) fn concurrency_limits(
     budgets
 }
 
-/// Adds the budget that lets at most `max` requests with the value `covered` run at once. `owner` makes its name
-/// unique.
+/// Adds a budget that lets at most `max` requests run at once. It matches the requests whose `dimension`, such as the
+/// team, has the value `covered`. `owner` makes the budget's name unique.
 pub(super) fn add_concurrency_limit(
     loaded: &Loaded,
     owner: &str,

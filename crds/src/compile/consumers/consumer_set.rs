@@ -1,5 +1,8 @@
-//! The compiled Consumers, and which of them a change affects. Consumers that claim the same key or subject are always
-//! compiled together, so that the owner of a credential does not depend on the order of their changes.
+//! Holds the compiled Consumers, and updates them incrementally.
+//!
+//! The `mark_*` methods find the Consumers that a change to another resource affects, and [`ConsumerSet::update`]
+//! compiles them again. Consumers that claim the same key or subject are always compiled together, so that the owner of
+//! a credential does not depend on the order of their changes.
 //!
 //! `Loaded` is a resource as it was parsed, and `Position` orders resources by file and line. The *base* is the
 //! compiled configuration without Consumers and Budgets. `Changes` maps each name to compile again to its new resource,
@@ -52,6 +55,7 @@ pub(in crate::compile) struct ConsumerSet {
     losers: imbl::HashMap<Credential, OrdSet<Arc<str>>>,
     /// The number of Consumers with each attribute. Consumer names are not counted here, because `table` has them.
     attribute_counts: OrdMap<Attribute, u32>,
+    /// The names that the Consumers use in `limitedTo`, for warnings about names that match nothing.
     limit_names: NameIndex,
     /// Each Consumer's problems, in the order of files and lines.
     problems: OrdMap<Position, Arc<[Problem]>>,
@@ -134,6 +138,7 @@ impl ConsumerSet {
         if old.snapshot.teams == *teams {
             return;
         }
+        // A Consumer is affected if its Team was added, removed or changed.
         for consumer in self.table.all() {
             if consumer.bound_by.as_ref() != teams.binding(consumer.team.as_deref()) {
                 self.mark(&consumer.full_name.as_str().into(), changes);

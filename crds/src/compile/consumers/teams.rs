@@ -1,4 +1,6 @@
-//! Compiles Teams. An invalid Team refuses the requests of its own team, because its limits are unknown.
+//! Compiles Team resources. A Team sets labels, model aliases and limits for all Consumers that name its team.
+//!
+//! An invalid Team fails closed: the requests of its team are refused, because its limits are unknown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +42,7 @@ pub(in crate::compile) fn compile(
 
         checks.extend(ConsumerCheck::for_team(index, loaded, field, &name));
         if let Some(max) = limited_to.requests_at_once {
-            // No Consumer's name has a colon.
+            // No Consumer's name has a colon, so this budget's name cannot collide with a Consumer's.
             let owner = format!("team:{}", loaded.name);
             add_concurrency_limit(loaded, &owner, (Dimension::Team, name.clone()), max, budgets, problems);
         }
@@ -54,9 +56,10 @@ pub(in crate::compile) fn compile(
             is_invalid: false,
         };
         let is_allowed = |name: &str| team.allowlist.allows_model(name);
-        for (alias, _) in
-            team.model_aliases.iter().filter(|(alias, model)| !is_allowed(alias) && !is_allowed(model))
-        {
+        for (alias, model) in &team.model_aliases {
+            if is_allowed(alias) || is_allowed(model) {
+                continue;
+            }
             let field = format!("spec.modelAliases[{}]", excerpt(alias));
             problems.push(loaded.ignored(&field, "an alias or a model that limitedTo.models allows"));
         }
@@ -69,7 +72,8 @@ pub(in crate::compile) fn compile(
     table
 }
 
-/// Adds an invalid Team under the name that is still readable, unless that team has a valid one.
+/// Adds a Team that failed schema validation, so that its team's requests are refused. A valid Team for the same team
+/// takes precedence.
 fn add_invalid(index: &Index<'_>, loaded: &Loaded, table: &mut TeamTable) {
     let team = Arc::new(Team {
         resource: loaded.name.clone(),
@@ -80,13 +84,16 @@ fn add_invalid(index: &Index<'_>, loaded: &Loaded, table: &mut TeamTable) {
     });
     let object = loaded.to_json();
     let name = object["spec"]["name"].as_str().unwrap_or(&loaded.name.name);
-    if !name.is_empty() {
-        table.by_name.entry(tenants::qualify(index, loaded, name)).or_insert_with(|| Arc::clone(&team));
-        // A resource's name cannot have capitals, so those may be the mistake.
-        if name == loaded.name.name {
-            table.by_name.entry(tenants::qualify(index, loaded, &name.to_lowercase())).or_insert(team);
+    if name.is_empty() {
+        // The team is unknown. A tenant's mistake must not refuse the requests of others, so it is ignored.
+        if !index.is_tenant(loaded) {
+            table.unnamed = Some(team);
         }
-    } else if !index.is_tenant(loaded) {
-        table.unnamed = Some(team);
+        return;
+    }
+    table.by_name.entry(tenants::qualify(index, loaded, name)).or_insert_with(|| Arc::clone(&team));
+    // A resource's name cannot have capitals. If they are the mistake, the team that was meant is the lower-case one.
+    if name == loaded.name.name {
+        table.by_name.entry(tenants::qualify(index, loaded, &name.to_lowercase())).or_insert(team);
     }
 }

@@ -1,7 +1,8 @@
-//! Compiles ContentLogs. An invalid one stores nothing, and so refuses its requests if it has `onFull: Refuse`.
+//! Compiles ContentLogs. A ContentLog stores the bodies of the requests that it matches.
 //!
-//! A ContentLog stores the bodies of the requests that it matches. A rejected resource is one that failed schema
-//! validation, so only its raw JSON can be read.
+//! With `onFull: Refuse`, a request is refused if its body cannot be stored. An invalid ContentLog stores nothing, so
+//! with that setting it refuses all requests that it matches. This also holds for a *rejected* resource, which has
+//! failed schema validation, so that only its raw JSON can be read.
 
 use std::sync::Arc;
 

@@ -1,4 +1,9 @@
-//! Compiles the external checks of Guardrails.
+//! Compiles the `service` of a Guardrail rule: an external API that the gateway asks to check texts, such as Presidio,
+//! Bedrock Guardrails or OpenAI's moderation.
+//!
+//! A service has a [`Protocol`], and is reached either at a `url` or through an AIServiceBackend. An invalid setting
+//! gives a [`FieldError`] that is shown as "expected …". Its field is relative to `service`, such as `.url`, and the
+//! caller adds the rest of the path.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -25,7 +30,14 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// without context, and less to what is only a run of digits.
 const DEFAULT_THRESHOLD_PERCENT: u8 = 40;
 
-/// Reads the service of the rule with the index `rule`. An error's field is below `service`.
+/// Where a service is called.
+struct Location {
+    backend: Arc<Backend>,
+    /// The path prefix of the service's API.
+    base_path: String,
+}
+
+/// Compiles the service of the rule with the index `rule` in the Guardrail `loaded`. Warnings go to `problems`.
 pub(super) fn read(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -34,56 +46,92 @@ pub(super) fn read(
     problems: &mut Vec<Problem>,
 ) -> Result<GuardrailService, FieldError> {
     let protocol = protocol(spec)?;
-    // The service is at a `url` or behind an AIServiceBackend. `base` is the path prefix of its API.
-    let (backend, base) = match (&spec.url, &spec.backend) {
-        (Some(url), None) if spec.api != ServiceApi::Bedrock => {
-            let name =
-                ResourceName::new(&*loaded.name.namespace, format!("guardrail/{}/{rule}", loaded.name.name));
-            let expected = "an http:// or https:// URL without a user name or query";
-            let labels = spec.labels.iter().map(|(name, value)| (name.clone(), value.to_string())).collect();
-            backend_at(url, name, labels).ok_or_else(|| invalid(".url", expected))?
-        }
-        (None, Some(_)) if !spec.labels.is_empty() => {
-            return Err(invalid(".labels", "no labels, because those of the backend apply"));
-        }
-        (None, Some(name)) if spec.api_key_ref.is_none() => {
+    let Location { backend, base_path } = match (&spec.url, &spec.backend) {
+        (Some(url), None) => location_of_url(loaded, rule, spec, url)?,
+        (None, Some(name)) => {
             let name = ResourceName::new(&*loaded.name.namespace, &**name);
-            let backend = context.backends.iter().find(|backend| backend.name == name);
-            let backend = backend
-                .ok_or_else(|| invalid(".backend", &context.index.missing("AIServiceBackend", &name)))?;
-            let default = if spec.api == ServiceApi::Moderation { "/v1" } else { "" };
-            let prefix = backend.prefix.as_deref().unwrap_or(default).trim_start_matches('/');
-            (Arc::clone(backend), format!("/{prefix}"))
+            location_of_backend(context, spec, &name)?
         }
-        _ if spec.api == ServiceApi::Bedrock => {
-            return Err(invalid("", "backend, which signs the calls, and no url or apiKeyRef"));
-        }
-        _ => return Err(invalid("", "either url with an optional apiKeyRef, or backend")),
+        (Some(_), Some(_)) | (None, None) => return Err(invalid_location(spec.api)),
     };
 
-    let api_key = spec.api_key_ref.as_ref().map(|reference| {
+    let mut api_key = None;
+    if let Some(reference) = &spec.api_key_ref {
         let field = format!("spec.rules[{rule}].service.apiKeyRef");
         let key = key_values::local_secret(context.index, loaded, &field, reference, problems);
-        key.filter(|key| HeaderValue::from_str(key.expose().trim()).is_ok())
-            .ok_or_else(|| invalid(".apiKeyRef", "a key that is a valid HTTP header value"))
-    });
+        api_key = key.filter(|key| HeaderValue::from_str(key.expose().trim()).is_ok());
+        if api_key.is_none() {
+            return Err(expected_at(".apiKeyRef", "a key that is a valid HTTP header value"));
+        }
+    }
+    let timeout =
+        read_duration(".timeout", spec.timeout.as_ref(), &TIMEOUT_RANGE)?.unwrap_or(DEFAULT_TIMEOUT);
+    let has_unknown_names = report_unknown_names(loaded, rule, spec, problems);
 
-    let path = protocol.path(&base);
+    let path = protocol.path(&base_path);
     Ok(GuardrailService {
         // This text changes whenever a setting changes that the service's verdicts depend on.
         identity: format!("{} {:?} {path} {protocol:?}", loaded.name, backend.endpoints),
-        api_key: api_key.transpose()?,
-        timeout: read_duration(".timeout", spec.timeout.as_ref(), &TIMEOUT_RANGE)?.unwrap_or(DEFAULT_TIMEOUT),
+        api_key,
+        timeout,
         fails_open: spec.fail_open,
         has_resource: spec.backend.is_some(),
-        has_unknown_names: report_unknown_names(loaded, rule, spec, problems),
+        has_unknown_names,
         protocol,
         backend,
         path,
     })
 }
 
-/// Warns about the categories and entities that the service would ignore. Returns whether there are any.
+/// The location of a service that is given by `url`. It gets a backend of its own.
+fn location_of_url(
+    loaded: &Loaded,
+    rule: usize,
+    spec: &GuardrailServiceSpec,
+    url: &str,
+) -> Result<Location, FieldError> {
+    // Calls to Bedrock must be signed, which only an AIServiceBackend can do.
+    if spec.api == ServiceApi::Bedrock {
+        return Err(invalid_location(spec.api));
+    }
+    let name = ResourceName::new(&*loaded.name.namespace, format!("guardrail/{}/{rule}", loaded.name.name));
+    let labels = spec.labels.iter().map(|(name, value)| (name.clone(), value.to_string())).collect();
+    let expected = "an http:// or https:// URL without a user name or query";
+    backend_at(url, name, labels).ok_or_else(|| expected_at(".url", expected))
+}
+
+/// The location of a service behind the AIServiceBackend `name`, which supplies the labels and the credentials.
+fn location_of_backend(
+    context: &Context<'_, '_>,
+    spec: &GuardrailServiceSpec,
+    name: &ResourceName,
+) -> Result<Location, FieldError> {
+    if !spec.labels.is_empty() {
+        return Err(expected_at(".labels", "no labels, because those of the backend apply"));
+    }
+    if spec.api_key_ref.is_some() {
+        return Err(invalid_location(spec.api));
+    }
+    let Some(backend) = context.backends.iter().find(|backend| backend.name == *name) else {
+        return Err(expected_at(".backend", &context.index.missing("AIServiceBackend", name)));
+    };
+    let default_prefix = if spec.api == ServiceApi::Moderation { "/v1" } else { "" };
+    let prefix = backend.prefix.as_deref().unwrap_or(default_prefix).trim_start_matches('/');
+    Ok(Location { backend: Arc::clone(backend), base_path: format!("/{prefix}") })
+}
+
+/// The error for an invalid combination of `url`, `apiKeyRef` and `backend`.
+fn invalid_location(api: ServiceApi) -> FieldError {
+    let expected = if api == ServiceApi::Bedrock {
+        "backend, which signs the calls, and no url or apiKeyRef"
+    } else {
+        "either url with an optional apiKeyRef, or backend"
+    };
+    expected_at("", expected)
+}
+
+/// Warns about the moderation categories and Presidio entities that the gateway does not know, which are probably
+/// typos. Returns whether there are any.
 fn report_unknown_names(
     loaded: &Loaded,
     rule: usize,
@@ -139,12 +187,9 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
         (ServiceApi::Moderation, model.is_some() || !categories.is_empty()),
     ];
     if let Some((other, _)) = settings.into_iter().find(|(owner, is_set)| owner != api && *is_set) {
-        return Err(invalid("", &format!("only the settings of its type, and none of {other:?}")));
+        return Err(expected_at("", &format!("only the settings of its type, and none of {other:?}")));
     }
 
-    let spelled = |listed: &[NameText], known| {
-        listed.iter().map(|name| names::spelling(known, name).unwrap_or(name).to_owned()).collect()
-    };
     Ok(match api {
         ServiceApi::Generic => Protocol::Generic {
             parameters: parameters
@@ -154,28 +199,29 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
         },
         ServiceApi::Presidio => Protocol::Presidio {
             language: language.as_deref().unwrap_or("en").to_owned(),
-            entities: spelled(entities, &names::ENTITIES[..]),
+            entities: canonical_names(entities, &names::ENTITIES[..]),
             threshold: f64::from(threshold.unwrap_or(DEFAULT_THRESHOLD_PERCENT)) / 100.0,
         },
         ServiceApi::Bedrock => {
             let (Some(identifier), Some(version)) = (identifier, version) else {
-                return Err(invalid("", "guardrailIdentifier and guardrailVersion"));
+                return Err(expected_at("", "guardrailIdentifier and guardrailVersion"));
             };
             Protocol::Bedrock { identifier: identifier.clone(), version: version.clone() }
         }
         ServiceApi::Moderation => Protocol::Moderation {
             model: model.as_deref().unwrap_or("omni-moderation-latest").to_owned(),
-            categories: spelled(categories, &names::CATEGORIES[..]),
+            categories: canonical_names(categories, &names::CATEGORIES[..]),
         },
     })
 }
 
-/// Returns a backend for a URL, and the URL's path. Returns `None` if the URL is invalid.
-fn backend_at(
-    url: &str,
-    name: ResourceName,
-    labels: BTreeMap<String, String>,
-) -> Option<(Arc<Backend>, String)> {
+/// Replaces each name in `listed` with its spelling in `known`. An unknown name stays as it is written.
+fn canonical_names(listed: &[NameText], known: &[&'static str]) -> Vec<String> {
+    listed.iter().map(|name| names::spelling(known, name).unwrap_or(name).to_owned()).collect()
+}
+
+/// Builds a backend for the host of `url`. The URL's path is the base path. Returns `None` if the URL is invalid.
+fn backend_at(url: &str, name: ResourceName, labels: BTreeMap<String, String>) -> Option<Location> {
     if !is_base_url(url) {
         return None;
     }
@@ -198,10 +244,10 @@ fn backend_at(
     };
     // The service is reached through the proxy that `HTTPS_PROXY` and `NO_PROXY` select.
     let backend = Backend { egress: Egress::Environment, labels, ..upstream.into_backend(name) };
-    Some((Arc::new(backend), uri.path().to_owned()))
+    Some(Location { backend: Arc::new(backend), base_path: uri.path().to_owned() })
 }
 
-/// An error without an offending value. An empty `field` means the service as a whole.
-fn invalid(field: &str, expected: &str) -> FieldError {
+/// The error "expected `expected`" for `field`, without an offending value. An empty `field` means the whole service.
+fn expected_at(field: &str, expected: &str) -> FieldError {
     FieldError::new(field, "", expected)
 }

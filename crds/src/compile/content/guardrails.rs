@@ -1,4 +1,9 @@
-//! Compiles Guardrails. An invalid one refuses the requests that it matches, or all if its `match` is invalid too.
+//! Compiles Guardrails, which check the texts of requests and responses. Each rule either uses the built-in scanner
+//! (detectors, patterns and words) or calls an external service.
+//!
+//! An invalid Guardrail fails closed. It is compiled without rules, and then refuses the requests that it matches, or
+//! all requests if its `match` is invalid too. A [`FieldError`] here is shown as "expected …", and its field is
+//! relative to `spec.rules`, such as `[0].name`.
 
 use std::sync::Arc;
 
@@ -59,7 +64,7 @@ fn without_rules(loaded: &Loaded, coverage: Coverage) -> Guardrail {
     }
 }
 
-/// Compiles the rules of a Guardrail, and their scanners. An error's field is below `spec.rules`.
+/// Compiles the rules of a Guardrail, and their scanners.
 fn read(
     context: &Context<'_, '_>,
     Entry { loaded, spec }: Entry<'_, GuardrailSpec>,
@@ -68,77 +73,96 @@ fn read(
     let GuardrailSpec { covers: _, rules: specs, scanners } = spec;
     let mut rules = Vec::new();
     for (i, spec) in specs.iter().enumerate() {
-        let GuardrailRuleSpec {
-            name,
-            detect,
-            patterns,
-            words,
-            except,
-            service,
-            action,
-            apply_to,
-            roles,
-            restore,
-            unreadable,
-        } = spec;
-        // Builds the error for a field of this rule. An empty `field` means the whole rule.
-        let invalid = |field: &str, expected: &str| {
-            let value = if field == ".name" { name.to_string() } else { String::new() };
-            Err(FieldError::new(format!("[{i}]{field}"), value, expected))
-        };
-
-        // A rule either calls an external service or uses the built-in scanner. Only the scanner supports `except`.
-        let is_built_in = !(detect.is_empty() && patterns.is_empty() && words.is_empty());
-        let has_one_kind = if service.is_some() { !is_built_in && except.is_empty() } else { is_built_in };
-        if specs[..i].iter().any(|earlier| *earlier.name == **name) {
-            return invalid(".name", "a name that no other rule has");
+        if specs[..i].iter().any(|earlier| *earlier.name == *spec.name) {
+            let expected = "a name that no other rule has";
+            return Err(FieldError::new(format!("[{i}].name"), spec.name.to_string(), expected));
         }
-        if !has_one_kind {
-            return invalid("", "either service, or any of detect, patterns and words with optional except");
-        }
-        // Masking replaces a value in the request with a placeholder, and `restore` puts the value back where the
-        // response repeats that placeholder.
-        let masks = matches!(action, GuardrailAction::Mask | GuardrailAction::Withhold);
-        if *restore && !(masks && apply_to.includes(Phase::Request)) {
-            return invalid(".restore", "a rule that masks requests");
-        }
-        if *unreadable != Unreadable::Allow && *action == GuardrailAction::Monitor {
-            return invalid(".unreadable", "Allow, because Monitor never blocks");
-        }
-
-        let listed: Vec<Role> = roles.iter().copied().map(role).collect();
-        let is_only_in_requests = |role: &Role| matches!(role, Role::System | Role::User);
-        if !apply_to.includes(Phase::Request) && !listed.is_empty() && listed.iter().all(is_only_in_requests)
-        {
-            let expected = "a role that responses have, or applyTo: Requests (the rule never reads what a model has written)";
-            problems.push(loaded.ignored(&format!("spec.rules[{i}].roles"), expected));
-        }
-        let mut labels: Vec<_> = detect.iter().map(|name| detector(*name).label()).collect();
-        if !patterns.is_empty() || !words.is_empty() {
-            labels.push(CUSTOM_LABEL);
-        }
-
-        let service =
-            service.as_ref().map(|spec| guardrail_services::read(context, loaded, i, spec, problems));
-        let service = service
-            .transpose()
-            .map_err(|error| FieldError { field: format!("[{i}].service{}", error.field), ..error })?;
-        rules.push(Arc::new(GuardrailRule {
-            name: format!("{}/{}", loaded.name, &**name).into(),
-            action: *action,
-            restores: *restore,
-            unreadable: *unreadable,
-            labels,
-            roles: listed,
-            service,
-            apply_to: *apply_to,
-        }));
+        validate_rule(i, spec)?;
+        rules.push(Arc::new(compile_rule(context, loaded, i, spec, problems)?));
     }
 
     // Building the scanners is slow, so the spec keeps them for later compilations.
     let build = || Ok([scanner(specs, Phase::Request)?, scanner(specs, Phase::Response)?]);
     let scanners = scanners.get_or_init(build).clone()?;
     Ok((rules, scanners))
+}
+
+/// Checks that the settings of rule number `i` fit together.
+fn validate_rule(i: usize, spec: &GuardrailRuleSpec) -> Result<(), FieldError> {
+    // An empty `field` means the whole rule.
+    let invalid = |field: &str, expected: &str| Err(FieldError::new(format!("[{i}]{field}"), "", expected));
+
+    // A rule either calls an external service or uses the built-in scanner. Only the scanner supports `except`.
+    let uses_scanner = !(spec.detect.is_empty() && spec.patterns.is_empty() && spec.words.is_empty());
+    let has_one_kind =
+        if spec.service.is_some() { !uses_scanner && spec.except.is_empty() } else { uses_scanner };
+    if !has_one_kind {
+        return invalid("", "either service, or any of detect, patterns and words with optional except");
+    }
+    // Masking replaces a value in the request with a placeholder, and `restore` puts the value back where the response
+    // repeats that placeholder.
+    let masks_requests = matches!(spec.action, GuardrailAction::Mask | GuardrailAction::Withhold)
+        && spec.apply_to.includes(Phase::Request);
+    if spec.restore && !masks_requests {
+        return invalid(".restore", "a rule that masks requests");
+    }
+    if spec.unreadable != Unreadable::Allow && spec.action == GuardrailAction::Monitor {
+        return invalid(".unreadable", "Allow, because Monitor never blocks");
+    }
+    Ok(())
+}
+
+/// Compiles rule number `i`, apart from its part in the scanners.
+fn compile_rule(
+    context: &Context<'_, '_>,
+    loaded: &Loaded,
+    i: usize,
+    spec: &GuardrailRuleSpec,
+    problems: &mut Vec<Problem>,
+) -> Result<GuardrailRule, FieldError> {
+    let GuardrailRuleSpec {
+        name,
+        detect,
+        patterns,
+        words,
+        except: _,
+        service,
+        action,
+        apply_to,
+        roles,
+        restore,
+        unreadable,
+    } = spec;
+
+    let roles: Vec<Role> = roles.iter().copied().map(role).collect();
+    let has_only_request_roles =
+        !roles.is_empty() && roles.iter().all(|role| matches!(role, Role::System | Role::User));
+    if has_only_request_roles && !apply_to.includes(Phase::Request) {
+        let expected = "a role that responses have, or applyTo: Requests (the rule never reads what a model has written)";
+        problems.push(loaded.ignored(&format!("spec.rules[{i}].roles"), expected));
+    }
+
+    let mut labels: Vec<_> = detect.iter().map(|name| detector(*name).label()).collect();
+    if !patterns.is_empty() || !words.is_empty() {
+        labels.push(CUSTOM_LABEL);
+    }
+
+    let with_path =
+        |error: FieldError| FieldError { field: format!("[{i}].service{}", error.field), ..error };
+    let service = match service {
+        Some(spec) => Some(guardrail_services::read(context, loaded, i, spec, problems).map_err(with_path)?),
+        None => None,
+    };
+    Ok(GuardrailRule {
+        name: format!("{}/{}", loaded.name, &**name).into(),
+        action: *action,
+        restores: *restore,
+        unreadable: *unreadable,
+        labels,
+        roles,
+        service,
+        apply_to: *apply_to,
+    })
 }
 
 /// Builds the scanner for the built-in rules that apply to `phase`. Returns `None` if there are none.
