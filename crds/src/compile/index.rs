@@ -317,9 +317,8 @@ impl<'a> Index<'a> {
 
     /// Whether an access policy that cannot be enforced targets `name` as one of `kinds`, or its whole namespace.
     pub(super) fn has_unenforceable_policy(&self, kinds: &[&str], name: &ResourceName) -> bool {
-        let whole_namespace = (String::new(), ResourceName::new(&*name.namespace, ""));
         let named = |kind: &&str| self.without_access.contains(&((*kind).to_owned(), name.clone()));
-        self.without_access.contains(&whole_namespace) || kinds.iter().any(named)
+        self.without_access.contains(&whole_namespace(&name.namespace)) || kinds.iter().any(named)
     }
 
     /// Disables the targets of a policy that cannot be enforced, so that they are never served without its protection.
@@ -327,7 +326,7 @@ impl<'a> Index<'a> {
         let namespace = loaded.name.namespace.as_str();
         if policy.kind == Protection::Access && policy.targets.is_empty() {
             // The targets are selectors or unreadable, so they could be anything in the namespace.
-            self.without_access.insert((String::new(), ResourceName::new(namespace, "")));
+            self.without_access.insert(whole_namespace(namespace));
             self.untargeted.insert((loaded.kind, loaded.name.clone()));
         }
         for (kind, name) in &policy.targets {
@@ -342,6 +341,11 @@ impl<'a> Index<'a> {
             };
         }
     }
+}
+
+/// The entry of `Index::without_access` that stands for all Gateways and routes in a namespace.
+fn whole_namespace(namespace: &str) -> (String, ResourceName) {
+    (String::new(), ResourceName::new(namespace, ""))
 }
 
 /// The problem of a resource whose name is taken.

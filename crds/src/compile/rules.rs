@@ -95,12 +95,14 @@ pub(super) fn compile(
             created_at_s: created_at_s.unwrap_or(route.loaded.created_at_s),
         });
         // The rule is compiled once for each Gateway and for each group of its listeners with the same access policy.
-        let groups_at =
-            |parent| context.access_policies.group_by_policy(&route.loaded.name, name.as_deref(), parent);
-        let groups = route.parents.iter().flat_map(|parent| {
-            let groups = groups_at(parent).into_iter();
-            groups.map(move |(access, attachments)| (parent.gateway, access, attachments))
-        });
+        let mut groups = Vec::new();
+        for parent in &route.parents {
+            let by_policy =
+                context.access_policies.group_by_policy(&route.loaded.name, name.as_deref(), parent);
+            groups.extend(
+                by_policy.into_iter().map(|(access, attachments)| (parent.gateway, access, attachments)),
+            );
+        }
         for (gateway, access, attachments) in groups {
             let policy = context.policies.for_rule(&route.loaded.name, name.as_deref(), &gateway.name);
             let timeouts = timeouts::resolve(rule, &policy);
@@ -260,7 +262,7 @@ fn candidate(
         name,
         namespace: _,
         group: _,
-        kind,
+        kind: _,
         model_name_override,
         header_mutation,
         body_mutation,
@@ -269,21 +271,7 @@ fn candidate(
         context_window_fallback,
     } = reference;
     let loaded = route.loaded;
-    let own_ns = loaded.name.namespace.as_str();
-    let target = backends::target(loaded, reference);
-    // The schema allows only `InferencePool` as an explicit kind.
-    let (target_group, target_kind, exists) = match kind {
-        Some(_) => (POOL_GROUP, "InferencePool", context.index.pools.find(&target).is_some()),
-        None => (AI_GROUP, "AIServiceBackend", context.index.service_backends.find(&target).is_some()),
-    };
-    let from = Referrer::new(AI_GROUP, "AIGatewayRoute", own_ns);
-    let found = grants::check(context.index, from, target_group, target_kind, &target).and_then(|()| {
-        if !exists {
-            return Err(context.index.missing(target_kind, &target));
-        }
-        let usable = context.backends.get(&backends::backend_name(loaded, reference));
-        usable.ok_or_else(|| format!("a valid {target_kind} ({SEE_OTHER_PROBLEMS} {target})"))
-    });
+    let found = find_backend(context, loaded, reference);
     // The edits are read before any early return, so that their problems are reported too.
     let edits = edits::read(loaded, path, header_mutation.as_ref(), body_mutation.as_ref(), problems);
     let usable = match found {
@@ -313,6 +301,28 @@ fn candidate(
         headers,
         body,
     })
+}
+
+/// Resolves a backend reference of `route`. An error describes what was expected.
+fn find_backend<'i>(
+    context: &Context<'_, 'i>,
+    route: &Loaded,
+    reference: &BackendRef,
+) -> Result<&'i UsableBackend, String> {
+    let target = backends::target(route, reference);
+    // The schema allows only `InferencePool` as an explicit kind.
+    let (target_group, target_kind, exists) = match reference.kind {
+        Some(_) => (POOL_GROUP, "InferencePool", context.index.pools.find(&target).is_some()),
+        None => (AI_GROUP, "AIServiceBackend", context.index.service_backends.find(&target).is_some()),
+    };
+    // A reference to another namespace needs a ReferenceGrant.
+    let from = Referrer::new(AI_GROUP, "AIGatewayRoute", route.name.namespace.as_str());
+    grants::check(context.index, from, target_group, target_kind, &target)?;
+    if !exists {
+        return Err(context.index.missing(target_kind, &target));
+    }
+    let usable = context.backends.get(&backends::backend_name(route, reference));
+    usable.ok_or_else(|| format!("a valid {target_kind} ({SEE_OTHER_PROBLEMS} {target})"))
 }
 
 #[cfg(test)]

@@ -224,24 +224,16 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     if let Some(problem) = mistyped(origin, json, lines) {
         return Err(vec![problem]);
     }
-    let mut errors = Vec::new();
-    let mut text = |name: &str| match fields.remove(name) {
-        Some(Value::String(text)) if !text.is_empty() => text,
-        other => {
-            let value = other.as_ref().map(summarize).unwrap_or_default();
-            errors.push(origin.problem(lines, name, value, &format!("{name} to be a non-empty string")));
-            String::new()
-        }
-    };
-    let api_version = text("apiVersion");
-    let kind = text("kind");
+    let api_version = take_text(origin, lines, &mut fields, "apiVersion");
+    let kind = take_text(origin, lines, &mut fields, "kind");
     // A file may omit `apiVersion`, because the kind implies it. If both are missing, only the kind is reported.
-    if origin.is_file() && json.get("apiVersion").is_none() && errors.len() > 1 {
-        errors.remove(0);
-    }
-    if !errors.is_empty() {
-        return Err(errors);
-    }
+    let is_version_implied = origin.is_file() && json.get("apiVersion").is_none();
+    let (api_version, kind) = match (api_version, kind) {
+        (Ok(api_version), Ok(kind)) => (api_version, kind),
+        (Err(_), Err(kind_error)) if is_version_implied => return Err(vec![*kind_error]),
+        (Err(version_error), Err(kind_error)) => return Err(vec![*version_error, *kind_error]),
+        (Err(error), Ok(_)) | (Ok(_), Err(error)) => return Err(vec![*error]),
+    };
     // The status is discarded, except for the kinds whose status Tollgate reads. It is put back for those below.
     let status = fields.remove("status");
     let origin = origin.named(&kind, fields.get("metadata"));
@@ -272,6 +264,22 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
         fields.insert("status".to_owned(), status);
     }
     Ok(Identified { origin, known, metadata, fields })
+}
+
+/// Removes the field `name`, which must be a string that is not empty.
+fn take_text(
+    origin: &Origin<'_>,
+    lines: &Lines,
+    fields: &mut Map<String, Value>,
+    name: &str,
+) -> Result<String, Box<Problem>> {
+    match fields.remove(name) {
+        Some(Value::String(text)) if !text.is_empty() => Ok(text),
+        other => {
+            let value = other.as_ref().map(summarize).unwrap_or_default();
+            Err(Box::new(origin.problem(lines, name, value, &format!("{name} to be a non-empty string"))))
+        }
+    }
 }
 
 /// Reports a mistyped `kind` or group. Kinds that belong to another project are not reported here.

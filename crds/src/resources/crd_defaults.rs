@@ -1,5 +1,7 @@
-//! The defaults that Envoy AI Gateway's CRDs have and that the schemas here do not yield, because the compiler applies
-//! them itself. Envoy AI Gateway relies on them if it uses the CRDs that Tollgate installed.
+//! Adds Envoy AI Gateway's field defaults to the generated CRDs.
+//!
+//! Tollgate's own schemas do not declare these defaults, because its compiler applies them. Envoy AI Gateway relies on
+//! the API server to fill them in, so it needs them if it runs with the CRDs that Tollgate installed.
 //!
 //! Source: the `kubebuilder:default` markers in its `api/v1beta1` and `api/v1alpha1`.
 
@@ -7,7 +9,8 @@ use serde_json::Value;
 
 const SELECTOR: &str = "perModelQuotas.quota.bucketRules.clientSelectors";
 
-/// The kind, the path of the parent below `spec` without list indexes, the field, and its default as JSON.
+/// Each row has the kind, the path of the field's parent within `spec`, the field, and its default as JSON. The path is
+/// given in parts that are joined with dots, and has no list indexes.
 #[rustfmt::skip]
 const DEFAULTS: [(&str, &[&str], &str, &str); 17] = [
     ("AIGatewayRoute", &["rules"],                                      "modelsOwnedBy",   r#""Envoy AI Gateway""#),
@@ -31,8 +34,8 @@ const DEFAULTS: [(&str, &[&str], &str, &str); 17] = [
 
 /// Adds the defaults to the schema of a kind.
 pub(super) fn add(kind: &str, mut schema: Value) -> Value {
-    for &(own_kind, parents, field, default) in &DEFAULTS {
-        if own_kind != kind {
+    for &(row_kind, parents, field, default) in &DEFAULTS {
+        if row_kind != kind {
             continue;
         }
 
@@ -40,12 +43,13 @@ pub(super) fn add(kind: &str, mut schema: Value) -> Value {
         path.extend(parents.iter().flat_map(|parent| parent.split('.')));
         path.push(field);
 
-        let mut at = &mut schema;
+        let mut node = &mut schema;
         for name in path {
-            let parent = if at.get("items").is_some() { &mut at["items"] } else { at };
-            at = parent["properties"].get_mut(name).expect("the table names existing fields");
+            // In a list, the properties are those of its items.
+            let parent = if node.get("items").is_some() { &mut node["items"] } else { node };
+            node = parent["properties"].get_mut(name).expect("the table names existing fields");
         }
-        at["default"] = serde_json::from_str(default).expect("the table has valid JSON");
+        node["default"] = serde_json::from_str(default).expect("the table has valid JSON");
     }
     schema
 }

@@ -13,7 +13,8 @@ use super::text::{GatewayDuration, NameText, ObjectName, Untyped};
 use super::{BudgetMatch, Resource, TOLLGATE_GROUP};
 use crate::problem::FieldError;
 
-/// The scanners for requests and for responses.
+/// A Guardrail's compiled scanners: the first for requests, and the second for responses. [`GuardrailSpec`] caches
+/// them, so that they are not built again when an unrelated resource changes.
 pub(crate) type Scanners = [Option<Arc<Scanner>>; 2];
 
 /// Blocks, masks or reports content of requests and responses. While it is invalid, the requests that it matches are refused.

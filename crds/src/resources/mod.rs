@@ -256,13 +256,13 @@ pub enum Resource {
     Consumer(Box<ConsumerSpec>),
     /// Tollgate: a limit on requests, tokens or cost.
     Budget(Box<BudgetSpec>),
-    /// A Capacity.
+    /// Tollgate: a provider's rate and concurrency limits, and the queue for them.
     Capacity(Box<CapacitySpec>),
-    /// A ContentLog.
+    /// Tollgate: which prompts and responses are stored.
     ContentLog(Box<ContentLogSpec>),
-    /// A Guardrail.
+    /// Tollgate: content checks for requests and responses.
     Guardrail(Box<GuardrailSpec>),
-    /// An InferenceObjective.
+    /// A named priority for the requests to an InferencePool (llm-d).
     InferenceObjective(Box<InferenceObjectiveSpec>),
     /// Tollgate: a provider's reports of usage and cost.
     BillingAccount(Box<BillingAccountSpec>),

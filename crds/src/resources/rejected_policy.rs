@@ -17,7 +17,9 @@ pub struct RejectedPolicy {
 /// The protection that the policy was meant to provide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protection {
+    /// The credential for a backend.
     Credential,
+    /// TLS for the connections to a backend.
     Tls,
     /// Client authentication.
     Access,
@@ -30,14 +32,7 @@ impl RejectedPolicy {
             "BackendSecurityPolicy" => Protection::Credential,
             "BackendTLSPolicy" => Protection::Tls,
             "SecurityPolicy" => Protection::Access,
-            // Without its `clientIPDetection`, an address check would see the proxy instead of the client.
-            "ClientTrafficPolicy"
-                if !object["spec"]["tls"]["clientValidation"].is_null()
-                    || Self::names_client_ca(&object["spec"])
-                    || !object["spec"]["clientIPDetection"].is_null() =>
-            {
-                Protection::Access
-            }
+            "ClientTrafficPolicy" if Self::identifies_clients(&object["spec"]) => Protection::Access,
             _ => return None,
         };
         let text = |target: &Value, name: &str| target[name].as_str().unwrap_or_default().to_owned();
@@ -50,6 +45,15 @@ impl RejectedPolicy {
             .map(|target| (text(target, "kind"), text(target, "name")))
             .collect();
         Some(Self { kind, targets })
+    }
+
+    /// Whether a ClientTrafficPolicy validates client certificates or detects client addresses. Without its
+    /// `clientIPDetection`, an address check would see the proxy instead of the client.
+    fn identifies_clients(spec: &Value) -> bool {
+        let validates_certificates =
+            !spec["tls"]["clientValidation"].is_null() || Self::names_client_ca(spec);
+        let detects_addresses = !spec["clientIPDetection"].is_null();
+        validates_certificates || detects_addresses
     }
 
     /// Whether a ClientTrafficPolicy has `caCertificateRefs` anywhere, even below a misspelled or misplaced field.

@@ -150,9 +150,12 @@ impl QuantityText {
 impl DayText {
     /// Returns the day of the month, or the day of the week with Monday as 1. The schema has validated the format.
     pub(crate) fn number(&self) -> i8 {
+        // The names of the weekdays without their ending `day`.
         const WEEK: [&str; 7] = ["Mon", "Tues", "Wednes", "Thurs", "Fri", "Satur", "Sun"];
         match self.0.strip_suffix("day") {
-            Some(name) => (1..).zip(WEEK).find(|(_, one)| *one == name).map_or(1, |(number, _)| number),
+            Some(name) => {
+                (1..).zip(WEEK).find(|(_, weekday)| *weekday == name).map_or(1, |(number, _)| number)
+            }
             None => self.0.parse().unwrap_or(1),
         }
     }
@@ -163,11 +166,13 @@ impl GatewayDuration {
     pub(crate) fn to_duration(&self) -> Duration {
         let mut total_ms: u64 = 0;
         let mut rest = self.0.as_str();
-        while let Some(digits) = rest.find(|c: char| !c.is_ascii_digit()) {
-            let count: u64 = rest[..digits].parse().unwrap_or(0);
-            let unit_end =
-                rest[digits..].find(|c: char| c.is_ascii_digit()).map_or(rest.len(), |at| digits + at);
-            total_ms += count * unit_ms(&rest[digits..unit_end]);
+        // Each round reads one count and its unit, such as the `1h` of `1h30m`.
+        while let Some(unit_start) = rest.find(|c: char| !c.is_ascii_digit()) {
+            let count: u64 = rest[..unit_start].parse().unwrap_or(0);
+            let unit_end = rest[unit_start..]
+                .find(|c: char| c.is_ascii_digit())
+                .map_or(rest.len(), |at| unit_start + at);
+            total_ms += count * unit_ms(&rest[unit_start..unit_end]);
             rest = &rest[unit_end..];
         }
         Duration::from_millis(total_ms)

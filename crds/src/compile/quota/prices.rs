@@ -121,12 +121,14 @@ pub(super) fn read(
         let parts = optional_parts(&price, discount);
         without_default_fields(&format!("{prices:?}{scope:?}{models:?}{from_day:?}{until_day:?}{parts}"))
     });
-    let (price, change) = effect(entry, price, discount)?;
-    if change.is_some() && layer != PriceLayer::Override {
-        return Err(invalid("", "discountPercent and inherit only in a list with the layer Override"));
-    }
-    let price = price.map(Arc::new);
-    let change = change.map(Arc::new);
+    let (price, change) = match effect(entry, price, discount)? {
+        Effect::Sets(price) => (Some(price), None),
+        Effect::Changes(change) if layer == PriceLayer::Override => (None, Some(Arc::new(change))),
+        Effect::Changes(_) => {
+            return Err(invalid("", "discountPercent and inherit only in a list with the layer Override"));
+        }
+        Effect::None => (None, None),
+    };
     let facts = facts(entry, layer);
     let rules = rules::read(entry)?.map(Arc::new);
     let row = |model: &Pattern| PriceRow {
@@ -219,39 +221,54 @@ fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
     })
 }
 
-/// Returns the price that an entry sets, or its change to another entry's price (a discount, or a patch with
-/// `inherit`). Both are `None` for an entry that has only limits and capabilities.
-fn effect(
-    entry: &PriceEntry,
-    price: Price,
-    discount: Option<Factor>,
-) -> Result<(Option<Price>, Option<PriceChange>), FieldError> {
-    let tokens = entry.per_million_tokens.as_ref();
-    let calls = entry.per_thousand_calls.as_ref();
-    let has_price = tokens.is_some() || entry.per_request.is_some() || entry.per_audio_minute.is_some();
+/// What an entry does to the price of its models.
+enum Effect {
+    /// It sets the price.
+    Sets(Arc<Price>),
+    /// It changes the price that another entry sets, by a discount or a patch.
+    Changes(PriceChange),
+    /// It has only limits and capabilities.
+    None,
+}
+
+/// Decides the effect of an entry whose compiled prices are `price`.
+fn effect(entry: &PriceEntry, price: Price, discount: Option<Factor>) -> Result<Effect, FieldError> {
+    let has_price =
+        entry.per_million_tokens.is_some() || entry.per_request.is_some() || entry.per_audio_minute.is_some();
     let has_tiers = !entry.tiers.is_empty() || !entry.service_tiers.is_empty() || !entry.off_peak.is_empty();
-    let Prices { rates, request, searches, .. } = price.prices;
-    let change = match discount {
-        Some(_) if has_price || has_tiers || calls.is_some() => {
+
+    if let Some(factor) = discount {
+        if has_price || has_tiers || entry.per_thousand_calls.is_some() {
             return Err(invalid(".discountPercent", "an entry without prices (put them into another entry)"));
         }
-        Some(factor) => PriceChange::Discount(Discount { version: price.version, factor }),
-        // `price` has 0 for these five prices if the entry omits them. A patch must tell an omitted price from a
-        // written 0, so each is `Some` only if the entry writes it.
-        None if entry.inherit == Some(true) => PriceChange::Patch(Box::new(Patch {
-            input: tokens.and_then(|prices| prices.input.as_ref()).map(|_| rates.input),
-            output: tokens.and_then(|prices| prices.output.as_ref()).map(|_| rates.output),
-            request: entry.per_request.as_ref().map(|_| request),
-            web_search: calls.and_then(|prices| prices.web_search.as_ref()).map(|_| searches.web),
-            file_search: calls.and_then(|prices| prices.file_search.as_ref()).map(|_| searches.files),
-            price,
-        })),
-        None if has_tiers && !has_price => {
-            return Err(invalid("", "perMillionTokens in an entry that has tiers"));
-        }
-        None => return Ok((has_price.then_some(price), None)),
-    };
-    Ok((None, Some(change)))
+        return Ok(Effect::Changes(PriceChange::Discount(Discount { version: price.version, factor })));
+    }
+    if entry.inherit == Some(true) {
+        return Ok(Effect::Changes(PriceChange::Patch(Box::new(patch(entry, price)))));
+    }
+    if has_price {
+        return Ok(Effect::Sets(Arc::new(price)));
+    }
+    if has_tiers {
+        return Err(invalid("", "perMillionTokens in an entry that has tiers"));
+    }
+    Ok(Effect::None)
+}
+
+/// Builds the patch of an entry with `inherit`. `price` has 0 for five prices if the entry omits them. A patch must
+/// tell an omitted price from a written 0, so each of them is `Some` only if the entry writes it.
+fn patch(entry: &PriceEntry, price: Price) -> Patch {
+    let tokens = entry.per_million_tokens.as_ref();
+    let calls = entry.per_thousand_calls.as_ref();
+    let Prices { rates, request, searches, .. } = price.prices;
+    Patch {
+        input: tokens.and_then(|prices| prices.input.as_ref()).map(|_| rates.input),
+        output: tokens.and_then(|prices| prices.output.as_ref()).map(|_| rates.output),
+        request: entry.per_request.as_ref().map(|_| request),
+        web_search: calls.and_then(|prices| prices.web_search.as_ref()).map(|_| searches.web),
+        file_search: calls.and_then(|prices| prices.file_search.as_ref()).map(|_| searches.files),
+        price,
+    }
 }
 
 /// The factor by which an entry's discount multiplies prices, in billionths. A discount of 20 percent gives

@@ -41,21 +41,21 @@ pub(super) fn read(
             problems.push(loaded.problem(&format!("{path}.{field}"), excerpt(value), expected));
         };
         for (number, header) in headers.iter().enumerate() {
-            if let Err((field, expected)) = selection.header(header) {
+            if let Err((field, expected)) = selection.add_header(header) {
                 let value = header.value.as_deref().unwrap_or_default();
                 report(&format!("headers[{number}].{field}"), value, expected);
             }
         }
-        if !methods.is_empty() && selection.methods(methods).is_none() {
+        if !methods.is_empty() && selection.add_methods(methods).is_none() {
             report("methods", "", "valid HTTP methods".to_owned());
         }
         if let Some(path_selector) = path_selector
-            && let Err(expected) = selection.path(path_selector)
+            && let Err(expected) = selection.add_path(path_selector)
         {
             report("path.value", &path_selector.value, expected);
         }
         if let Some(source) = source_cidr
-            && selection.source(source).is_none()
+            && selection.add_source(source).is_none()
         {
             report("sourceCIDR.value", &source.value, "a CIDR range such as 192.168.0.0/24".to_owned());
         }
@@ -69,7 +69,7 @@ pub(super) fn read(
 impl Selection {
     /// Adds a header selector. The type `Distinct` matches no value, but gives each value its own bucket. An error has
     /// the invalid field and what was expected.
-    fn header(&mut self, header: &HeaderSelector) -> Result<(), (&'static str, String)> {
+    fn add_header(&mut self, header: &HeaderSelector) -> Result<(), (&'static str, String)> {
         let HeaderSelector { selector_type, name, value, invert } = header;
         let name = HeaderName::from_bytes(name.as_bytes())
             .map_err(|_| ("name", "a valid header name".to_owned()))?;
@@ -94,6 +94,7 @@ impl Selection {
             }
         };
         match value {
+            // A `Matcher` can express only an exact value that is not inverted.
             ValueMatch::Exact(exact) if !invert && is_matchable(&exact) => {
                 self.matchers
                     .push(Matcher { dimension: covers::header(name.as_str()), patterns: vec![exact] });
@@ -107,7 +108,7 @@ impl Selection {
     }
 
     /// Adds a condition on the HTTP method. Returns `None` if a method is invalid.
-    fn methods(&mut self, methods: &[MethodSelector]) -> Option<()> {
+    fn add_methods(&mut self, methods: &[MethodSelector]) -> Option<()> {
         let read = |MethodSelector { value, invert }: &MethodSelector| {
             Some((Method::from_bytes(value.as_bytes()).ok()?, *invert))
         };
@@ -115,7 +116,11 @@ impl Selection {
         Some(())
     }
 
-    fn path(&mut self, PathSelector { selector_type, value, invert }: &PathSelector) -> Result<(), String> {
+    /// Adds a condition on the URL path. An error describes what was expected.
+    fn add_path(
+        &mut self,
+        PathSelector { selector_type, value, invert }: &PathSelector,
+    ) -> Result<(), String> {
         let matched = match selector_type {
             PathSelectorType::Exact => PathMatch::Exact(value.clone()),
             PathSelectorType::PathPrefix => PathMatch::Prefix(value.clone()),
@@ -130,7 +135,7 @@ impl Selection {
 
     /// Adds a condition on the client's IP address. With `Distinct`, each address also gets its own bucket. Returns
     /// `None` if the range is invalid.
-    fn source(&mut self, SourceSelector { selector_type, value, invert }: &SourceSelector) -> Option<()> {
+    fn add_source(&mut self, SourceSelector { selector_type, value, invert }: &SourceSelector) -> Option<()> {
         self.conditions.push(Condition::Source { network: Network::parse(value)?, inverted: *invert });
         match selector_type {
             SourceSelectorType::Exact => {}

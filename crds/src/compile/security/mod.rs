@@ -58,12 +58,12 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
     // routes reports the same ones.
     let upstreams = LazyCell::new(|| UpstreamResolver::new(index_ref, &mut Vec::new()));
     for policy in index.access_policies.oldest_first() {
-        let external = policy.spec.ext_auth.as_ref();
-        let external = external
-            .map(|spec| ext_auth::compile(index, &upstreams, policy.loaded, "spec.extAuth", spec, problems));
-        // The outer `Option` says whether `extAuth` is set, and the inner one whether it is valid.
-        let is_ext_auth_invalid = matches!(external, Some(None));
-        let is_enforced = match access(index, policy, external.flatten(), problems) {
+        let external = policy.spec.ext_auth.as_ref().and_then(|spec| {
+            ext_auth::compile(index, &upstreams, policy.loaded, "spec.extAuth", spec, problems)
+        });
+        let is_ext_auth_invalid = policy.spec.ext_auth.is_some() && external.is_none();
+        // The other settings are compiled even if `extAuth` is invalid, so that their problems are reported too.
+        let is_enforced = match access(index, policy, external, problems) {
             // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
             Some(access) if !is_ext_auth_invalid => compiled.apply(index, policy, &access, problems),
             Some(_) | None => false,
@@ -253,21 +253,20 @@ fn access(
         Some(rules) => Some(Arc::new(authorization::compile(policy, rules, problems)?)),
         None => None,
     };
-    let jwt = jwt.as_ref().map(|jwt| tokens::compile(index, loaded, jwt, problems));
-    let api_keys = api_key_auth.as_ref().map(|auth| api_keys::compile(index, loaded, auth, problems));
-    // `Some(None)` means that the field is set but invalid. Both are compiled before giving up, so that the problems of
-    // both are reported.
-    if matches!(jwt, Some(None)) || matches!(api_keys, Some(None)) {
+    // Both are compiled before giving up, so that the problems of both are reported.
+    let jwt_access = jwt.as_ref().and_then(|jwt| tokens::compile(index, loaded, jwt, problems));
+    let api_keys = api_key_auth.as_ref().and_then(|auth| api_keys::compile(index, loaded, auth, problems));
+    let is_jwt_invalid = jwt.is_some() && jwt_access.is_none();
+    let is_api_key_auth_invalid = api_key_auth.is_some() && api_keys.is_none();
+    if is_jwt_invalid || is_api_key_auth_invalid {
         return None;
     }
-    let jwt = jwt.flatten();
-    let api_keys = api_keys.flatten();
 
     let cors = cors.as_ref().map(|cors| Arc::new(read_cors(cors)));
     (enforceable && has_settings).then(|| {
         Arc::new(Access {
             policy: loaded.name.to_string(),
-            jwt,
+            jwt: jwt_access,
             api_keys,
             external,
             cors,
