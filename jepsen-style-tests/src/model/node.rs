@@ -231,6 +231,7 @@ impl Run {
         request: LeaseRequest,
         fault: Option<PlantedFault>,
     ) -> Batch {
+        // One item for each existing lease that has something to report or to request.
         let mut items = Vec::new();
         let newest = self.leases.len().saturating_sub(1);
         for (index, lease) in self.leases.iter_mut().enumerate() {
@@ -253,6 +254,7 @@ impl Run {
             }
         }
 
+        // One more item if the batch requests a new lease.
         let new_lease = |target| Item { want: request.want, need: request.need, ..empty_item(target) };
         match kind {
             BatchKind::Acquire => items.push(new_lease(Target::Current(bucket()))),

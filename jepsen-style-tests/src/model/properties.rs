@@ -1,5 +1,8 @@
-//! The properties that are checked in every reachable state. They compare the quota state with the actual spend, which
-//! only the model knows.
+//! The properties that the model check verifies in every reachable state. They compare the quota state with the actual
+//! spend (`World::truth`), which only the model knows.
+//!
+//! An `always` property must hold in every state. A `sometimes` property must hold in at least one, which shows that
+//! the search is not trivial. `World::violation` records an error that was visible only during the last transition.
 
 use stateright::Property;
 use tollgate_ratelimit::QuotaState;
@@ -9,7 +12,7 @@ use tollgate_ratelimit::unit::Amount;
 
 use super::node::{LocalLease, Node, Run, Tally, Totals};
 use super::world::{TransitionError, WINDOW_MS, WINDOWS, World};
-use super::{QuotaModel, State};
+use super::{QuotaModel, Scope, State};
 
 /// The main safety property. The other properties support it.
 pub const LIMITS_HOLD: &str = "no window is spent beyond its limit";
@@ -48,21 +51,23 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
             is_quiescent(&state.world)
                 && truth.spent.iter().zip(&truth.highest).any(|(spent, limit)| spent >= limit)
         }),
-        // The scope bounds how often each event may occur. Some state must have reached the last clock value and used
-        // up all crashes, forgotten nodes and limit changes. It must be at rest, unless the scope forgets a node. If
-        // the clock has left the first window, each window must have spend.
         Property::sometimes("every event in the scope has occurred", |model: &QuotaModel, state: &State| {
-            let scope = &model.scope;
-            let world = &state.world;
-            let counts = &world.counts;
-            let truth = &world.truth;
-            world.clock + 1 == scope.times_ms.len()
-                && (counts.crashes, counts.forgotten) == (scope.crashes, scope.forgotten)
-                && counts.limits == scope.limits.len()
-                && (is_quiescent(world) || scope.forgotten > 0)
-                && (world.window() == 0 || truth.spent.iter().all(|spent| *spent > 0))
+            has_exhausted_scope(&state.world, &model.scope)
         }),
     ]
+}
+
+/// Whether every event that the scope allows has occurred as often as it may, and the cluster has got over them.
+fn has_exhausted_scope(world: &World, scope: &Scope) -> bool {
+    let counts = &world.counts;
+    let all_occurred = world.clock + 1 == scope.times_ms.len()
+        && counts.crashes == scope.crashes
+        && counts.forgotten == scope.forgotten
+        && counts.limits == scope.limits.len();
+    // A scope that forgets a node need not come to rest.
+    let is_at_rest = || is_quiescent(world) || scope.forgotten > 0;
+    let spent_in_each_window = || world.window() == 0 || world.truth.spent.iter().all(|spent| *spent > 0);
+    all_occurred && is_at_rest() && spent_in_each_window()
 }
 
 /// The state of each node's running process. A node that is down has none.
@@ -90,14 +95,14 @@ fn outstanding(lease: &LeaseView) -> i128 {
 /// Whether each bucket's spent, leased and free amounts add up to its limit plus its adjustments.
 fn conserved(world: &World) -> bool {
     world.quota_state.buckets().all(|bucket| {
-        let out: i128 =
+        let leased: i128 =
             world.quota_state.leases(&bucket.name, bucket.window.start).iter().map(outstanding).sum();
         let overran: Amount = world.truth.overran.iter().sum();
         // The only adjustment in this model is debt carried over from spend beyond a lease, so it is never positive and
         // never exceeds that spend.
-        let carried = bucket.adjusted <= 0 && bucket.adjusted.unsigned_abs() <= overran;
+        let is_valid_debt = bucket.adjusted <= 0 && bucket.adjusted.unsigned_abs() <= overran;
         let allowed = i128::from(world.truth.limit) + i128::from(bucket.adjusted);
-        carried && i128::from(bucket.spent) + out + bucket.free == allowed
+        is_valid_debt && i128::from(bucket.spent) + leased + bucket.free == allowed
     })
 }
 
@@ -114,13 +119,13 @@ fn local_lease<'a>(world: &'a World, lease: &LeaseView) -> Option<&'a LocalLease
 /// The quota state records only amounts that were actually spent or returned, and no node holds more than it was
 /// granted.
 fn records_only_actual(world: &World) -> bool {
-    let buckets = world.quota_state.buckets().all(|bucket| {
+    let buckets_agree = world.quota_state.buckets().all(|bucket| {
         let window = usize::try_from(bucket.window.start.0 / WINDOW_MS).unwrap_or(usize::MAX);
         let spent = world.truth.spent.get(window).copied().unwrap_or_default();
         // Forfeited leases count as spent in full, whether or not they were used.
         bucket.spent - bucket.forfeited <= spent
     });
-    let leases = all_leases(&world.quota_state).all(|lease| {
+    let leases_agree = all_leases(&world.quota_state).all(|lease| {
         local_lease(world, &lease).is_none_or(|local| {
             lease.record.settled <= local.totals.settled
                 && lease.record.returned <= local.totals.returned
@@ -129,7 +134,7 @@ fn records_only_actual(world: &World) -> bool {
     });
     let recorded = recorded_total(world);
     let truth = world.truth.finished;
-    buckets && leases && recorded.requests <= truth.requests && recorded.cost <= truth.cost
+    buckets_agree && leases_agree && recorded.requests <= truth.requests && recorded.cost <= truth.cost
 }
 
 /// The requests and cost in all usage rows of the quota state. The model's cost is a number of tokens.

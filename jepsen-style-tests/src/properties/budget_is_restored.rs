@@ -1,6 +1,10 @@
-//! A budget that is removed from the configuration and later added again keeps its id if anything was spent in its
-//! current window. This does not apply to budgets that an operator deletes by name, or to rolling windows.
+//! A property of the quota simulator: removing a budget from the configuration and adding it again does not reset its
+//! spend.
+//!
+//! Spend is stored under the budget's ID. So if anything was spent in the current window, the budget must get its old
+//! ID back. This does not apply to budgets that an operator deletes by name, or to rolling windows.
 
+use tollgate_ratelimit::budget::BudgetId;
 use tollgate_ratelimit::quota_state::QuotaState;
 use tollgate_ratelimit::quota_state::command::Command;
 use tollgate_ratelimit::quota_state::outcome::Outcome;
@@ -9,6 +13,7 @@ use tollgate_ratelimit::window::Window;
 use super::Violation;
 use crate::world::ground_truth::GroundTruth;
 
+/// If `command` sets a budget, checks that no earlier budget of that name, with another ID, has spend in this window.
 pub(super) fn check(
     command: &Command,
     outcome: &Outcome,
@@ -22,20 +27,22 @@ pub(super) fn check(
     if matches!(budget.window, Window::Rolling(_)) {
         return Ok(());
     }
-    let is_forgotten = |other| {
-        let was_missing = truth.missing.contains(&other) && !truth.recreated.contains(&other);
-        other != *id && was_missing && truth.budgets.get(&other).is_some_and(|one| one.name == budget.name)
-    };
-    let spent = truth.spent.iter().find(|(bucket, spent)| {
+    for (bucket, spent) in &truth.spent {
+        let other_id = bucket.name.budget;
+        let is_predecessor = other_id != *id && was_removed(other_id, &budget.name, truth);
         // The quota state no longer knows of spend that a returned forfeit covered.
         let has_spend = spent.leased > truth.returned_to(bucket);
-        bucket.start == window.start && has_spend && is_forgotten(bucket.name.budget)
-    });
-    match spent {
-        None => Ok(()),
-        Some((bucket, spent)) => {
+        if is_predecessor && bucket.start == window.start && has_spend {
             let detail = format!("{id:?} was recreated although {bucket:?} has spend: {spent:?}");
-            Err(Violation::new("budget is restored", detail))
+            return Err(Violation::new("budget is restored", detail));
         }
     }
+    Ok(())
+}
+
+/// Whether the budget `id` had this name, and left the configuration without being deleted by an operator.
+fn was_removed(id: BudgetId, name: &str, truth: &GroundTruth) -> bool {
+    truth.missing.contains(&id)
+        && !truth.recreated.contains(&id)
+        && truth.budgets.get(&id).is_some_and(|budget| budget.name == name)
 }

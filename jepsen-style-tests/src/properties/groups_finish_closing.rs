@@ -1,4 +1,4 @@
-//! Once the faults have ended, no regional group that has a quorum is still closing.
+//! A property of the quota simulator: once the faults have ended, no regional group that has a quorum is still closing.
 
 use tollgate_ratelimit::quota_state::regions::Phase;
 
@@ -7,7 +7,8 @@ use crate::world::World;
 
 pub(super) fn check(world: &World) -> Result<(), Violation> {
     for (id, group) in world.global().groups() {
-        if group.phase == Phase::Closing && world.leader_time(*id).is_some() {
+        let has_leader = world.leader_time(*id).is_some();
+        if group.phase == Phase::Closing && has_leader {
             return Err(Violation::new("groups finish closing", format!("{id:?} is still closing")));
         }
     }

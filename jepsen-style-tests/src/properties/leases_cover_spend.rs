@@ -1,6 +1,8 @@
-//! Everything spent from the global quota state's leases was already counted there as spent or outstanding. A regional
-//! group spends its advance before it reports that, so its leases are covered by "never overspent" alone.
-//! A forfeited amount that an operator has returned is no longer counted.
+//! A property of the quota simulator: whatever nodes have really spent from the global quota state's leases, that
+//! quota state already counts as spent or outstanding.
+//!
+//! Leases of regional groups are left out, because a group spends its advance before it reports that. They are covered
+//! by the property "never overspent" alone.
 
 use tollgate_ratelimit::quota_state::QuotaState;
 use tollgate_ratelimit::quota_state::command::{Command, Target};
@@ -26,8 +28,10 @@ pub(super) fn check_command(
     Ok(())
 }
 
+/// Compares one bucket's actual spend (`truth`) with what the global quota state counts.
 pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, global: &QuotaState) -> Result<(), Violation> {
-    // Rolling buckets close and reopen, and so forget their spend. They start at 0, as lifetime buckets do.
+    // Rolling buckets close and reopen, and so forget their spend. Their window starts at 0. A lifetime
+    // window does too, so both kinds are skipped.
     if bucket.start == Timestamp(0) {
         return Ok(());
     }
@@ -35,13 +39,19 @@ pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, global: &QuotaState) -
     // Closed buckets are checked at the end of the run.
     let Some(view) = global.bucket(&bucket.name, bucket.start) else { return Ok(()) };
 
+    // The quota state may drop spend from a bucket for three reasons, so those amounts are added back.
+    // 1. The bucket of an agent session has expired after its idle timeout.
     let expired = match truth.expiries.get(bucket) {
         Some(expiry) if global.now() >= expiry.at => spent.leased,
         Some(expiry) => expiry.forgotten,
         None => 0,
     };
+    // 2. The bucket was closed and then reopened with empty totals.
     let reopened = closed_before_reopening(bucket, truth, global).map_or(0, |closed| closed.spent);
-    let counted = view.spent + view.outstanding + expired + reopened + truth.returned_to(bucket);
+    // 3. An operator has returned a forfeit.
+    let returned = truth.returned_to(bucket);
+    let counted = view.spent + view.outstanding + expired + reopened + returned;
+
     let leased = spent.leased - truth.leased_in_groups.get(bucket).copied().unwrap_or_default();
     if leased <= counted {
         return Ok(());

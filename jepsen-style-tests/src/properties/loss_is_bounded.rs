@@ -1,14 +1,17 @@
-//! What a lost node forfeits in a slow bucket is bounded by the node's own recent traffic, whatever the limit is.
+//! A property of the quota simulator: what a lost node forfeits is bounded by its own recent traffic, however large the
+//! budget's limit is. It applies to buckets that refill slowly, such as daily or lifetime ones.
 //!
-//! The bound follows from the wallet's `lease_size` and `shrink`. The balance of a lease has three parts:
+//! A lost node forfeits the balance of its leases, which has three parts:
 //!
-//! - What running requests have reserved or wait for, and what is leased ahead for streams.
-//! - The unreserved part, which shrinks to two targets plus one reservation. A target is the largest of the cost of 100
-//!   requests, one reservation, 10 s of spend, and a quarter of what running requests have reserved.
+//! - The amount in use: what running requests have reserved or wait for, and what is leased ahead for streams.
+//! - The unreserved part. The wallet aims to keep a *target* amount at hand, and shrinks a lease to two targets plus
+//!   one reservation. The target is the largest of: the cost of 100 requests, one reservation, 10 s of spend, and a
+//!   quarter of the amount in use. See the wallet's `lease_size` and `shrink`.
 //! - Spend that is not reported yet, which is at most 30 s old.
 //!
-//! A lease needs time to shrink, and until a request has settled, its reservation stands for its cost. The property
-//! therefore applies to a node that has served and reached its leader for `RECENT_MS`.
+//! The bound adds up all of these terms. A lease needs time to shrink, and until a request has settled, its reservation
+//! stands for its cost. The property therefore applies to a node that has served and reached its leader for
+//! `RECENT_MS`.
 
 use std::collections::VecDeque;
 
@@ -18,13 +21,19 @@ use super::Violation;
 
 /// The traffic within this time determines the bound.
 pub(crate) const RECENT_MS: u64 = 40_000;
-/// Two targets of 100 requests each.
+
+// The bound is the sum of four measurements, each multiplied by one of these factors.
+
+/// The factor for the highest cost of a request: two targets of 100 requests each.
 const KEPT_COSTS: u64 = 200;
-/// One reservation in each of two targets, one for a distant leader, and one for a request that waits.
+/// The factor for the largest reservation: one in each of two targets, one for a distant leader, and one for a request
+/// that waits.
 const KEPT_RESERVATIONS: u64 = 4;
-/// Two targets of 10 s and 30 s of unreported spend make 50 s, which is less than twice `RECENT_MS`.
+/// The factor for the spend within `RECENT_MS`. Two targets of 10 s and 30 s of unreported spend make 50 s, which is
+/// less than twice `RECENT_MS`.
 const RECENT_SPENDS: u64 = 2;
-/// The running requests, a quarter of them in each of two targets, and as many again that wait or start meanwhile.
+/// The factor for the peak amount in use: 1 for the running requests and a quarter for each of two targets, doubled for
+/// the requests that wait or start meanwhile.
 const PEAK_USES: u64 = 3;
 
 /// What a node's traffic showed at one moment.

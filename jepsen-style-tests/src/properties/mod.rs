@@ -1,4 +1,7 @@
-//! The properties of the simulated world, one per file. Each compares the quota states with the ground truth.
+//! The properties that the quota simulator (`crate::world`) checks, one per file.
+//!
+//! Each compares the real quota states with the *ground truth*: the simulator's own record of what was actually spent.
+//! The simulated world calls the functions here after each command, after each event, and at the end of a run.
 
 mod buckets_balance;
 mod budget_is_restored;
@@ -63,7 +66,7 @@ impl std::fmt::Display for Violation {
 /// What the properties need to know of a quota state before it applies a command.
 pub(crate) struct Before {
     now: Timestamp,
-    /// The proposer's clock.
+    /// The command's timestamp, which is from the clock of the leader that proposed it.
     stamp: Timestamp,
     /// The rolling buckets whose limit the command sets.
     resized: Vec<BucketView>,
@@ -137,8 +140,10 @@ pub fn after_shutdown(world: &mut World) -> Result<(), Violation> {
     when_idle(world)
 }
 
-/// The closed totals of an open bucket's window, if a group's late claim may have reopened the bucket. A reopened
-/// bucket starts anew, and its earlier spend stays in these totals.
+/// The totals with which a bucket was closed, if it may have been opened again since.
+///
+/// A regional group can report spend for a window that the global quota state has already closed. That reopens the
+/// bucket with empty totals, while its earlier spend stays in the record of the closed window.
 fn closed_before_reopening(
     bucket: &Bucket,
     truth: &GroundTruth,

@@ -1,5 +1,5 @@
-//! No bucket pays for more than its limit, plus what an operator has added to it: top-ups, and returned leases of lost
-//! nodes.
+//! The main property of the quota simulator: no bucket pays for more than its limit, plus what an operator has added to
+//! it (top-ups, and returned leases of lost nodes).
 //!
 //! There are two exceptions. A bounded budget lets each run of a node spend an *allowance* without a lease, which comes
 //! on top of the limit. And an *overrun*, which is what a request costs beyond the most that could be reserved for it,
@@ -16,6 +16,7 @@ use crate::world::spend::Bucket;
 /// A rolling bucket may have refilled for this much longer than the run has lasted, because clocks differ.
 const CLOCK_ERROR_MS: u64 = 10_000;
 
+/// Compares a bucket's actual spend (`truth`) with the most that it may have paid for until `now`.
 pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, now: Timestamp) -> Result<(), Violation> {
     let Some(budget) = truth.budgets.get(&bucket.name.budget) else { return Ok(()) };
     let Some(spent) = truth.spent.get(bucket) else { return Ok(()) };

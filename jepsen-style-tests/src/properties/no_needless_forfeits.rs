@@ -1,8 +1,13 @@
-//! No lease is forfeited (counted as spent without a usage report) if every journal is intact and every node restarts.
-//! The exception is a request that cost more than it reserved, in a process that died before it wrote the settlement to
-//! its journal. Since data format 4, a fenced session also forfeits its leases on rolling buckets.
+//! A property of the quota simulator: no lease is forfeited (counted as spent without a usage report) if every journal
+//! is intact and every node restarts. There are two exceptions:
 //!
-//! A node that was written off for its absence is no exception: its return undoes the forfeit.
+//! - A request cost more than it reserved, and its process died before it journaled the settlement. The ground truth
+//!   calls that spend *unproven*.
+//! - The quota state declared a silent session inactive (*fenced* it). Since data format 4, such a session forfeits its
+//!   leases on rolling buckets.
+//!
+//! A node whose leases were forfeited because it was absent for too long (*written off*) is no exception: its return
+//! undoes the forfeit.
 
 use tollgate_ratelimit::unit::Amount;
 
@@ -22,6 +27,7 @@ pub(crate) fn check_return(node: usize, before: Amount, after: Amount) -> Result
     Err(Violation::new(PROPERTY, detail))
 }
 
+/// Checks every window at the end of a run. The property says nothing about runs in which a journal was lost.
 pub(super) fn check(world: &World) -> Result<(), Violation> {
     let truth = &world.truth;
     if !truth.lost.is_empty() {
@@ -33,7 +39,8 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
             .iter()
             .filter(|(bucket, _)| bucket.name.budget == window.budget && bucket.start == window.start);
         let unproven: u64 = in_window.map(|(_, spent)| spent.unproven).sum();
-        if recorded.forfeited > 0 && unproven == 0 && !truth.may_forfeit_when_fenced(window.budget) {
+        let is_excused = || unproven > 0 || truth.may_forfeit_when_fenced(window.budget);
+        if recorded.forfeited > 0 && !is_excused() {
             let detail = format!("{recorded:?} for {window:?}, but no journal was lost");
             return Err(Violation::new(PROPERTY, detail));
         }

@@ -1,4 +1,5 @@
-//! At the end of a run no lease is outstanding, and the global quota state matches the actual spend in each window.
+//! A property of the quota simulator: at the end of a run no lease is outstanding, and the global quota state matches
+//! the actual spend (the *ground truth*) in each window.
 //!
 //! Crashes make the match inexact, so each window's recorded spend must lie in a range. The quota state may count more
 //! than was spent, because it counts open reservations and forfeited leases in full. It may count less if a journal was

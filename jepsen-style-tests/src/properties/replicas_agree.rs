@@ -1,5 +1,5 @@
-//! Two replicas that applied the same log have byte-identical state, even if one was restored from a snapshot. Every
-//! quota state also restores from its own snapshot to the same state.
+//! A property of the quota simulator: two replicas that applied the same log have byte-identical state, even if one was
+//! restored from a snapshot. Every quota state also restores from its own snapshot to the same state.
 
 use super::Violation;
 use crate::fixtures::snapshot;

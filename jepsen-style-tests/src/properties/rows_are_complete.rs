@@ -1,5 +1,8 @@
-//! Every request sent to a provider appears in the global quota state's rows exactly once: with its cost, or with its
-//! maximum cost if the outcome is unknown. Each operator correction is recorded separately, also exactly once.
+//! A property of the quota simulator: every request sent to a provider appears exactly once in the global quota state's
+//! usage rows, which sum requests and tokens by consumer, model, backend and hour. It appears with its cost, or with
+//! its maximum cost if the outcome is unknown.
+//!
+//! Each operator correction is recorded separately, also exactly once.
 
 use std::collections::BTreeMap;
 

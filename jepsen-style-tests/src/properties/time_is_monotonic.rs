@@ -1,5 +1,5 @@
-//! Cluster time never runs backwards, even if a leader's clock does. Only an operator's `Rewind` sets it back, and only
-//! to the time that the operator asked for.
+//! A property of the quota simulator: cluster time never runs backwards, even if a leader's clock does. Only an
+//! operator's `Rewind` sets it back, and only to that command's timestamp.
 
 use tollgate_ratelimit::quota_state::QuotaState;
 use tollgate_ratelimit::quota_state::command::Command;

@@ -1,4 +1,7 @@
-//! The totals that a node reports as spent and returned for a lease never exceed the granted amount and never decrease.
+//! A property of the quota simulator: the totals that a node reports as spent and returned for a lease never exceed the
+//! granted amount and never decrease.
+//!
+//! The quota state rejects such totals as `Impossible`, so the check only looks for that rejection.
 
 use tollgate_ratelimit::quota_state::command::Command;
 use tollgate_ratelimit::quota_state::outcome::{ItemResponse, Outcome, Rejected};

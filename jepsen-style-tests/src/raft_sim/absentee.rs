@@ -1,11 +1,14 @@
-//! A simulated node that keeps going away: it starts, may stop cleanly, expires, and may return. The leader's part,
-//! which records the absence and writes off the node's leases, is played here too. While the node is away, a person is
-//! pseudonymized.
+//! A client of the Raft simulator that plays a node which keeps leaving the cluster and coming back.
 //!
-//! Every step is retried until it is acknowledged, so the log also has late duplicates. Those that name an earlier run
-//! must not remove the node again.
+//! In each cycle the node starts a *run* (one life of its process), may stop cleanly, and *expires*: it is removed for
+//! having been absent too long. The client also plays the leader, which records the absence and writes off the node's
+//! leases. While the node is away, an *erasure* (the pseudonymization of a person) is recorded, which the node must be
+//! able to learn of later.
 //!
-//! The functions that return an `Option` return `None` once the run has found a violation.
+//! Every step is retried until it is acknowledged, so the log also has late duplicates. A duplicate that names an
+//! earlier run must not remove the node again.
+//!
+//! The functions that return an `Option` return `None` once the simulation has found a violation.
 
 use std::collections::BTreeMap;
 
@@ -33,11 +36,12 @@ enum Start {
     MustJoinAgain,
 }
 
-/// Goes away and comes back until the run ends. The node is running at the end.
+/// Goes away and comes back until the simulation ends. The node is running at the end.
 pub(super) async fn run(world: World) {
     let mut registration = REGISTRATION;
     let Some(mut node) = register(&world, registration).await else { return };
     for incarnation in 1.. {
+        // If the cluster refuses the start, register under a new node ID and try again.
         let run = loop {
             let run = Run { node, incarnation };
             match start(&world, run).await {
@@ -55,7 +59,7 @@ pub(super) async fn run(world: World) {
     }
 }
 
-/// Returns the node's ID.
+/// Registers the node under the unique ID `request`, and returns its node ID.
 async fn register(world: &World, request: u128) -> Option<u64> {
     let registration = Registration { request: request.to_be_bytes(), member: member() };
     let (_, applied) = propose(world, |_| Proposal::Register(Box::new(registration.clone()))).await?;
@@ -79,7 +83,7 @@ async fn start(world: &World, run: Run) -> Option<Start> {
         world.fail(Violation::new(PROPERTY, format!("the start of {run:?} got {applied:?}")));
         return None;
     }
-    // Each run has new files, which its incarnation identifies.
+    // Each run loads a new version of the configuration files, which its incarnation identifies.
     let loaded = FilesLoaded { node: run.node, digest: Some(files_of(run)), is_applied: true };
     propose(world, |_| Proposal::FilesLoaded(loaded)).await?;
     world.with(|world| world.truth.absentee = Some(run));
@@ -130,8 +134,9 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
         return Err(Violation::new(PROPERTY, format!("{run:?} is running, but the nodes are {nodes:?}")));
     }
 
-    // For a new node, the files of the latest run are known.
-    let standing = state.file_versions().standing(u64::MAX, files_of(run));
+    // The cluster must remember the latest run's files: to a node that it has never seen, they must not look new.
+    let unknown_node = u64::MAX;
+    let standing = state.file_versions().standing(unknown_node, files_of(run));
     if !matches!(standing, Standing::Newest | Standing::Superseded) {
         return Err(Violation::new(
             "versions of files are kept",

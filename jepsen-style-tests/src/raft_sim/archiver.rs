@@ -14,7 +14,7 @@ use tollgate_cluster::state::{Proposal, State};
 
 use super::client::propose;
 use super::editor::linearizable_read;
-use super::world::{World, sleep};
+use super::world::{RunningNode, World, sleep};
 use crate::properties::Violation;
 
 /// The max age of a segment, and the longest retention. `MIN_DAYS` is the shortest retention that Tollgate allows.
@@ -37,17 +37,10 @@ async fn close(world: &World, number: u8) -> Option<()> {
     record(world, step(Step::Seal)).await?;
 
     // Read the frozen rows and the cluster time from the leader.
-    let (closing, now) = loop {
-        if let Some(leader) = linearizable_read(world).await {
-            break leader
-                .replica
-                .with_state(|state| (state.history().archive.closing.clone(), state.quota().now()));
-        }
-        if world.has_failed() {
-            return None;
-        }
-        sleep(100).await;
-    };
+    let (closing, now) = wait_for_leader(world)
+        .await?
+        .replica
+        .with_state(|state| (state.history().archive.closing.clone(), state.quota().now()));
     let Some(closing) = closing else {
         world.fail(Violation::new("segments are kept", format!("segment {number} is not sealed")));
         return None;
@@ -75,6 +68,19 @@ async fn close(world: &World, number: u8) -> Option<()> {
         detail: String::new(),
     };
     record(world, Record::Retention(Some(random_days(world, MIN_DAYS)), entry)).await
+}
+
+/// Retries a linearizable read until it succeeds, and returns the leader that served it.
+async fn wait_for_leader(world: &World) -> Option<RunningNode> {
+    loop {
+        if let Some(leader) = linearizable_read(world).await {
+            return Some(leader);
+        }
+        if world.has_failed() {
+            return None;
+        }
+        sleep(100).await;
+    }
 }
 
 /// Replaces the newest segment with a file that has another size and digest. The replacement may have no effect,

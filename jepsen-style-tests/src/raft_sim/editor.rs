@@ -1,6 +1,6 @@
 //! Clients that edit a shared resource with compare-and-swap and perform linearizable reads. The resource is a counter
-//! that each edit increments, so a lost or duplicated edit produces a wrong value. Each edit is also a revision,
-//! from which the counter's past must be readable.
+//! that each edit increments, so a lost or duplicated edit produces a wrong value. Each edit must also appear once in
+//! the revision history, with the value that it replaced.
 
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -53,6 +53,7 @@ pub(super) async fn run(world: World, name: &'static str) {
     }
 }
 
+/// The proposal that applies `edit` and lists it in the revision history.
 fn recorded(edit: &Edit, at: Timestamp) -> Proposal {
     let authorship = Authorship { at, by: "editor".to_owned(), source: ChangeSource::Api };
     let edit = RecordedEdit { edits: vec![edit.clone()], listed: vec![0], audit: Vec::new(), authorship };
@@ -103,6 +104,7 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
             return Err(Violation::new("acknowledged edits are durable", detail));
         }
 
+        // The history must show each earlier value once, in order. A counter of 3 has replaced nothing, 1 and 2.
         let changes = state.revisions().all().flat_map(|revision| &revision.changes);
         let replaced = changes.filter(|change| change.key == key(name));
         let past: Vec<_> =

@@ -1,5 +1,9 @@
-//! Simulated operators who rotate the cluster key and the CA while nodes join, expire and are removed. They also make
-//! the nodes' reports. The keys are only labels: the state machine decides who gets a version, and never reads one.
+//! Clients of the Raft simulator that rotate the cluster key and the certificate authority (CA), while nodes join,
+//! expire and are removed. Two of them compete.
+//!
+//! A rotation has one *envelope* for each member: the new key, encrypted to that member's public key. Members must have
+//! reported their public keys first, so the client also does that for them. No real keys are needed, because the state
+//! machine only decides who gets a version and never decrypts one. Every key here is a label that names its operator.
 //!
 //! The functions that return an `Option` return `None` once the run has found a violation.
 
@@ -13,7 +17,7 @@ use super::client::propose;
 use super::world::{World, sleep};
 use crate::properties::Violation;
 
-/// Rotates until the run ends. `operator` tells this one's keys from those of a competitor.
+/// Rotates until the run ends. `operator` is this client's number, with which it labels its keys.
 pub(super) async fn run(world: World, operator: u8) {
     while world.is_open() {
         sleep(world.with_rng(|rng| rng.between(500, 6_000))).await;
@@ -23,8 +27,9 @@ pub(super) async fn run(world: World, operator: u8) {
     }
 }
 
+/// Proposes the next version of the key, and checks that no other operator has succeeded with the same version.
 async fn rotate(world: &World, operator: u8) -> Option<()> {
-    // Any node may be asked, and its replica may be outdated.
+    // Read the current version and members from a random node, whose replica may be outdated.
     let running = world.all_running();
     if running.is_empty() {
         return Some(());
@@ -35,6 +40,7 @@ async fn rotate(world: &World, operator: u8) -> Option<()> {
     let version = replica.with_state(|state| state.keys().version());
     let members: Vec<u64> = replica.with_state(|state| state.nodes().all().map(|(node, _)| node).collect());
 
+    // Report public keys for the members that have none yet.
     for node in members.iter().copied() {
         if replica.with_state(|state| state.keys().holder(node).is_none()) {
             let keys = PublicKeys { certificate: [0; 32], envelope: [0; 32] };
@@ -43,17 +49,10 @@ async fn rotate(world: &World, operator: u8) -> Option<()> {
         }
     }
 
-    let label = Ciphertext(vec![operator]);
-    let rotation = Rotation {
-        version: version + 1,
-        at: Timestamp(0),
-        overlap: None,
-        envelopes: members.iter().map(|node| (*node, label.clone())).collect(),
-        earlier: label.clone(),
-    };
-    let authority = Authority { certificate: label.0.clone(), key: label.clone() };
-    let authority = Some(NewAuthority { authority, link: label.0, join_token: [operator; 32] });
-    if change(world, KeyChange::Rotate { rotation, authority }).await? != Applied::Nothing {
+    let applied = change(world, labelled_rotation(operator, version + 1, &members)).await?;
+    // A rotation that succeeds has no result. Any other is refused, for example because its version is taken.
+    let is_accepted = applied == Applied::Nothing;
+    if !is_accepted {
         return Some(());
     }
     let winner = world.with(|world| *world.truth.rotations.entry(version + 1).or_insert(operator));
@@ -61,6 +60,21 @@ async fn rotate(world: &World, operator: u8) -> Option<()> {
         world.fail(Violation::new("a version has one key", format!("version {} has two", version + 1)));
     }
     Some(())
+}
+
+/// A rotation of the key and the CA, in which every secret is the operator's number.
+fn labelled_rotation(operator: u8, version: u32, members: &[u64]) -> KeyChange {
+    let label = Ciphertext(vec![operator]);
+    let rotation = Rotation {
+        version,
+        at: Timestamp(0),
+        overlap: None,
+        envelopes: members.iter().map(|node| (*node, label.clone())).collect(),
+        earlier: label.clone(),
+    };
+    let authority = Authority { certificate: label.0.clone(), key: label.clone() };
+    let authority = Some(NewAuthority { authority, link: label.0, join_token: [operator; 32] });
+    KeyChange::Rotate { rotation, authority }
 }
 
 async fn change(world: &World, change: KeyChange) -> Option<Applied> {
@@ -75,21 +89,19 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
         return Err(Violation::new("rotations are kept", format!("version {acknowledged} is missing")));
     }
     let Some(rotation) = state.keys().latest() else { return Ok(()) };
-    let certificate = state.cluster().and_then(|cluster| cluster.secrets.authority.as_ref());
-    if certificate.map(|authority| &authority.key) != Some(&rotation.earlier) {
+    // The key and the CA of one rotation have the same label.
+    let authority = state.cluster().and_then(|cluster| cluster.secrets.authority.as_ref());
+    if authority.map(|authority| &authority.key) != Some(&rotation.earlier) {
         return Err(Violation::new("a rotation is atomic", "the CA is from another rotation".to_owned()));
     }
 
-    // A node's ID is the index of its registration. One that has registered later got the key when it joined.
+    // Node IDs grow in the order of registration. A node that registered after the rotation got the key when it joined,
+    // so only nodes older than the newest recipient need an envelope.
     let newest_recipient = rotation.envelopes.keys().max().copied().unwrap_or(0);
-    match state
-        .nodes()
-        .all()
-        .find(|(node, _)| *node < newest_recipient && !rotation.envelopes.contains_key(node))
-    {
-        Some((node, _)) => {
-            Err(Violation::new("members have the key", format!("node {node} has no envelope")))
+    for (node, _) in state.nodes().all() {
+        if node < newest_recipient && !rotation.envelopes.contains_key(&node) {
+            return Err(Violation::new("members have the key", format!("node {node} has no envelope")));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
