@@ -100,6 +100,7 @@ pub(super) fn compile(
     client_policies: &ClientPolicies,
     problems: &mut Vec<Problem>,
 ) -> Vec<CompiledGateway> {
+    // `None` marks an invalid GatewayConfig.
     let configs: BTreeMap<&ResourceName, Option<CompiledConfig>> = index
         .configs
         .iter()
@@ -112,19 +113,22 @@ pub(super) fn compile(
     let mut ordered: Vec<_> = index.gateways.iter().collect();
     ordered.sort_by_cached_key(|gateway| index.precedence(gateway.loaded));
     for gateway in ordered {
-        if let Some(mut compiled) = compile_gateway(index, gateway, &configs, problems) {
-            // A Gateway with its own Service is checked only for conflicts among its own listeners.
-            let mut own_claims = PortClaims::default();
-            let claims =
-                if own_ports(index, gateway.loaded).is_some() { &mut own_claims } else { &mut shared_claims };
-            compiled.entries.retain(|entry| claims.claim(index, gateway.loaded, &entry.listener, problems));
-            for CompiledListener { listener, id, .. } in &mut compiled.entries {
-                client_policies.apply(listener);
-                *id = next_id;
-                next_id += 1;
+        let Some(mut compiled) = compile_gateway(index, gateway, &configs, problems) else { continue };
+        // A Gateway with its own Service is checked only for conflicts among its own listeners.
+        let has_service = own_ports(index, gateway.loaded).is_some();
+        let mut own_claims = PortClaims::default();
+        let claims = if has_service { &mut own_claims } else { &mut shared_claims };
+        for mut entry in std::mem::take(&mut compiled.entries) {
+            // A listener that conflicts with an earlier one is reported and dropped.
+            if !claims.claim(index, gateway.loaded, &entry.listener, problems) {
+                continue;
             }
-            gateways.push(compiled);
+            client_policies.apply(&mut entry.listener);
+            entry.id = next_id;
+            next_id += 1;
+            compiled.entries.push(entry);
         }
+        gateways.push(compiled);
     }
     gateways
 }
@@ -360,9 +364,8 @@ fn read_kinds(
     let kinds = spec.allowed_routes.kinds.iter();
     let kinds: Vec<_> = kinds.map(|kind| (kind.group.to_string(), kind.kind.to_string())).collect();
     for (number, (group, kind)) in kinds.iter().enumerate() {
-        if ![(GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "AIGatewayRoute"), (AI_GROUP, "MCPRoute")]
-            .contains(&(group, kind))
-        {
+        let supported = [(GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "AIGatewayRoute"), (AI_GROUP, "MCPRoute")];
+        if !supported.contains(&(group, kind)) {
             let field = format!("{path}.allowedRoutes.kinds[{number}]");
             let expected = format!(
                 "HTTPRoute of group {GATEWAY_GROUP}, or AIGatewayRoute or MCPRoute of group {AI_GROUP}"

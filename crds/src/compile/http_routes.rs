@@ -92,24 +92,10 @@ pub(super) fn compile(
         }
         let conditions = read_matches(loaded, &rule_field, matches, problems);
         let rule_filters = Filters::read(loaded, &rule_field, filters, problems);
-        let mut candidates = Vec::new();
-        // The header changes of each candidate, in the same order.
-        let mut candidate_changes = Vec::new();
-        // Invalid backends keep their weight, and that fraction of the requests gets an error. A valid backend with the
-        // weight 0 also has no candidate, but adds nothing here.
-        let mut invalid_weight = 0;
         // A rule with invalid filters gets no backends, so it responds with an error.
         let backend_refs = if rule_filters.is_some() { backend_refs.as_slice() } else { &[] };
-        for (number, reference) in backend_refs.iter().enumerate() {
-            let field = format!("{rule_field}.backendRefs[{number}]");
-            let compiled = candidate(context, loaded, &field, reference, http, problems);
-            if let Some((candidate, changes)) = compiled {
-                candidates.push(candidate);
-                candidate_changes.push(changes);
-            } else {
-                invalid_weight += reference.weight;
-            }
-        }
+        let RuleBackends { candidates, candidate_changes, invalid_weight } =
+            read_backends(context, loaded, &rule_field, backend_refs, http, problems);
         let (request_timeout, attempt_timeout) = match timeouts {
             Some(timeouts) => read_timeouts(loaded, &rule_field, timeouts, problems),
             None => (None, None),
@@ -163,6 +149,39 @@ pub(super) fn compile(
     }
 }
 
+/// The backends among which a rule divides its requests by weight.
+#[derive(Default)]
+struct RuleBackends {
+    candidates: Vec<Candidate>,
+    /// The header changes of each candidate, in the same order.
+    candidate_changes: Vec<HttpChanges>,
+    /// The total weight of the invalid backends. Their share of the requests gets an error.
+    invalid_weight: u32,
+}
+
+/// Compiles the `backendRefs` of the rule at `rule_field`.
+fn read_backends(
+    context: &Context<'_, '_>,
+    loaded: &Loaded,
+    rule_field: &str,
+    references: &[HttpBackendRef],
+    http: &mut HttpTableBuilder,
+    problems: &mut Vec<Problem>,
+) -> RuleBackends {
+    let mut backends = RuleBackends::default();
+    for (i, reference) in references.iter().enumerate() {
+        let field = format!("{rule_field}.backendRefs[{i}]");
+        if let Some((candidate, changes)) = candidate(context, loaded, &field, reference, http, problems) {
+            backends.candidates.push(candidate);
+            backends.candidate_changes.push(changes);
+        } else {
+            // A valid backend with the weight 0 also has no candidate, but adds nothing here.
+            backends.invalid_weight += reference.weight;
+        }
+    }
+    backends
+}
+
 /// Compiles the backend reference at `field` into a candidate, which is a backend that the rule may choose, and its
 /// header changes. Returns `None` if the reference is invalid or has the weight 0.
 fn candidate(
@@ -176,9 +195,10 @@ fn candidate(
     let HttpBackendRef { group: _, kind, name, namespace, port, weight, filters } = reference;
     let own_ns = loaded.name.namespace.as_str();
     let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), &**name);
-    let found = context.upstreams.resolve_http(loaded, reference, &target, problems);
-    let upstream = found
-        .map_err(|expected| problems.push(loaded.problem(&format!("{field}.name"), excerpt(name), expected)));
+    let upstream = context.upstreams.resolve_http(loaded, reference, &target, problems);
+    if let Err(expected) = &upstream {
+        problems.push(loaded.problem(&format!("{field}.name"), excerpt(name), expected.clone()));
+    }
     // The filters are read even if the backend is invalid, so that the problems of both are reported.
     let filters = Filters::read(loaded, field, filters, problems);
     let upstream = upstream.ok()?;
@@ -210,17 +230,20 @@ fn read_matches(
     if matches.is_empty() {
         return vec![HttpMatch::match_all()];
     }
-    let read = |(i, matcher): (usize, &HttpRouteMatch)| match read_match(matcher) {
-        Ok(read) => Some(read),
-        Err(FieldError { field, value, expected }) => {
-            let field = format!("{rule_field}.matches[{i}].{field}");
-            problems.push(loaded.problem(&field, excerpt(&value), expected));
-            None
+    let mut valid = Vec::new();
+    for (i, spec) in matches.iter().enumerate() {
+        match read_match(spec) {
+            Ok(condition) => valid.push(condition),
+            Err(FieldError { field, value, expected }) => {
+                let field = format!("{rule_field}.matches[{i}].{field}");
+                problems.push(loaded.problem(&field, excerpt(&value), expected));
+            }
         }
-    };
-    matches.iter().enumerate().filter_map(read).collect()
+    }
+    valid
 }
 
+/// Compiles the conditions of one match on the path, headers, query and method.
 fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
     let HttpRouteMatch { path, headers, query_params, method } = spec;
     let path_condition = match path {
