@@ -94,7 +94,9 @@ impl Budget {
     }
 
     /// Whether the budget limits concurrency: a request holds one unit, its *slot*, and gives it back when it ends.
-    /// Such a budget is stored like any rolling limit on requests, so only its name tells it apart.
+    /// Such a budget is stored like any rolling limit on requests, so only its name tells it apart:
+    /// `Consumer/OWNER/at-once` or `BackendTrafficPolicy/NAMESPACE/NAME/at-once/LABEL`. A provider capacity's
+    /// concurrency budget is the only one of its budgets that counts requests.
     pub fn has_slots(&self) -> bool {
         let mut parts = self.name.split('/');
         match parts.next() {

@@ -1,17 +1,18 @@
-//! A node's balance on one meter, in milliseconds of the provider's rate, and the draws on its leases that repay it.
+//! A node's balance on one *meter*, which is something that a provider limits per minute, such as tokens.
 //!
-//! A meter is something that the provider limits per minute, such as tokens. A request is charged the time in which
-//! that limit refills what it uses: at 60,000 tokens per minute, 500 tokens cost 500 ms. Charges make the balance
-//! negative, which is a debt. A *draw* spends from the node's leases to repay it, and a *step* is the max size of one
-//! draw. The leases come from a budget whose bucket holds at most one *burst*: the amount that may be sent at once.
-//! `real` converts an integer to a float, and `whole` rounds a float up to an integer.
+//! A request is charged the time in which that limit refills what it uses: at 60,000 tokens per minute, 500 tokens cost
+//! 500 ms. Charges make the balance negative, which is a debt. A *draw* repays it by spending from the node's leases.
+//! The leases come from a budget whose bucket holds at most one *burst*, the amount that may be sent at once.
+//!
+//! Only one draw is in flight at a time. Its max size, the *step*, doubles after each grant and shrinks after a
+//! failure. A busy node thus needs few draws, and nodes take small turns when the bucket is nearly empty.
 
 use super::{MINUTE_MS, Meter, UNITS_PER_MS, real, whole};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 use crate::wallet::{RefusalReason, Refused};
 
-/// The smallest draw. Each draw costs a log entry, so it should pay for several requests.
+/// The smallest draw. Each draw costs a Raft log entry, so it should pay for several requests.
 const MIN_STEP_MS: f64 = 100.0;
 /// The pause after a denial. The wallet caches denials, so a retry rarely reaches the leader.
 const RETRY_MS: u64 = 20;
@@ -34,6 +35,21 @@ pub struct Draw {
     pub meter: Meter,
     /// The amount, in the unit of the meter's budget.
     pub amount: Amount,
+}
+
+/// What determines the size of a draw, besides the debt.
+#[derive(Clone, Copy)]
+#[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
+pub(super) struct DrawSizing {
+    /// The cost of the requests that wait for this meter. The draw pays for them in advance.
+    pub(super) waiting_ms: f64,
+    /// The cost of one request, which is the least that is drawn. Smaller draws would go to all nodes in turn, so that
+    /// all would send their next request at the same moment.
+    pub(super) request_ms: f64,
+    /// How long a lease takes to arrive.
+    pub(super) latency_ms: u64,
+    /// The most that the budget's bucket holds.
+    pub(super) burst_ms: u64,
 }
 
 /// How a draw ended.
@@ -128,19 +144,9 @@ impl Balance {
         self.ms < 0.0 || self.discard_ms > 0.0
     }
 
-    /// Starts a draw for the debt and for `waiting_ms`, the cost of the requests that wait. Returns its amount, or
-    /// `None` if no draw is due.
-    ///
-    /// A draw is at least `request_ms`, the cost of one request. Smaller ones would go to all nodes in turn, so that all
-    /// would send their next request at the same moment.
-    pub(super) fn start_draw(
-        &mut self,
-        waiting_ms: f64,
-        request_ms: f64,
-        latency_ms: u64,
-        burst_ms: u64,
-        now: NodeTime,
-    ) -> Option<Amount> {
+    /// Starts a draw and returns its amount, or `None` if no draw is due.
+    pub(super) fn start_draw(&mut self, sizing: DrawSizing, now: NodeTime) -> Option<Amount> {
+        let DrawSizing { waiting_ms, request_ms, latency_ms, burst_ms } = sizing;
         if self.is_drawing || now < self.retry_at || !self.needs_draw() {
             return None;
         }
@@ -169,8 +175,8 @@ impl Balance {
         self.is_unreachable = result == DrawResult::Unreachable;
         if result == DrawResult::Granted {
             let drawn_ms = real(amount) / real(UNITS_PER_MS);
-            let kept_ms = (drawn_ms - self.discard_ms).max(0.0);
-            self.add(kept_ms * usable);
+            let undiscarded_ms = (drawn_ms - self.discard_ms).max(0.0);
+            self.add(undiscarded_ms * usable);
             self.discard_ms = (self.discard_ms - drawn_ms).max(0.0);
             self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
         } else {

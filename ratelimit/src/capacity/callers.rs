@@ -1,8 +1,10 @@
-//! How long the requests of each flow can wait and still be answered in time.
+//! Limits how long a request waits for provider capacity, so that its caller is still there for the response.
 //!
-//! A request that is sent too late buys a response that nobody receives. If its caller states a timeout, the wait must
-//! leave room for the response. Other callers show their timeout only by leaving, so a flow whose callers often leave
-//! gets a shorter wait.
+//! A request that is sent too late buys a response that nobody receives. If the caller states a timeout, the wait must
+//! leave room for the response. Other callers reveal their timeout only by disconnecting, which is a *departure*. After
+//! several departures, the wait is capped at half of what the last caller waited. That cap is the *patience*.
+//!
+//! Both are tracked per *flow*: the requests of one class and one owner, such as a team.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +20,7 @@ const MARGIN_MS: f64 = 250.0;
 /// However long responses take, a request may wait for this fraction of its timeout.
 const MIN_WAIT_SHARE: f64 = 0.1;
 /// A flow's wait is shortened if this many of its last 16 callers who waited have left. A few always leave.
-const TELLING_DEPARTURES: u32 = 4;
+const MIN_DEPARTURES: u32 = 4;
 /// Departures never shorten the wait below this, because they may have another cause.
 const MIN_PATIENCE_MS: f64 = 1_000.0;
 /// A shortened wait grows by this factor per minute, because the callers may have changed.
@@ -38,12 +40,12 @@ struct Caller {
     duration_ms: f64,
     /// The mean deviation from that.
     deviation_ms: f64,
-    /// One bit for each of the last callers who waited, which is set if the caller left without a response.
+    /// One bit for each of the last 16 callers who waited, with the newest lowest. It is set for a departure.
     departures: u16,
     patience: Option<Patience>,
 }
 
-/// The longest wait that a flow's departures suggested, and when.
+/// The cap on a flow's waits, and when it was set. It grows from then on.
 #[derive(Clone, Copy, Debug)]
 struct Patience {
     wait_ms: f64,
@@ -68,6 +70,7 @@ impl Callers {
     pub(super) fn record_duration(&mut self, flow: &Flow, duration_ms: u64) {
         let caller = self.entry(flow);
         let error_ms = real(duration_ms) - caller.duration_ms;
+        // Update the moving averages. The first response sets the mean outright.
         if caller.duration_ms > 0.0 {
             caller.duration_ms += error_ms * SMOOTHING;
             caller.deviation_ms += (error_ms.abs() - caller.deviation_ms) * SMOOTHING;
@@ -85,7 +88,7 @@ impl Callers {
     pub(super) fn record_departure(&mut self, flow: &Flow, waited_ms: u64, now: NodeTime) {
         let caller = self.entry(flow);
         caller.departures = (caller.departures << 1) | 1;
-        if caller.departures.count_ones() >= TELLING_DEPARTURES {
+        if caller.departures.count_ones() >= MIN_DEPARTURES {
             let wait_ms = (real(waited_ms) / 2.0).max(MIN_PATIENCE_MS).min(caller.patience_ms(now));
             caller.patience = Some(Patience { wait_ms, at: now });
         }

@@ -1,15 +1,19 @@
-//! The requests that wait on one node, in one FIFO line per flow, priority and limit.
+//! The requests that wait for provider capacity on one node, in FIFO *lines*.
 //!
-//! A flow is the requests of one class and one owner, such as a team. Capacity is shared fairly between flows. Each of
-//! the provider's limits has lines of its own, so that a paused limit holds up no other.
+//! There is one line for each priority, flow (a class and an owner, such as a team) and provider limit. A paused limit
+//! therefore holds up no other. The queue decides which line is served next.
+//!
+//! Lines also shed load. A line is *overloaded* once a request has used up most of its allowed wait there. Each line
+//! measures its *pace*, the cost that it serves per unit of time. Requests that an overloaded line cannot serve in
+//! time are *hopeless*, and are refused early instead of timing out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Flow, LimitId, Request, Ticket, real, whole};
 use crate::time::NodeTime;
 
-/// A line counts as overloaded for this long after a request has used `LATE_WAIT_SHARE` of its allowed wait in it. Early
-/// refusals do not extend that time, or they could go on after the overload has ended.
+/// A line counts as overloaded for this long after a request has used `LATE_WAIT_SHARE` of its allowed wait in it.
+/// Early refusals do not extend that time, or they could go on after the overload has ended.
 const OVERLOAD_MS: u64 = 60_000;
 const LATE_WAIT_SHARE: f64 = 0.75;
 /// Callers can choose their flows, so the number of empty lines that are kept is bounded.
@@ -64,7 +68,7 @@ pub(super) struct Lines {
     active: BTreeMap<LineKey, Line>,
     /// The overloaded lines that have become empty. They keep what is known about them for their next request.
     dormant: BTreeMap<LineKey, Line>,
-    /// The requests that join their line only at a later time.
+    /// The requests that join their line only at a later time, because the provider has just refused them.
     delayed: BTreeSet<(NodeTime, Ticket)>,
     deadlines: BTreeSet<(NodeTime, Ticket)>,
     bytes: usize,
@@ -81,6 +85,7 @@ impl Waiter {
         real(self.deadline.since(self.since))
     }
 
+    /// The cost in whole microseconds, which can be sorted and summed exactly.
     fn work(&self) -> u64 {
         whole(self.cost_ms * 1_000.0).clamp(1, u32::MAX.into())
     }
@@ -108,13 +113,14 @@ impl Line {
     fn record_served(&mut self, work: u64, now: NodeTime) {
         self.served_work += work;
         let measured_ms = now.since(self.measured_from);
+        // Halving both the work and the time keeps the pace, and makes older requests count less.
         if measured_ms > PACE_MS {
             self.served_work /= 2;
             self.measured_from = self.measured_from.plus(measured_ms / 2);
         }
     }
 
-    /// Records a wait that has ended. A request that may not wait, because it spills over, shows no overload.
+    /// Records a wait that has ended. A request that was not allowed to wait at all is no sign of overload.
     fn record_wait(&mut self, waiter: &Waiter, now: NodeTime) {
         let allowed_ms = waiter.allowed_ms();
         if allowed_ms > 0.0 && real(now.since(waiter.since)) > allowed_ms * LATE_WAIT_SHARE {
@@ -185,6 +191,7 @@ impl Lines {
         self.remove_with(ticket, |_, _| {});
     }
 
+    /// Removes a request. `record` can update its line's statistics before an empty line is retired.
     fn remove_with(&mut self, ticket: Ticket, record: impl FnOnce(&mut Line, &Waiter)) -> Option<Waiter> {
         let waiter = self.waiters.remove(&ticket)?;
         self.bytes -= waiter.request.bytes;
@@ -217,17 +224,22 @@ impl Lines {
         due.filter_map(|(_, ticket)| Some((*ticket, self.waiters.get(ticket)?)))
     }
 
-    /// A request to refuse now, because its line is overloaded and would not serve all its requests in time. It is the
-    /// costliest one, which makes room for the most others, and among equals the newest. The more it costs compared
-    /// with the others, the shorter is the line at which it is refused.
+    /// A request to refuse now, because its line is overloaded and would not serve all its requests in time.
     pub(super) fn hopeless(&self, now: NodeTime) -> Option<Ticket> {
-        self.active.values().filter(|line| now < line.overloaded_until).find_map(|line| {
-            let &(work, costliest) = line.by_work.last()?;
-            let waiter = self.waiters.get(&costliest)?;
-            let times_the_mean = real(work) * real(line.tickets.len() as u64) / real(line.waiting_work);
-            (line.clears_in_ms(now)? * times_the_mean > waiter.allowed_ms() * SAFE_WAIT_SHARE)
-                .then_some(costliest)
-        })
+        let mut overloaded = self.active.values().filter(|line| now < line.overloaded_until);
+        overloaded.find_map(|line| self.hopeless_in(line, now))
+    }
+
+    /// The line's costliest request, if the line is too long. Refusing it makes room for the most others. Among equally
+    /// costly requests, it is the newest.
+    fn hopeless_in(&self, line: &Line, now: NodeTime) -> Option<Ticket> {
+        let &(work, costliest) = line.by_work.last()?;
+        let waiter = self.waiters.get(&costliest)?;
+        // A request that costs three times the line's mean is refused at a third of the length.
+        let ratio_to_mean = real(work) * real(line.tickets.len() as u64) / real(line.waiting_work);
+        let weighted_wait_ms = line.clears_in_ms(now)? * ratio_to_mean;
+        let safe_wait_ms = waiter.allowed_ms() * SAFE_WAIT_SHARE;
+        (weighted_wait_ms > safe_wait_ms).then_some(costliest)
     }
 
     pub(super) fn waiter(&self, ticket: Ticket) -> Option<&Waiter> {
@@ -247,7 +259,8 @@ impl Lines {
     pub(super) fn set_costs(&mut self, cost_ms: impl Fn(&Request) -> f64, now: NodeTime) {
         self.dormant.clear();
         for line in self.active.values_mut() {
-            for ticket in std::mem::replace(line, Line::new(now)).tickets {
+            let old_line = std::mem::replace(line, Line::new(now));
+            for ticket in old_line.tickets {
                 let Some(waiter) = self.waiters.get_mut(&ticket) else { continue };
                 waiter.cost_ms = cost_ms(&waiter.request);
                 line.add(ticket, waiter);

@@ -47,7 +47,7 @@ pub struct Report {
     pub(super) reserved_tokens: f64,
     /// The tokens that the sender has admitted within the last minute.
     pub(super) volume: f64,
-    /// The same in requests.
+    /// The requests that the sender has admitted within the last minute.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) requests: u64,
     /// The service that each flow has received on the sender.

@@ -45,7 +45,7 @@ pub(super) struct Provider {
     statuses: [Option<Observed<RateLimitStatus>>; Meter::ALL.len()],
     /// The tokens per minute at which a provider without rate limit headers last refused requests.
     ceiling: Option<Observed<f64>>,
-    /// The same in requests per minute.
+    /// The requests per minute at which such a provider last refused requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     request_ceiling: Option<Observed<f64>>,
     /// How much longer no request may be sent. Only nodes of version 0.2.0 start such a pause of the whole queue.
@@ -151,8 +151,8 @@ impl Provider {
         }
     }
 
-    /// Records that the provider refuses much of the traffic, and has accepted this many requests or tokens per
-    /// minute. That is its limit, unless it states one.
+    /// Learns a ceiling when the provider refuses much of the traffic. `accepted` is the requests or tokens per minute
+    /// that it has accepted. Does nothing if the provider states its limits in headers.
     pub(super) fn record_excess(&mut self, meter: Meter, accepted: f64) {
         let has_headers = self.statuses.iter().flatten().any(|status| status.age_ms < MINUTE_MS);
         if has_headers || accepted < 1.0 {
@@ -183,20 +183,11 @@ impl Provider {
         let Some(Observed { value: status, age_ms }) = self.statuses[meter as usize] else {
             return MAX_USABLE;
         };
-        let left = status.left();
         let usable = match status.window_ends_in_ms {
-            // The provider's window has ended, and its count is reset.
-            Some(ends_in_ms) if ends_in_ms <= age_ms => MAX_USABLE,
-            // The fraction that is left must last until the window ends. With 10 % left for 30 s, a rate of 20 % of the
-            // limit per minute uses it up just in time.
-            Some(ends_in_ms) => left * real(MINUTE_MS) / real(ends_in_ms) * MAX_USABLE,
-            None if !self.was_ample[meter as usize] => MAX_USABLE,
-            // The provider has a token bucket, which refills within a minute. Once the status is no longer fresh,
-            // assume that the bucket has been refilling.
-            None => {
-                let refilled = real(age_ms.saturating_sub(STATUS_FRESH_MS)) / real(MINUTE_MS);
-                (left + refilled) / LOW_WATER
-            }
+            Some(ends_in_ms) => usable_in_window(status.left(), ends_in_ms, age_ms),
+            None if self.was_ample[meter as usize] => usable_in_bucket(status.left(), age_ms),
+            // This provider always shows little left, which says nothing about other users of the account.
+            None => MAX_USABLE,
         };
         usable.clamp(MIN_USABLE, MAX_USABLE)
     }
@@ -234,6 +225,20 @@ impl Provider {
         let growth = 1.0 + 0.1 * age + 16.0 * age.powi(6);
         Some(rate * growth)
     }
+}
+
+/// The usable fraction if the provider counts in fixed windows. The fraction `left` must last until the window ends.
+/// With 10 % left for 30 s, a rate of 20 % of the limit per minute uses it up just in time.
+fn usable_in_window(left: f64, ends_in_ms: u64, age_ms: u64) -> f64 {
+    let has_window_ended = ends_in_ms <= age_ms;
+    if has_window_ended { MAX_USABLE } else { left * real(MINUTE_MS) / real(ends_in_ms) * MAX_USABLE }
+}
+
+/// The usable fraction if the provider has a token bucket, which refills within a minute. Once the status is no longer
+/// fresh, the bucket is assumed to have been refilling.
+fn usable_in_bucket(left: f64, age_ms: u64) -> f64 {
+    let refilled = real(age_ms.saturating_sub(STATUS_FRESH_MS)) / real(MINUTE_MS);
+    (left + refilled) / LOW_WATER
 }
 
 /// Replaces `own` by a newer observation of another value. An equal value is not adopted: it may be a copy of this

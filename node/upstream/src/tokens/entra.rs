@@ -18,7 +18,8 @@ const ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
 const PUBLIC_AUTHORITY: &str = "https://login.microsoftonline.com";
 /// The instance metadata service of virtual machines.
 const IMDS: &str = "http://169.254.169.254";
-/// Azure's SDKs prefer the application that these describe to the machine's identity.
+/// With these variables, Azure's SDKs sign in as an application instead of using the machine's identity. Tollgate
+/// ignores them, and warns about that.
 const UNSUPPORTED_VARIABLES: [&str; 2] = ["AZURE_CLIENT_SECRET", "AZURE_CLIENT_CERTIFICATE_PATH"];
 const MANAGED_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -98,26 +99,27 @@ fn managed_request(app: &AzureApp, variable: Variables<'_>) -> Result<FetchReque
     let unsupported = |host: &str| {
         Err(format!("the managed identity of {host} is not supported, and no other one is used"))
     };
-    match (variable("IDENTITY_ENDPOINT"), variable("IDENTITY_HEADER")) {
-        (Some(_), Some(_)) if variable("IDENTITY_SERVER_THUMBPRINT").is_some() => {
-            unsupported("Service Fabric")
+
+    // Each kind of Azure host is recognized by the variables that it sets.
+    if let Some(endpoint) = variable("IDENTITY_ENDPOINT") {
+        let Some(secret) = variable("IDENTITY_HEADER") else { return unsupported("Azure Arc") };
+        if variable("IDENTITY_SERVER_THUMBPRINT").is_some() {
+            return unsupported("Service Fabric");
         }
-        (Some(endpoint), Some(secret)) => {
-            get_request(&url(&endpoint, "2019-08-01"), &[("x-identity-header", &secret)])
-        }
-        (Some(_), None) => unsupported("Azure Arc"),
-        (None, _) if variable("MSI_ENDPOINT").is_some() => {
-            unsupported("Cloud Shell and Azure Machine Learning")
-        }
-        (None, _) => {
-            let host = variable("AZURE_POD_IDENTITY_AUTHORITY_HOST");
-            let host = host.as_deref().unwrap_or(IMDS).trim_end_matches('/');
-            get_request(
-                &url(&format!("{host}/metadata/identity/oauth2/token"), "2018-02-01"),
-                &[("metadata", "true")],
-            )
-        }
+        // App Service or Container Apps.
+        return get_request(&url(&endpoint, "2019-08-01"), &[("x-identity-header", &secret)]);
     }
+    if variable("MSI_ENDPOINT").is_some() {
+        return unsupported("Cloud Shell and Azure Machine Learning");
+    }
+
+    // A virtual machine.
+    let host = variable("AZURE_POD_IDENTITY_AUTHORITY_HOST");
+    let host = host.as_deref().unwrap_or(IMDS).trim_end_matches('/');
+    get_request(
+        &url(&format!("{host}/metadata/identity/oauth2/token"), "2018-02-01"),
+        &[("metadata", "true")],
+    )
 }
 
 async fn managed_token(request: FetchRequest) -> Result<TokenResponse, String> {

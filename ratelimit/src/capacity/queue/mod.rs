@@ -1,14 +1,22 @@
-//! One node's queue for one provider limit: requests and observations go in, admissions and draws come out.
+//! One node's queue of requests that wait for a provider's capacity. It does no I/O and reads no clock.
 //!
-//! A request is charged to the node's balance on each meter (a per-minute limit, such as tokens) when it is admitted.
-//! Charges are times: how long the provider's limit takes to refill the amount. A negative balance is a debt, which
-//! *draws* on the node's leases repay. A *slot* is the right to run one request. A *flow* is the requests of one class
-//! and owner, and its *service* is the tokens that it has recently received. Requests wait in one *line* per flow and
-//! priority. Their *rank* is by priority, and then by the least service. Nodes exchange *reports* about their queues.
-//! `real` converts a count to a float.
+//! ```text
+//! enqueue ─▶ poll ─┬─ Event::Admit ───▶ the caller sends the request ───────▶ finish
+//!                  ├─ Event::Dismiss ─▶ the caller refuses it
+//!                  └─ Event::Draw ────▶ the caller spends from its leases ──▶ end_draw
+//! ```
+//!
+//! An admitted request is charged to the node's balance on each *meter*, a per-minute limit such as tokens. That causes
+//! a debt, which *draws* on the node's leases repay. Requests wait while the debt is too large.
+//!
+//! Capacity is shared fairly between *flows* (a class and an owner), by their *service*: the tokens that each has
+//! recently received. Nodes exchange *reports*, so that this holds across the cluster.
 
+mod charges;
 mod order;
+mod overdraft;
 mod responses;
+mod slots;
 mod status;
 
 use std::collections::BTreeMap;
@@ -17,7 +25,7 @@ use std::sync::Arc;
 pub use order::Obstacle;
 pub use status::Status;
 
-use super::balance::{Balance, Draw, DrawResult};
+use super::balance::{Balance, Draw, DrawResult, DrawSizing};
 use super::callers::Callers;
 use super::counting::{Amounts, Counting, Meter, Typical};
 use super::lines::{Lines, Waiter};
@@ -26,22 +34,22 @@ use super::provider::Provider;
 use super::service::{Rank, Service};
 use super::throttles::Throttles;
 use super::unreachable::Unreachable;
-use super::volume::{Sent, Volume};
-use super::{Flow, MINUTE_MS, Request, Settings, Ticket, real, whole};
+use super::volume::Volume;
+use super::{Flow, Request, Settings, Ticket, real, whole};
 use crate::time::NodeTime;
-use order::{Blocked, Outranking};
+use order::Blocked;
+use overdraft::Outranking;
+use slots::SlotState;
 
 /// The interval at which service counters decay.
 const DECAY_INTERVAL_MS: u64 = 100;
 /// A queue is in use for this long after a request. Only then does a missing report mean that a node is unreachable,
 /// because nodes do not report on idle queues.
 const IN_USE_MS: u64 = 10_000;
-/// A request is large if it is charged more than this.
-const LARGE_MS: f64 = 500.0;
-/// However little time it has, a request waits this long for a slot that no node uses and that only has to be leased.
+/// If a concurrency slot is unused and only has to be leased, a request waits this long despite its deadline.
 const SLOT_GRACE_MS: u64 = 1_000;
 
-/// What only the caller knows about the capacity.
+/// The facts about the available capacity that the caller passes to each [`Queue::poll`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Supply {
     /// The slots that the caller has leased and not handed out. Each admission takes one, if concurrency is limited.
@@ -86,7 +94,7 @@ pub struct Admission {
     at: NodeTime,
     /// Whether it was not admitted at once.
     has_waited: bool,
-    /// Whether it is the first request after a pause.
+    /// Whether it is the first request after a pause, and so tests whether the provider's limit has recovered.
     is_probe: bool,
     /// What the request was predicted to count on each meter.
     charged: Amounts,
@@ -112,7 +120,7 @@ pub struct Queue {
     provider: Provider,
     /// The recent 429s of each limit.
     throttles: Throttles,
-    /// Until this time, the provider has no burst left.
+    /// Until this time, shortly before the pause after a 429 ends, whatever the budgets refill is discarded.
     drained_until: NodeTime,
     /// How long each flow's callers can wait.
     callers: Callers,
@@ -128,18 +136,11 @@ pub struct Queue {
     /// The last time that a request was allowed extra debt because it passed a lower priority.
     outranking: Option<Outranking>,
     /// The rank of the large requests whose debt is being repaid. Higher priorities do not wait for that debt.
-    debtor: Option<Rank>,
+    large_debtor: Option<Rank>,
     running: u64,
     /// How many of the running requests were admitted at each time.
     started: BTreeMap<NodeTime, u64>,
-    /// Whether the last draw of a slot got no decision from the leader.
-    is_leader_unreachable: bool,
-    /// Since when slots have been denied although the reports show an unused one.
-    unused_since: Option<NodeTime>,
-    /// Until this time, requests run without a leased slot, because a node that is gone still holds some of the slots.
-    stranded_until: NodeTime,
-    /// Until this time, the nodes may still have leased the slots of a concurrency limit that was lowered.
-    lowered_until: NodeTime,
+    slots: SlotState,
     /// The sum of `reserved_tokens` over the running requests.
     reserved_tokens: f64,
     /// How long requests run on average, or 0 until one has ended.
@@ -181,13 +182,10 @@ impl Queue {
             typical: Typical::default(),
             blocked: None,
             outranking: None,
-            debtor: None,
+            large_debtor: None,
             running: 0,
             started: BTreeMap::new(),
-            is_leader_unreachable: false,
-            unused_since: None,
-            stranded_until: now,
-            lowered_until: now,
+            slots: SlotState::new(now),
             reserved_tokens: 0.0,
             duration_ms: 0.0,
             now,
@@ -200,7 +198,7 @@ impl Queue {
     pub fn configure(&mut self, settings: Arc<Settings>) {
         let old_unit_costs_ms = Meter::ALL.map(|meter| self.cost_ms(meter, 1.0));
         if settings.concurrency < self.settings.concurrency {
-            self.lowered_until = self.now.plus(MINUTE_MS);
+            self.slots.record_lowered_limit(self.now);
         }
         self.settings = settings;
 
@@ -233,7 +231,7 @@ impl Queue {
             self.service.lift(&request.flow, lowest, &self.settings);
         }
 
-        // A request does not wait for a pause that outlasts it.
+        // If the provider's pause is longer than the request may wait, the request times out at once.
         let allowed_ms = self.callers.allowed_wait_ms(&request.flow, request.timing, now);
         let pause_ms = self.pause_ms(request.limit).max(request.timing.delay_ms);
         let deadline = if pause_ms > allowed_ms { now } else { now.plus(allowed_ms) };
@@ -271,20 +269,7 @@ impl Queue {
         if now < self.drained_until {
             self.discard_bursts();
         }
-
-        // Repay the debts. The meter that blocks the queue also draws for the requests that wait.
-        let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
-        let backlog_ms = self.open_lines().map(|(_, line)| line.cost_ms).sum();
-        let one_request_ms = self.cost_ms(Meter::Requests, 1.0) / self.provider.usable(Meter::Requests);
-        for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
-            let request_ms = if meter == Meter::Requests { one_request_ms } else { 0.0 };
-            let waiting_ms = if obstacle == Some(Obstacle::Rate(meter)) { backlog_ms } else { 0.0 };
-            let burst_ms = self.settings.burst_ms(meter);
-            if let Some(amount) = balance.start_draw(waiting_ms, request_ms, supply.latency_ms, burst_ms, now)
-            {
-                events.push(Event::Draw(Draw { meter, amount }));
-            }
-        }
+        self.start_draws(supply.latency_ms, &mut events, now);
         events
     }
 
@@ -301,7 +286,7 @@ impl Queue {
         Report {
             at: now,
             first: self.first_blocked().map(|blocked| blocked.first.clone()),
-            last: self.own_lasts().min_by_key(|rank| rank.priority),
+            last: self.own_last_ranks().min_by_key(|rank| rank.priority),
             backlog: self.backlog(),
             debt_ms: self.debt_ms(),
             running: self.running,
@@ -333,6 +318,25 @@ impl Queue {
         self.lines.len() > 0 || self.now < self.drained_until || self.balances.iter().any(Balance::needs_draw)
     }
 
+    /// Starts a draw for each meter that has a debt to repay.
+    fn start_draws(&mut self, latency_ms: u64, events: &mut Vec<Event>, now: NodeTime) {
+        let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
+        let backlog_ms = self.open_lines().map(|(_, line)| line.cost_ms).sum();
+        let one_request_ms = self.cost_ms(Meter::Requests, 1.0) / self.provider.usable(Meter::Requests);
+        for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
+            let sizing = DrawSizing {
+                // The meter that blocks the queue also draws for the requests that wait.
+                waiting_ms: if obstacle == Some(Obstacle::Rate(meter)) { backlog_ms } else { 0.0 },
+                request_ms: if meter == Meter::Requests { one_request_ms } else { 0.0 },
+                latency_ms,
+                burst_ms: self.settings.burst_ms(meter),
+            };
+            if let Some(amount) = balance.start_draw(sizing, now) {
+                events.push(Event::Draw(Draw { meter, amount }));
+            }
+        }
+    }
+
     /// Removes the requests that have waited too long, would not be served in time, or do not fit into the queue.
     fn dismiss(&mut self, events: &mut Vec<Event>) {
         let now = self.now;
@@ -357,78 +361,6 @@ impl Queue {
         }
     }
 
-    /// Charges a request its predicted cost, and counts it as running.
-    fn admit(&mut self, Waiter { request, since, .. }: Waiter) -> Admission {
-        let charged = self.predict(&request);
-        let tokens = charged[Meter::Tokens as usize];
-        let reserved_tokens = (request.counting.reserves(request.size) - tokens).max(0.0);
-        // Nodes that have stopped reporting keep a fraction of the limit. Charging more leaves it to them: to leave
-        // half, every request costs double.
-        let left_to_unreachable = self.unreachable.reserved(&request, &self.service, &self.settings);
-        let markup = 1.0 / (1.0 - left_to_unreachable);
-
-        // Balances are capped, so measure what the charge really takes.
-        let before = self.balances;
-        self.charge(charged.map(|amount| amount * markup));
-        let charged_ms: Amounts = std::array::from_fn(|meter| before[meter].ms - self.balances[meter].ms);
-
-        // Set the debt for a large request apart, so that higher priorities need not wait for it. Only one priority is
-        // tracked, so a request above the current debtor's priority causes ordinary debt.
-        for (balance, ms) in self.balances.iter_mut().zip(charged_ms) {
-            let is_lowest_priority = self.debtor.is_none_or(|debtor| request.priority <= debtor.priority);
-            if ms > LARGE_MS && is_lowest_priority && balance.ms < 0.0 {
-                balance.large_ms = (balance.large_ms + ms).min(-balance.ms);
-                self.debtor = Some(self.service.rank(&request.flow, request.priority, &self.settings));
-            }
-        }
-
-        *self.started.entry(self.now).or_default() += 1;
-        self.service.add(&request.flow, tokens, self.longest_ms(charged));
-        self.volume.add(self.now, Sent { requests: 1.0, tokens });
-        let is_probe = self.throttles.record_sent(request.limit, self.now);
-        self.running += 1;
-        self.reserved_tokens += reserved_tokens;
-        let has_waited = self.now > since;
-        Admission {
-            request,
-            at: self.now,
-            has_waited,
-            is_probe,
-            charged,
-            charged_ms,
-            markup,
-            reserved_tokens,
-        }
-    }
-
-    /// What a request is expected to count on each meter.
-    fn predict(&self, request: &Request) -> Amounts {
-        request.counting.count(request.size, self.typical.predict(request.size))
-    }
-
-    /// The time that a request is expected to cost on its most limiting meter.
-    fn predict_ms(&self, request: &Request) -> f64 {
-        self.longest_ms(self.predict(request))
-    }
-
-    /// The cost on the meter where it is highest.
-    fn longest_ms(&self, amounts: Amounts) -> f64 {
-        Meter::ALL.into_iter().map(|meter| self.cost_ms(meter, amounts[meter as usize])).fold(0.0, f64::max)
-    }
-
-    /// Takes the cost of `amounts` from the balances. A negative amount is a refund.
-    fn charge(&mut self, amounts: Amounts) {
-        for meter in Meter::ALL {
-            let cost_ms = self.cost_ms(meter, amounts[meter as usize]);
-            self.balances[meter as usize].add(-cost_ms);
-        }
-    }
-
-    /// The time in which the provider's limit refills `amount`, or 0 without a limit.
-    fn cost_ms(&self, meter: Meter, amount: f64) -> f64 {
-        self.provider.limit(meter, &self.settings).map_or(0.0, |limit| amount / limit * real(MINUTE_MS))
-    }
-
     /// How long the oldest running request has run.
     fn oldest_ms(&self) -> u64 {
         self.started.keys().next().map_or(0, |at| self.now.since(*at))
@@ -442,16 +374,14 @@ impl Queue {
     /// Applies the time that has passed since the last call.
     fn advance(&mut self, now: NodeTime) {
         let elapsed_ms = now.since(self.now);
-        if self.now < self.lowered_until && self.exceeds_concurrency() {
-            self.lowered_until = now.plus(MINUTE_MS);
-        }
+        self.extend_lowered_limit(now);
         self.now = self.now.max(now);
         self.provider.advance(elapsed_ms);
         for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
             balance.advance(real(elapsed_ms), self.provider.usable(meter), self.lines.len());
         }
         if self.balances.iter().all(|balance| balance.large_ms <= 0.0) {
-            self.debtor = None;
+            self.large_debtor = None;
         }
 
         let since_decay_ms = now.since(self.decayed_at);

@@ -1,4 +1,8 @@
-//! What a queue learns from the responses to its requests: their real usage, rate limit headers and 429s.
+//! Updates a capacity queue when the provider responds to an admitted request.
+//!
+//! The request was charged a prediction on each *meter*, a per-minute limit such as tokens. Its real usage corrects
+//! that charge. Rate limit headers show how much of each limit is left. A 429 can pause a limit and, if the provider
+//! sends no such headers, lets the queue estimate the limit from the traffic that was accepted.
 
 use super::super::counting::{Amounts, Ending, Meter};
 use super::super::provider::RateLimitStatus;
@@ -11,63 +15,28 @@ use crate::usage::Usage;
 
 /// The weight of the newest request in the average duration.
 const SMOOTHING: f64 = 0.1;
-/// What the buckets refill at the end of a pause is kept for this many requests, so that they go as soon as it ends.
+/// During a pause, whatever the budgets refill is discarded. That stops early enough to save up for this many requests,
+/// so that they can be sent as soon as the pause ends.
 const RESUMING_REQUESTS: f64 = 2.0;
 
 impl Queue {
     /// Stops counting a request as running, updates the averages, and corrects its charge to what it really used.
+    #[expect(clippy::needless_pass_by_value, reason = "an admission must be finished only once")]
     pub fn finish(&mut self, admission: Admission, ending: Ending, now: NodeTime) {
         self.advance(now);
-        let Admission { request, at, has_waited, charged, charged_ms, markup, reserved_tokens, .. } =
-            admission;
-        let Request { flow, counting, size, timing, .. } = request;
+        self.remove_running(admission.at);
+        self.reserved_tokens = (self.reserved_tokens - admission.reserved_tokens).max(0.0);
+        self.update_averages(&admission, ending, now);
 
-        self.remove_running(at);
-        self.reserved_tokens = (self.reserved_tokens - reserved_tokens).max(0.0);
-        if matches!(ending, Ending::Unknown | Ending::Used(_)) {
-            // Update the moving average. The first request sets it outright.
-            let weight = if self.duration_ms > 0.0 { SMOOTHING } else { 1.0 };
-            self.duration_ms += (real(now.since(at)) - self.duration_ms) * weight;
-        }
-        if matches!(ending, Ending::Used(_)) {
-            self.volume.record_served(now);
-            if has_waited {
-                self.callers.record_served(&flow);
-            }
-            if !timing.is_streamed {
-                self.callers.record_duration(&flow, now.since(at));
-            }
-        }
-
-        // What the provider has really counted on each meter.
-        let counted = match ending {
-            Ending::NotSent => Amounts::default(),
-            // Some providers count a failed request by its estimate.
-            Ending::Rejected => counting.count(size, Usage::default().into()),
-            Ending::Unknown => charged,
-            Ending::Used(usage) => {
-                self.typical.record(size, usage.into());
-                counting.count(size, usage.into())
-            }
-        };
-        // An unsent request gets back exactly what it was charged. Any other pays the difference from the prediction,
-        // which is negative if it used less.
+        let counted = counted_by_provider(&admission, ending);
         if ending == Ending::NotSent {
-            for (balance, ms) in self.balances.iter_mut().zip(charged_ms) {
-                balance.add(ms);
-            }
+            self.refund(&admission);
         } else {
-            let correction = std::array::from_fn(|meter| (counted[meter] - charged[meter]) * markup);
-            self.charge(correction);
+            // Charge the difference from the prediction, which is negative if the request used less.
+            let Admission { charged, markup, .. } = admission;
+            self.charge(std::array::from_fn(|meter| (counted[meter] - charged[meter]) * markup));
         }
-
-        // Correct the flow's service and the node's volume too. A rejected request has served nobody.
-        let served = if ending == Ending::Rejected { 0.0 } else { counted[Meter::Tokens as usize] };
-        let extra_tokens = served - charged[Meter::Tokens as usize];
-        let extra_ms = self.longest_ms(counted) - self.longest_ms(charged);
-        self.service.add(&flow, extra_tokens, extra_ms);
-        let is_accepted = matches!(ending, Ending::Unknown | Ending::Used(_));
-        self.volume.add(at, Sent { requests: if is_accepted { 0.0 } else { -1.0 }, tokens: extra_tokens });
+        self.correct_traffic(&admission, ending, counted);
     }
 
     /// Records the rate limit headers of the response to an admitted request.
@@ -79,7 +48,8 @@ impl Queue {
         now: NodeTime,
     ) {
         self.advance(now);
-        // One of several limits must not slow down the others.
+        // The status applies to the whole queue. It is ignored if the queue sends to several limits, such as those of
+        // different models, because one of them must not slow down the others.
         if !self.throttles.has_other_than(admission.request.limit, now) {
             self.provider.record_status(meter, status, now.since(admission.at));
         }
@@ -101,15 +71,17 @@ impl Queue {
         let tokens = admission.charged[Meter::Tokens as usize];
         throttle.is_used_up |= self.provider.is_window_used_up(Meter::Tokens, tokens);
         let meaning = self.throttles.record_throttle(limit, throttle, admission.is_probe, now);
-        // Passing contention takes nothing from the limit.
+        // Brief contention at the provider uses none of the limit, so the request is refunded.
         if meaning == Meaning::Passing {
             self.finish(admission, Ending::NotSent, now);
             return;
         }
-        // If the provider counts the refused request toward its limit on requests, the pause already makes up for it.
+
+        // Refund the charge on the request meter. If the provider counts refused requests, the pause makes up for it.
         let request_ms = admission.charged_ms[Meter::Requests as usize];
         self.finish(admission, Ending::Rejected, now);
         self.balances[Meter::Requests as usize].add(request_ms);
+        // The rest affects the whole queue, so it is skipped if the queue sends to other limits too.
         if self.throttles.has_other_than(limit, now) {
             return;
         }
@@ -125,7 +97,7 @@ impl Queue {
         self.drained_until = now.plus(self.pause_ms(limit).saturating_sub(resuming_ms));
     }
 
-    /// Empties the buckets of the Capacity. The provider has no burst left, so the nodes must not send one either.
+    /// Empties the buckets of this queue's budgets. The provider has no burst left, so the nodes must not send one.
     pub(super) fn discard_bursts(&mut self) {
         for meter in Meter::ALL {
             if self.provider.limit(meter, &self.settings).is_some() {
@@ -154,6 +126,47 @@ impl Queue {
         Some(if meter == Meter::Requests { total.requests } else { total.tokens })
     }
 
+    /// Adds a finished request to the averages that predict the duration and usage of later ones.
+    fn update_averages(&mut self, admission: &Admission, ending: Ending, now: NodeTime) {
+        let duration_ms = now.since(admission.at);
+        if was_accepted(ending) {
+            // The first request sets the moving average outright.
+            let weight = if self.duration_ms > 0.0 { SMOOTHING } else { 1.0 };
+            self.duration_ms += (real(duration_ms) - self.duration_ms) * weight;
+        }
+
+        let Ending::Used(usage) = ending else { return };
+        let Request { flow, size, timing, .. } = &admission.request;
+        self.volume.record_served(now);
+        if admission.has_waited {
+            self.callers.record_served(flow);
+        }
+        if !timing.is_streamed {
+            self.callers.record_duration(flow, duration_ms);
+        }
+        self.typical.record(*size, usage.into());
+    }
+
+    /// Gives back exactly what the request's charge took from each balance.
+    fn refund(&mut self, admission: &Admission) {
+        for (balance, ms) in self.balances.iter_mut().zip(admission.charged_ms) {
+            balance.add(ms);
+        }
+    }
+
+    /// Corrects the tokens that the request's flow has received, and the traffic that this node has sent. Both were
+    /// counted from the prediction at admission.
+    fn correct_traffic(&mut self, admission: &Admission, ending: Ending, counted: Amounts) {
+        // A rejected request has served nobody, even if the provider counts it.
+        let served_tokens = if ending == Ending::Rejected { 0.0 } else { counted[Meter::Tokens as usize] };
+        let extra_tokens = served_tokens - admission.charged[Meter::Tokens as usize];
+        let extra_ms = self.longest_ms(counted) - self.longest_ms(admission.charged);
+        self.service.add(&admission.request.flow, extra_tokens, extra_ms);
+
+        let extra_requests = if was_accepted(ending) { 0.0 } else { -1.0 };
+        self.volume.add(admission.at, Sent { requests: extra_requests, tokens: extra_tokens });
+    }
+
     /// Stops counting a request as running.
     fn remove_running(&mut self, admitted_at: NodeTime) {
         let count = self.started.entry(admitted_at).or_insert(1);
@@ -162,5 +175,22 @@ impl Queue {
             self.started.remove(&admitted_at);
         }
         self.running -= 1;
+    }
+}
+
+/// Whether the provider has worked on the request.
+const fn was_accepted(ending: Ending) -> bool {
+    matches!(ending, Ending::Unknown | Ending::Used(_))
+}
+
+/// What the provider has really counted on each meter.
+fn counted_by_provider(admission: &Admission, ending: Ending) -> Amounts {
+    let Request { counting, size, .. } = admission.request;
+    match ending {
+        Ending::NotSent => Amounts::default(),
+        // Some providers count a failed request by its estimate.
+        Ending::Rejected => counting.count(size, Usage::default().into()),
+        Ending::Unknown => admission.charged,
+        Ending::Used(usage) => counting.count(size, usage.into()),
     }
 }

@@ -1,4 +1,4 @@
-//! Describes a queue for refusals, logs and operators.
+//! Describes a capacity queue for refusals, logs and operators: who is ahead, and how long the wait will be.
 //!
 //! Costs and debts are times: how long the provider's limit takes to refill what waiting requests will use, and what
 //! admitted requests have not paid for yet. A slot is the right to run one request. A flow is the requests of one class
@@ -31,46 +31,37 @@ impl Queue {
     /// What a new request with this priority and limit would find. No request waits longer than `max_wait_ms`.
     pub fn status(&self, priority: i32, limit: LimitId, max_wait_ms: u64) -> Status {
         let pause_ms = self.pause_ms(limit);
-        let mut ahead = 0;
-        let mut backlog_ms = 0.0;
-        let own = self.backlog();
-        let others = self.peers.reports().flat_map(|report| &report.backlog);
-        for backlog in own.iter().chain(others) {
-            if backlog.priority >= priority {
-                ahead += backlog.requests;
-                backlog_ms += backlog.cost_ms;
-            }
-        }
-
+        let Backlog { requests: ahead, cost_ms: backlog_ms, .. } = self.backlog_from(priority);
         let obstacle = if pause_ms > 0 {
             Some(Obstacle::Throttled)
         } else {
             self.first_blocked().map(|blocked| blocked.obstacle)
         };
 
-        // The requests ahead need both rate and slots, so the scarcer of the two decides. `usable` is the fraction of
-        // the limit that may be used now, on the most restricted meter. `real` and `whole` convert to and from `f64`.
+        // The fraction of the limit that may be used now, on the most restricted meter.
         let usable = Meter::ALL.into_iter().map(|meter| self.provider.usable(meter)).fold(1.0, f64::min);
         let duration_ms = self.expected_duration_ms();
-        let for_rate_ms = backlog_ms / usable;
-        let for_slots_ms = match self.settings.concurrency {
-            Some(slots) => real(ahead as u64) * duration_ms / real(slots),
-            None => 0.0,
-        };
-        let queued_ms = for_rate_ms.max(for_slots_ms).min(real(max_wait_ms));
 
-        // `idle_ms` is the time in which nothing is admitted: while the nodes repay their debts, and while the
+        // The time to clear has three parts. First, nothing is admitted while the nodes repay their debts, or while the
         // provider's pause lasts. The two overlap, so the longer one counts.
         let debt_ms = self.debt_ms() + self.peers.reports().map(|report| report.debt_ms).sum::<f64>();
         let idle_ms = (debt_ms / usable).max(real(pause_ms));
 
-        // If all slots are taken, the oldest running request has to end first.
+        // Second, if all slots are taken, the oldest running request has to end.
         let has_no_slot = self.settings.concurrency.is_some() && !self.has_unused_slot();
         let running_ms = if has_no_slot || obstacle == Some(Obstacle::Concurrency) {
             (duration_ms - self.oldest_in_cluster_ms()).max(0.0)
         } else {
             0.0
         };
+
+        // Third, the requests ahead are served. They need both rate and slots, so the scarcer of the two decides.
+        let for_rate_ms = backlog_ms / usable;
+        let for_slots_ms = match self.settings.concurrency {
+            Some(slots) => real(ahead as u64) * duration_ms / real(slots),
+            None => 0.0,
+        };
+        let queued_ms = for_rate_ms.max(for_slots_ms).min(real(max_wait_ms));
 
         Status {
             per_minute: Meter::ALL.map(|meter| self.provider.limit(meter, &self.settings).map(whole)),
@@ -79,6 +70,18 @@ impl Queue {
             obstacle,
             behind: self.first_flow_above(priority).or_else(|| self.service.heaviest()).cloned(),
         }
+    }
+
+    /// The total of the requests that wait on any node with this priority or a higher one.
+    fn backlog_from(&self, priority: i32) -> Backlog {
+        let mut total = Backlog { priority, requests: 0, cost_ms: 0.0 };
+        let own = self.backlog();
+        let others = self.peers.reports().flat_map(|report| &report.backlog);
+        for backlog in own.iter().chain(others).filter(|backlog| backlog.priority >= priority) {
+            total.requests += backlog.requests;
+            total.cost_ms += backlog.cost_ms;
+        }
+        total
     }
 
     /// How long a request is expected to run.
