@@ -111,20 +111,16 @@ impl Service<Uri> for Connector {
     fn call(&mut self, _uri: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move {
-            let attempts = || lock(&connector.attempts);
-            let is_missing = || lock(&connector.missing).contains(&connector.node);
-            if !attempts().try_start(Instant::now(), is_missing) {
-                let error = io::Error::other("the node has been unreachable for a while; backing off");
-                let (name, _config) = connector.tls_params();
-                return Err(unreachable(&name, &connector.address, &error));
-            }
+            connector.start_attempt()?;
             let tls = connector.keys.current();
             let connected = connector.connect_node().await;
             if connected.is_ok() {
-                *attempts() = Attempts::default();
+                *lock(&connector.attempts) = Attempts::default();
             }
             connector.log_change(connected.as_ref().err());
             let stream = connected?;
+
+            // The connection is aborted if a rotation of the CA ends the trust in the peer's certificate.
             let (_socket, session) = stream.get_ref();
             let distrusted = connector.keys.distrusted(session.peer_certificates().unwrap_or_default(), &tls);
             let stream = Monitored::client(stream, connector.progress.clone());
@@ -143,6 +139,17 @@ pub(super) enum DialErrorKind {
 }
 
 impl Connector {
+    /// Records the start of a connection attempt. Fails while attempts to this node are backing off.
+    fn start_attempt(&self) -> Result<(), DialError> {
+        let is_missing = || lock(&self.missing).contains(&self.node);
+        if lock(&self.attempts).try_start(Instant::now(), is_missing) {
+            return Ok(());
+        }
+        let error = io::Error::other("the node has been unreachable for a while; backing off");
+        let (name, _config) = self.tls_params();
+        Err(unreachable(&name, &self.address, &error))
+    }
+
     /// Connects directly, or through another member if that fails or takes too long.
     async fn connect_node(&self) -> Result<TlsStream<PeerStream>, DialError> {
         let mut direct = pin!(self.connect_direct());

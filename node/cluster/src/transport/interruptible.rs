@@ -1,4 +1,4 @@
-//! A connection that is aborted when something outside it happens.
+//! Aborts an open connection on an outside event: the server stops, or the peer's certificate is no longer trusted.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -75,13 +75,16 @@ pub(super) struct JoinRequest {
     pub(super) member: Member,
 }
 
-/// The response of the join RPC. If the cluster secret has later versions, they follow in the same message. Until then,
-/// earlier releases can read it.
+/// The response of the join RPC.
+///
+/// Each key rotation adds a version to the cluster secret. Before the first rotation, the message is this struct alone,
+/// which earlier releases can read. After it, the message is a pair of this struct and the later versions.
 #[derive(Serialize, Deserialize)]
 struct JoinResponse {
     node: u64,
     certificate: Vec<u8>,
     authority: Vec<u8>,
+    /// The first version of the cluster secret.
     first_version: Key,
 }
 
@@ -93,7 +96,8 @@ fn pack_grant(JoinGrant { node, certificate, authority, secret }: JoinGrant) -> 
 pub(super) fn unpack_grant(message: &[u8]) -> Result<JoinGrant, Refusal> {
     let (response, later): (JoinResponse, Vec<Key>) = match unpack(message) {
         Ok(response) => (response, Vec::new()),
-        Err(_has_more) => unpack(message)?,
+        // Trailing bytes are an error, so try the longer form of the message.
+        Err(_) => unpack(message)?,
     };
     let JoinResponse { node, certificate, authority, first_version } = response;
     Ok(JoinGrant {
@@ -156,6 +160,7 @@ impl UnaryService<Bytes> for JoinService {
 }
 
 impl JoinService {
+    /// Verifies the join token, registers the node and issues its certificate.
     async fn admit(&self, message: &[u8]) -> Result<JoinGrant, Refusal> {
         let JoinRequest { join_secret, request, public_key, member } = unpack(message)?;
         let cluster = self.keys.current().name.cluster;
@@ -170,7 +175,8 @@ impl JoinService {
         };
         authorize()?;
         let node = (hooks.register)(Applicant { request, member }).await?;
-        // A rotation before the registration had no envelope for the node, and may have replaced the token.
+        // Read the credentials again, because a key rotation may have happened just before the registration. Such a
+        // rotation does not deliver its new secret to the joining node, and may have replaced the token.
         let JoinCredentials { authority, secret, .. } = authorize()?;
         let certificate =
             authority.issue(node, &public_key, clock::system_time()).map_err(Refusal::malformed)?.to_vec();

@@ -181,17 +181,23 @@ impl Transfer {
     fn advance(&mut self, frame: Frame, now: Instant) -> bool {
         // A full frame means that a large message continues. A shorter frame on the same stream ends that message.
         let is_full = frame.payload_bytes >= FULL_FRAME_BYTES;
-        let restarted = Self::Receiving { stream: frame.stream, reported_at: now };
-        match *self {
-            Self::Receiving { reported_at, .. } if is_full && now - reported_at >= PROGRESS_INTERVAL => {
-                *self = restarted;
-                return true;
+        let Self::Receiving { stream, reported_at } = *self else {
+            if is_full {
+                *self = Self::Receiving { stream: frame.stream, reported_at: now };
             }
-            Self::Receiving { stream, .. } if !is_full && stream == frame.stream => *self = Self::Idle,
-            Self::Idle if is_full => *self = restarted,
-            Self::Idle | Self::Receiving { .. } => {}
+            return false;
+        };
+        if !is_full {
+            if stream == frame.stream {
+                *self = Self::Idle;
+            }
+            return false;
         }
-        false
+        let is_report_due = now - reported_at >= PROGRESS_INTERVAL;
+        if is_report_due {
+            *self = Self::Receiving { stream: frame.stream, reported_at: now };
+        }
+        is_report_due
     }
 }
 

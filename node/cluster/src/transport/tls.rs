@@ -29,11 +29,12 @@ pub(crate) const JOIN_ALPN: &[u8] = b"tollgate-join/1";
 pub struct Credentials {
     /// The node id and cluster id.
     pub name: NodeName,
-    /// The certificate issued by the cluster, followed by the CA certificate and its links.
+    /// The certificate issued by the cluster, followed by the CA certificate and the cross-signed certificates that
+    /// link it to earlier CAs.
     pub issued: Leaf,
     /// The cluster's CA certificate.
     pub authority: CertificateDer<'static>,
-    /// The nodes that need no certificate from that CA.
+    /// The nodes that are recognized by their public key, even if an earlier CA signed their certificate.
     pub known: KnownKeys,
 }
 
@@ -50,7 +51,8 @@ pub(crate) struct Tls {
     pub(crate) joiners: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
     authority: CertificateDer<'static>,
-    /// Checks the peers of open connections again. A node has one certificate for both ends of a connection.
+    /// Verifies the peer of an open connection again after a rotation of the CA. This verifier of clients also works
+    /// for servers, because a node uses the same certificate in both roles.
     trust: PeerClientVerifier,
 }
 
@@ -72,7 +74,8 @@ impl Keys {
         Ok(Self(Arc::new(watch::Sender::new(Arc::new(Tls::build(credentials)?)))))
     }
 
-    /// Replaces the credentials for new connections. Open connections end only if a new CA makes their peer unknown.
+    /// Replaces the credentials for new connections. An open connection ends only if the CA changes and its peer then
+    /// fails verification.
     pub fn replace(&self, credentials: &Credentials) -> Result<(), UnusableKeys> {
         self.0.send_replace(Arc::new(Tls::build(credentials)?));
         Ok(())
@@ -82,7 +85,10 @@ impl Keys {
         Arc::clone(&self.0.borrow())
     }
 
-    /// Completes once the CA is another than in `accepted_by`, and no longer vouches for the peer with this chain.
+    /// Returns a future that completes when the peer of an open connection is no longer trusted.
+    ///
+    /// `chain` is the peer's certificate chain, and `accepted_by` the configuration that the handshake used. The chain
+    /// is verified again each time the CA changes.
     pub(super) fn distrusted(
         &self,
         chain: &[CertificateDer<'static>],
@@ -95,7 +101,7 @@ impl Keys {
             loop {
                 let current =
                     changes.wait_for(|tls| tls.authority != authority).await.map(|tls| Arc::clone(&tls));
-                // A joining node has no certificate.
+                // Never complete if the `Keys` were dropped, or for a joining node, which has no certificate.
                 let (Ok(tls), [leaf, intermediates @ ..]) = (current, &chain[..]) else {
                     return std::future::pending().await;
                 };

@@ -18,10 +18,11 @@ use tollgate_runtime::certificates::{PeerChain, TrustClient, TrustServer};
 use crate::identity::token::Fingerprint;
 use crate::identity::{ClusterId, NodeName};
 
-/// The SHA-256 of the public key of each node that is accepted whoever has signed its certificate.
+/// Pinned public keys: the SHA-256 of a node's key, by node ID. A node with its pinned key is accepted regardless of
+/// who signed its certificate.
 ///
-/// After a rotation of the CA, the old CA proves nothing, but a node that was down has no other certificate. The TLS
-/// handshake proves that it has the key.
+/// After a rotation of the CA, the old CA is no longer trusted, but a node that was down still has a certificate from
+/// it. Pinning lets that node reconnect. The TLS handshake proves that it has the private key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownKeys(pub Arc<BTreeMap<u64, [u8; 32]>>);
 
@@ -146,6 +147,7 @@ fn check_cluster(certificate: &CertificateDer<'_>, cluster: ClusterId) -> Result
     Err(certificate_error(UnexpectedPeer { cluster, claimed, cause: None }))
 }
 
+/// Adds the identity that the certificate claims to a verification error.
 fn with_peer_name(error: &Error, certificate: &CertificateDer<'_>, cluster: ClusterId) -> Error {
     let claimed = NodeName::from_certificate(certificate);
     let mut cause = error.to_string();

@@ -21,7 +21,7 @@ use super::progress::Progress;
 use super::refusal::Refusal;
 use super::{CallError, Method, Peers};
 
-/// The `group` of every message. It stands for whichever Raft group the call's header addresses.
+/// The value of the `group` field in every message. The call's header selects the Raft group, so this is a constant.
 pub(crate) const ADDRESSED_GROUP: u32 = 0;
 
 /// A message from a wallet to the leader.

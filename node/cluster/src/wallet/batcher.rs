@@ -65,6 +65,7 @@ pub struct Batcher(Arc<Inner>);
 struct Inner {
     raft: Raft<Types, StateMachine>,
     replica: Replica,
+    /// Used to catch up with the log, and to notice that this node has left its regional group.
     forward: Forward,
     node: u64,
     queue: mpsc::Sender<Queued>,
@@ -88,6 +89,13 @@ pub struct BatcherStats {
 struct Queued {
     batch: Batch,
     reply_to: mpsc::Sender<LeaderMessage>,
+}
+
+/// Whether the quota state is ready for a batch. See `Batcher::may_serve`.
+struct Readiness {
+    has_grant_permit: bool,
+    /// Whether the batch names a budget that the regional group is about to learn of.
+    awaits_budget: bool,
 }
 
 /// The channels between one wallet and the batcher.
@@ -191,15 +199,21 @@ impl Batcher {
             if !self.may_serve(&batch).await {
                 continue;
             }
-            // The first batch on a new stream means that the wallet has connected or reconnected.
-            let previous = lock(&self.0.wallets).insert(session, replies.clone());
-            if previous.is_none_or(|previous| !previous.same_channel(&replies)) {
-                lock(&self.0.wallets).retain(|_, replies| !replies.is_closed());
-                self.resend_recalls(session, &replies);
-            }
+            self.register_stream(session, &replies);
             if self.0.queue.send(Queued { batch, reply_to: replies.clone() }).await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Records where to send the session's notifications. If the stream is new, the wallet has connected or
+    /// reconnected, and gets its recalls again.
+    fn register_stream(&self, session: SessionId, replies: &mpsc::Sender<LeaderMessage>) {
+        let previous = lock(&self.0.wallets).insert(session, replies.clone());
+        let is_new_stream = previous.is_none_or(|previous| !previous.same_channel(replies));
+        if is_new_stream {
+            lock(&self.0.wallets).retain(|_, replies| !replies.is_closed());
+            self.resend_recalls(session, replies);
         }
     }
 
@@ -211,26 +225,32 @@ impl Batcher {
     async fn may_serve(&self, batch: &Batch) -> bool {
         let started = Instant::now();
         loop {
-            let (is_expired, has_unknown_budget) = self.0.replica.with_state(|state| {
-                let quota_state = state.quota();
-                let now = stamp();
-                // The global quota state has no group state, and serves every batch.
-                let Some(group_state) = quota_state.group_state() else { return (false, false) };
-
-                // `Target::Current` is a request for a new lease on a bucket.
-                let names_unknown_budget = |item: &Item| {
-                    matches!(&item.target, Target::Current(name) if quota_state.awaits_budget(name.budget))
-                };
-                // A partitioned group cannot learn of a budget, so waiting would not help.
-                let is_connected = !group_state.is_partitioned(now);
-                let has_unknown_budget = is_connected && batch.items.iter().any(names_unknown_budget);
-                (group_state.is_grant_permit_expired(now), has_unknown_budget)
-            });
-            if !has_unknown_budget || started.elapsed() >= CATCH_UP_TIMEOUT {
-                return !is_expired;
+            let readiness = self.readiness(batch);
+            if !readiness.awaits_budget || started.elapsed() >= CATCH_UP_TIMEOUT {
+                return readiness.has_grant_permit;
             }
             tokio::time::sleep(FILL_TIMEOUT).await;
         }
+    }
+
+    fn readiness(&self, batch: &Batch) -> Readiness {
+        self.0.replica.with_state(|state| {
+            let quota_state = state.quota();
+            let now = stamp();
+            // The global quota state has no group state, and serves every batch.
+            let Some(group_state) = quota_state.group_state() else {
+                return Readiness { has_grant_permit: true, awaits_budget: false };
+            };
+
+            // `Target::Current` is a request for a new lease on a bucket.
+            let names_unknown_budget = |item: &Item| {
+                matches!(&item.target, Target::Current(name) if quota_state.awaits_budget(name.budget))
+            };
+            // A partitioned group cannot learn of a budget, so waiting would not help.
+            let is_connected = !group_state.is_partitioned(now);
+            let awaits_budget = is_connected && batch.items.iter().any(names_unknown_budget);
+            Readiness { has_grant_permit: !group_state.is_grant_permit_expired(now), awaits_budget }
+        })
     }
 
     /// Resends the requests to return leases, because a disconnected wallet may have missed that a limit was lowered.

@@ -113,6 +113,7 @@ impl Driver {
 
         let mut driver = Self::new(cluster, opened.session, journal);
         if first_session.is_none() {
+            // No leader knows yet what the earlier runs have spent, so fail-open budgets must subtract it themselves.
             let _set_only_here = driver.shared.earlier_spend.set(previous_runs.spend());
         }
         driver.previous_runs = Some(previous_runs);
@@ -120,7 +121,7 @@ impl Driver {
             driver.settle_earlier_sessions(earlier);
         } else {
             driver.reopening = Some(tokio::spawn(opening));
-            // The wait for a session counts like the wait for the response to a batch.
+            // `NodeWallet::pending_for` reports the wait for a session like the wait for the response to a batch.
             driver.shared.counters.pending_since.store(clock::now().0, Ordering::Relaxed);
         }
         Ok(driver)
@@ -328,7 +329,8 @@ impl Driver {
             record_verdicts(&response.items);
             records_of_response(batch, response)
         });
-        // No request may append in between, because it would not yet name a lease that the journal already has.
+        // Block other appends until the wallet has handled the response. Otherwise a request could append a record
+        // after `records` that does not name the new lease, because the wallet does not have that lease yet.
         let Shared { journal, wallet, .. } = &*self.shared;
         let woken = journal.append_alone(records, || wallet.handle(response, clock::now()));
         self.shared.dispatch(woken);

@@ -1,4 +1,7 @@
 //! How a wallet reaches its leader: it opens node sessions, and a stream for its batches.
+//!
+//! A node asks for a session with an *incarnation*, a counter in its data directory that increases for each new
+//! session. First it confirms its *claim*: the cluster's record that this process, and no other, runs as the node.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -107,7 +110,8 @@ impl ClusterHandles {
         if self.peers.group().is_none() {
             return self.claim.confirm().await.map_err(io::Error::other);
         }
-        // A regional group also serves while the cluster's leader, who decides on claims, cannot be reached.
+        // Only the global leader can confirm a claim, but a regional group must keep serving without that leader. So a
+        // timeout counts as a confirmation.
         let confirmed = timeout(REGIONAL_CLAIM_TIMEOUT, self.claim.confirm()).await;
         confirmed.unwrap_or(Ok(())).map_err(io::Error::other)
     }

@@ -88,6 +88,14 @@ struct Running {
 /// The result of a request for quota.
 type ReserveResult = Result<WalletReservation, Refused>;
 
+/// What became of a request that needs more than the current leases.
+enum QuotaRequest {
+    /// The request waits for a lease. `ticket` identifies it in the wallet's queue.
+    Queued { ticket: Ticket, receiver: oneshot::Receiver<ReserveResult> },
+    /// The wallet has granted or refused the request without a wait.
+    Decided(Box<ReserveResult>),
+}
+
 /// The state that requests and the driver share.
 pub(super) struct Shared {
     wallet: Arc<Wallet>,
@@ -277,7 +285,8 @@ impl NodeWallet {
         self.shared.has_session.load(Ordering::Relaxed)
     }
 
-    /// What earlier runs of this node have spent from a source. It is 0 once a leader can be told about them.
+    /// The amount that earlier runs of this node have spent from a lease or bucket, according to their journals.
+    /// Returns 0 once this run has a session, because their usage is then reported to the leader.
     pub fn earlier_spend(&self, source: &FundingSource) -> Amount {
         if self.has_session() {
             return 0;
@@ -327,19 +336,13 @@ impl Shared {
             Err(refused) if refused.reason.needs_lease() && max_wait_ms > 0 => {
                 self.counters.waits.fetch_add(1, Ordering::Relaxed);
                 match self.request_quota(parts, max_wait_ms) {
-                    Ok((ticket, receiver)) => {
+                    QuotaRequest::Decided(result) => *result,
+                    QuotaRequest::Queued { ticket, receiver } => {
                         let started = Instant::now();
-                        // Count this request as waiting in each local bucket. Dropping `Waiting` undoes this.
-                        for part in parts {
-                            part.local_bucket.begin_wait(part.amount);
-                        }
-                        let result =
-                            Waiting { shared: self, ticket: Some(ticket), parts }.wait(receiver).await;
+                        let result = Waiting::begin(self, ticket, parts).wait(receiver).await;
                         histogram!(metric_names::WAIT).record(started.elapsed());
                         result
                     }
-                    // This is not a failure: the wallet has decided without a wait.
-                    Err(result) => *result,
                 }
             }
             result @ (Ok(_) | Err(_)) => result,
@@ -348,14 +351,8 @@ impl Shared {
         reserved
     }
 
-    /// Queues a request for parts that the current leases cannot cover. Returns its ticket, which identifies it in the
-    /// queue, and the receiver for its result. If the wallet grants or refuses it at once, returns that result as
-    /// `Err`.
-    fn request_quota(
-        &self,
-        parts: &[Part<'_>],
-        max_wait_ms: u64,
-    ) -> Result<(Ticket, oneshot::Receiver<ReserveResult>), Box<ReserveResult>> {
+    /// Queues a request for parts that the current leases cannot cover.
+    fn request_quota(&self, parts: &[Part<'_>], max_wait_ms: u64) -> QuotaRequest {
         let now = clock::now();
         let (sender, receiver) = oneshot::channel();
         // The wallet calls this before any result can exist, so `dispatch` always finds the sender.
@@ -363,9 +360,9 @@ impl Shared {
         match self.wallet.enqueue_with(parts, now.plus(max_wait_ms), now, register_waiter) {
             Enqueued::Pending(ticket) => {
                 self.wake.notify_one();
-                Ok((ticket, receiver))
+                QuotaRequest::Queued { ticket, receiver }
             }
-            Enqueued::Ready(result) => Err(Box::new(result)),
+            Enqueued::Ready(result) => QuotaRequest::Decided(Box::new(result)),
         }
     }
 
@@ -408,7 +405,15 @@ struct Waiting<'a> {
     parts: &'a [Part<'a>],
 }
 
-impl Waiting<'_> {
+impl<'a> Waiting<'a> {
+    /// Counts the request as waiting in each local bucket, until the result is dropped.
+    fn begin(shared: &'a Shared, ticket: Ticket, parts: &'a [Part<'a>]) -> Self {
+        for part in parts {
+            part.local_bucket.begin_wait(part.amount);
+        }
+        Self { shared, ticket: Some(ticket), parts }
+    }
+
     async fn wait(mut self, receiver: oneshot::Receiver<ReserveResult>) -> ReserveResult {
         // A dropped sender means that the wallet is shutting down.
         let result = receiver.await.unwrap_or(Err(DRAINING));

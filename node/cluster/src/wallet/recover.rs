@@ -65,9 +65,11 @@ pub(super) async fn recover(
     }
 }
 
-/// Reads the journals in the directory of a quota state that no longer exists. Returns each session's unreported rows,
-/// in parts. `sessions` has the quota state's open sessions with their last batches, or is empty if they are unknown.
-/// Blocks.
+/// Reads the journals in the directory of a quota state that no longer exists, as when a regional group is lost.
+/// Returns each session's unreported ledger rows, split into chunks. Blocks.
+///
+/// `sessions` maps each open session of that quota state to the sequence number of its last applied batch. If it is
+/// empty, the sessions are unknown, and all count as open.
 pub(crate) fn unreported_rows(
     directory: &Path,
     boot: BootId,

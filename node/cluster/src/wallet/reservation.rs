@@ -24,7 +24,7 @@ use tollgate_ratelimit::wallet::{LocalBucket, Part, Refused, ReservedPart, Ticke
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::journal::{JournalFailed, PendingWrite};
-use super::{DRAINING, JOURNAL_FAILED, ReserveResult, Shared, clock};
+use super::{DRAINING, JOURNAL_FAILED, QuotaRequest, ReserveResult, Shared, clock};
 
 /// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
 const EXTEND_TIMEOUT_MS: u64 = 250;
@@ -61,7 +61,8 @@ impl Reservation {
         intent: &Intent,
     ) -> (Self, PendingWrite) {
         let write = shared.journal.append(|| {
-            // A restart counts what is journaled as spent, but the slots of a dead process are free.
+            // Leave out concurrency limits (slots). A restart counts every journaled part as spent, but the requests of
+            // a dead process no longer run, so their slots must become free.
             let spendable = hold.reserved_parts().filter(|part| !local_buckets[part.part].has_slots());
             let parts = spendable.map(|part| to_journal_part(&part, local_buckets)).collect();
             Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Owned(intent.clone()) }
@@ -136,9 +137,12 @@ impl Reservation {
             let parts: Vec<_> =
                 amounts.map(|(local_bucket, amount)| Part { local_bucket, amount: *amount }).collect();
             match self.shared.request_quota(&parts, EXTEND_TIMEOUT_MS) {
-                Ok((ticket, receiver)) => self.pending = Some(PendingExtension { ticket, receiver }),
-                // The wallet has granted or refused the request without a wait.
-                Err(result) => return Poll::Ready(self.absorb(*result, usage, cost_nano_usd)),
+                QuotaRequest::Queued { ticket, receiver } => {
+                    self.pending = Some(PendingExtension { ticket, receiver });
+                }
+                QuotaRequest::Decided(result) => {
+                    return Poll::Ready(self.absorb(*result, usage, cost_nano_usd));
+                }
             }
         }
         let Some(pending) = &mut self.pending else { return Poll::Pending };

@@ -46,7 +46,8 @@ impl Journal {
         });
     }
 
-    /// Writes a new file from the state that `start` returns. No flush runs meanwhile.
+    /// Writes a new file from the state that `start` returns. `start` is called once flushes are locked out, and must
+    /// call `Log::start_checkpoint`.
     pub(super) fn checkpoint(&self, start: impl FnOnce() -> JournalState) {
         let _alone = self.flushing.write().unwrap_or_else(PoisonError::into_inner);
         // A checkpoint counts as a running flush, so that the readiness probe sees it stall.
@@ -80,8 +81,9 @@ impl Journal {
         self.number.store(new_number, Ordering::Relaxed);
         self.record_written(appended, new_file);
 
+        // The new file repairs a broken journal, unless an invalid record since the switch has reset
+        // `since_checkpoint`.
         let log = lock(&self.log);
-        // An invalid record since the switch must leave the journal broken.
         if log.since_checkpoint.is_some() {
             self.clear_failure();
         }

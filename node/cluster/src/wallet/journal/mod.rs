@@ -50,7 +50,7 @@ const SLOW_FLUSH: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Journal {
     directory: PathBuf,
-    /// The runtime on whose blocking threads the records are written that no worker writes.
+    /// Runs the background writes, for records that no worker can write.
     runtime: Handle,
     /// Flushes take this lock for reading, and a checkpoint for writing. Otherwise a flush could make records durable
     /// in the old file just as a checkpoint replaces it with a file in which they are not durable yet.
@@ -65,8 +65,9 @@ pub(super) struct Journal {
     flush_started: Mutex<[Option<Instant>; 2]>,
     /// Whether the last flush took longer than [`SLOW_FLUSH`].
     was_slow: AtomicBool,
-    /// What `check_for_stall` has seen, and its result.
+    /// Set by `check_for_stall` while records wait to be written.
     backlog: Mutex<Option<Backlog>>,
+    /// How long writes had made no progress at the last `check_for_stall`, or 0 if they were not stalled.
     stalled_ms: AtomicU64,
     /// The number of the newest file.
     number: AtomicU64,
@@ -96,7 +97,7 @@ struct Log {
     state: JournalState,
     /// The number of records that were taken from the queues.
     appended: u64,
-    /// An empty buffer for the records that are taken next.
+    /// Scratch space for `current_log`, kept to reuse its allocation. Empty between calls.
     taken: Vec<Numbered>,
     /// The frames that are not written yet. A frame is one encoded record.
     unwritten: Vec<u8>,

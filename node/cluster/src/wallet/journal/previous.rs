@@ -1,4 +1,7 @@
-//! Reads the journals that earlier runs of this node left behind.
+//! Reads the journals that earlier runs of this node left behind, so that `recover` can report their usage.
+//!
+//! Each journal belongs to a node session. A run that never reached a leader had no session, and its journal is
+//! *pending*. It is identified by its *incarnation*, the counter with which the run would have opened its session.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -85,8 +88,10 @@ impl PreviousJournals {
         self.pending.keys().copied().collect()
     }
 
-    /// Gives each journal without a session to the session that was opened for its incarnation. The other ones are
-    /// removed: their run has moved their usage to a later journal, or it has been reported.
+    /// Assigns each pending journal to the unfinished session that has its incarnation.
+    ///
+    /// The journal is removed instead if that session has a journal of its own, to which the run has moved the usage,
+    /// or if there is no such session, because the usage has already been reported.
     pub(in crate::wallet) fn assign_pending(&mut self, unfinished: &[UnfinishedSession]) {
         for (incarnation, mut journal) in std::mem::take(&mut self.pending) {
             let opened = unfinished.iter().find(|unfinished| unfinished.incarnation == incarnation);
@@ -100,7 +105,7 @@ impl PreviousJournals {
         }
     }
 
-    /// What the earlier runs have spent from each source.
+    /// The amount that the earlier runs have spent from each lease, and from each bucket without a lease.
     pub(in crate::wallet) fn spend(&self) -> BTreeMap<FundingSource, u64> {
         let mut totals = BTreeMap::new();
         for journal in self.sessions.values().chain(self.pending.values()) {

@@ -17,10 +17,10 @@ use super::file::JournalFile;
 use super::{Journal, PendingWrite};
 use crate::sync::lock;
 
-/// A write that takes less than this is no stall.
+/// Writes count as stalled once they have made no progress for this long.
 const MIN_STALL: Duration = Duration::from_millis(500);
 
-/// A count of written records that was short of the appended ones, and when it was first seen.
+/// Records are waiting to be written, and the count of written records has stayed at `written` since `since`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backlog {
     written: u64,
@@ -28,15 +28,19 @@ pub(super) struct Backlog {
 }
 
 impl Journal {
-    /// Appends the record that `make` returns. It precedes every record that depends on what `make` has done. An
-    /// invalid record breaks the journal when it is written.
+    /// Appends the record that `make` returns, and schedules its write.
+    ///
+    /// The record gets its position before `make` runs. So if `make` frees quota and another request takes it, that
+    /// request's record comes later. An invalid record breaks the journal when it is written.
     pub(in crate::wallet) fn append(
         self: &Arc<Self>,
         make: impl FnOnce() -> Record<'static>,
     ) -> PendingWrite {
         let mut queue = self.queues.local();
         let number = self.queues.push(&mut queue, make);
-        queue.is_write_scheduled = queue.is_write_scheduled || self.schedule_on_worker();
+        if !queue.is_write_scheduled {
+            queue.is_write_scheduled = self.schedule_on_worker();
+        }
         let is_scheduled = queue.is_write_scheduled;
         drop(queue);
         if !is_scheduled {
@@ -63,7 +67,8 @@ impl Journal {
         output
     }
 
-    /// Returns whether the current thread is a worker, and will write after its ready tasks.
+    /// Schedules a write on the current thread, after its ready tasks. Returns `false` if the disk is slow or the
+    /// thread is not a worker.
     fn schedule_on_worker(self: &Arc<Self>) -> bool {
         if self.was_slow.load(Ordering::Relaxed) {
             return false;
@@ -135,7 +140,8 @@ impl Journal {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// Finds out whether the disk takes writes. Call it regularly, so that waits with a max stall can end.
+    /// Measures how long writes have made no progress. During a stall, wakes the waiting requests, so that they can
+    /// give up: see `PendingWrite::with_max_stall`. Call it regularly.
     pub(in crate::wallet) fn check_for_stall(&self) {
         let written = self.written.load(Ordering::Acquire);
         let mut backlog = lock(&self.backlog);
@@ -152,7 +158,7 @@ impl Journal {
         }
     }
 
-    /// How long the disk has taken no write although one is waiting, as of the last check.
+    /// How long writes had been stalled at the last `check_for_stall`.
     pub(in crate::wallet) fn stalled_for(&self) -> Duration {
         Duration::from_millis(self.stalled_ms.load(Ordering::SeqCst))
     }
