@@ -62,7 +62,7 @@ struct BucketInfo {
     resets_at: Option<String>,
 }
 
-/// A request for key information, and what it may use.
+/// The `/key/info` request, with one of its grants.
 #[derive(Clone, Copy)]
 struct Lookup<'a> {
     call: &'a Call,
@@ -116,20 +116,7 @@ fn add_buckets(
     let named = named_model(call);
 
     for rule in grant.granted() {
-        let is_served = |model: &&str| serves(ingress, Lookup { call, grant }, rule, model);
-        let models: Vec<&str> = if let Some(model) = named.as_deref() {
-            [model].into_iter().filter(is_served).collect()
-        } else {
-            let mut models: Vec<&str> = rule.models.iter().map(String::as_str).filter(is_served).collect();
-            // The rule's models cannot be listed. The budgets' own model patterns and `*` stand in for them.
-            if rule.any_model {
-                models.extend(table.model_patterns().filter(is_served));
-                models.push(ANY_MODEL);
-            }
-            models
-        };
-
-        for model in models {
+        for model in served_models(ingress, Lookup { call, grant }, rule, named.as_deref()) {
             for candidate in rule.candidates.iter().filter(|candidate| grant.caller().may_use(candidate)) {
                 let request = BudgetRequest {
                     session: grant.caller().session.as_deref(),
@@ -156,6 +143,28 @@ fn add_buckets(
     }
 }
 
+/// The models to find buckets for: those that `rule` serves to the caller. If the request has `named` a model, only
+/// that one is considered.
+fn served_models<'a>(
+    ingress: Ingress<'a>,
+    lookup: Lookup<'_>,
+    rule: &'a Rule,
+    named: Option<&'a str>,
+) -> Vec<&'a str> {
+    let is_served = |model: &&str| serves(ingress, lookup, rule, model);
+    if let Some(model) = named {
+        return [model].into_iter().filter(is_served).collect();
+    }
+
+    let mut models: Vec<&str> = rule.models.iter().map(String::as_str).filter(is_served).collect();
+    // The rule's models cannot be listed. The budgets' own model patterns and `*` stand in for them.
+    if rule.any_model {
+        models.extend(ingress.config.snapshot.quota.budgets.model_patterns().filter(is_served));
+        models.push(ANY_MODEL);
+    }
+    models
+}
+
 /// Whether the caller's requests for `model` go through `rule`.
 fn serves(ingress: Ingress<'_>, Lookup { call, grant }: Lookup<'_>, rule: &Rule, model: &str) -> bool {
     let routes = &ingress.config.snapshot.routes;
@@ -180,12 +189,6 @@ fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) 
             Some(amount.into())
         }
     };
-    let resets_at = |until_ms: u64| {
-        // `until_ms` is the time from now until the reset. Windows end on whole seconds. Rounding hides the time
-        // between the two reads of the clock.
-        let at_s = i64::try_from(clock::unix_ms().checked_add(until_ms)?.checked_add(500)? / 1_000).ok()?;
-        Some(jiff::Timestamp::from_second(at_s).ok()?.to_string())
-    };
     BucketInfo {
         budget: budget.name.clone(),
         r#for: Key(key.into()).describe(&budget.per),
@@ -195,6 +198,14 @@ fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) 
         limit: number(budget_status.map_or(budget.limit, |budget_status| budget_status.limit)),
         spent: known.and_then(|budget_status| number(budget_status.spent)),
         left: known.and_then(|budget_status| number(budget_status.left())),
-        resets_at: known.and_then(|budget_status| budget_status.until_ms).and_then(resets_at),
+        resets_at: known.and_then(|budget_status| budget_status.until_ms).and_then(reset_time),
     }
+}
+
+/// The time `until_ms` from now, in RFC 3339. Windows end on whole seconds, so rounding to the nearest second hides
+/// the time that has passed since `until_ms` was computed.
+fn reset_time(until_ms: u64) -> Option<String> {
+    let at_ms = clock::unix_ms().checked_add(until_ms)?;
+    let seconds = i64::try_from(at_ms.checked_add(500)? / 1_000).ok()?;
+    Some(jiff::Timestamp::from_second(seconds).ok()?.to_string())
 }

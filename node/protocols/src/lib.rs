@@ -1,5 +1,6 @@
-//! The protocols that clients speak. Each turns its wire format into calls for the driver, and the results back. This
-//! crate has no HTTP client, so it cannot reach a backend in any other way.
+//! The protocols that clients speak. Each module turns its wire format into calls for the request pipeline
+//! (`tollgate_pipeline::driver`), and the results back. This crate has no HTTP client, so it can reach a backend only
+//! through that pipeline.
 
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]

@@ -1,6 +1,5 @@
-//! Model APIs over HTTP. Only the fields that routing and admission need are parsed.
-//!
-//! Those fields are the request's `Peek`.
+//! Serves the model APIs over HTTP: reads the request, and passes it through authorization, admission and the call to
+//! a backend. Only the fields that routing and admission need are parsed here. They are called the request's `Peek`.
 
 use std::sync::Arc;
 

@@ -27,7 +27,7 @@ use tollgate_pipeline::refusal::Refusal;
 struct View<'a> {
     ingress: Ingress<'a>,
     call: &'a Call,
-    /// The client's identity on the listener, which decides about the models that rules name.
+    /// The client's identity on the listener. Its restrictions filter the models that rules name.
     identity: Option<KeyRecord>,
     grants: Vec<Authorized>,
 }

@@ -1,4 +1,8 @@
 //! Settle: charges a call and records it when its response ends, for any reason.
+//!
+//! `SettlementGuard` holds the request's reservation while the response is sent, and settles it once. A model response
+//! is *metered*: `Metered` tracks its token usage and timing, and reports its outcome to the backend's health. A
+//! response without tokens, such as that of a tool call, is *unmetered*.
 
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -27,7 +31,7 @@ pub(crate) struct SettlementGuard {
 }
 
 impl Drop for SettlementGuard {
-    /// A metered response is already settled at this point.
+    /// Settles an unmetered request. A metered one has been settled by `finish` before, so this does nothing for it.
     fn drop(&mut self) {
         self.finish_unmetered();
     }
@@ -85,8 +89,8 @@ impl SettlementGuard {
         funds
     }
 
-    /// Ready if the response must end because the node's drain timeout has expired. That is recorded as the request's
-    /// outcome, and the result is its end reason.
+    /// Ready when the node's drain timeout has expired, so that the response must end. Records the timeout as the
+    /// request's outcome, and returns the end reason.
     pub(crate) fn poll_drain_timeout(&mut self, cx: &mut Context<'_>) -> Poll<EndReason> {
         let Some(admission) = &mut self.admission else { return Poll::Pending };
         ready!(admission.drain_timeout.poll_set(cx));
@@ -206,18 +210,19 @@ impl Metered {
     fn report_end(&self, end: EndReason) {
         let Some(guards) = &self.response.guards else { return };
         let stats = self.response.processor.stats();
-        // The rule's deadline also ends a healthy response that is only long.
+        // A timeout at the rule's deadline is not a stall, because the deadline also ends a long but healthy response.
         let has_stalled = end == EndReason::TimedOut
             && self.response.deadline.is_none_or(|deadline| Instant::now() < deadline);
         let has_broken =
             has_stalled || matches!(end, EndReason::UpstreamClosed | EndReason::UpstreamMalformed);
-        guards.observation.end(match stats.failure.as_deref() {
+        let outcome = match stats.failure.as_deref() {
             Some(error) if is_server_fault(error) => Outcome::Failed,
             Some(_) => Outcome::Rejected,
             None if has_broken && !stats.stopped => Outcome::Failed,
             None if end == EndReason::Complete => Outcome::Succeeded,
             None => Outcome::Abandoned,
-        });
+        };
+        guards.observation.end(outcome);
     }
 }
 

@@ -1,4 +1,7 @@
-//! Passes each line of a batch through the driver, as a call of its own.
+//! Checks the requests (*lines*) of a batch before it is submitted to the provider.
+//!
+//! Each line passes through the pipeline as a call of its own, so it is authorized and rewritten like a single request.
+//! `Checker` also adds up the max cost of the lines, which is then reserved for the whole batch.
 
 use std::borrow::Cow;
 
@@ -118,7 +121,8 @@ impl<'a> Checker<'a> {
             return Err(invalid(
                 "a budget counts per end user, so a batch must name one end user for each model",
             ));
-        } else if self.path_model.is_some() {
+        }
+        if self.path_model.is_some() {
             check_named_models(&line.call().body, upstream)?;
         }
         // This also returns the line's body as the provider must get it.
@@ -153,7 +157,8 @@ impl<'a> Checker<'a> {
 
         if self.models.len() == MAX_MODELS {
             return Err(invalid(format!("a batch can use at most {MAX_MODELS} models")));
-        } else if let Some(other) = self.models.iter().find(|other| other.upstream == upstream) {
+        }
+        if let Some(other) = self.models.iter().find(|other| other.upstream == upstream) {
             // The results of the two models could not be told apart.
             let other = &other.line.call().peek.model;
             return Err(invalid(format!(
@@ -163,7 +168,7 @@ impl<'a> Checker<'a> {
         Ok(Model { line, upstream, end_user })
     }
 
-    /// The candidate of the line's rule that has the batch's account.
+    /// The index of the backend, among the candidates of the line's rule, that uses the batch's provider account.
     fn candidate(&self, line: &Authorized) -> Result<usize, Refusal> {
         objects::candidate_of(self.ingress.gateway.cipher(), line.rule(), self.account).ok_or_else(|| {
             let model = &line.call().peek.model;
@@ -175,7 +180,7 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// Gemini takes the model from the path, and a body must not choose another.
+/// Refuses a body that names a model other than `upstream`. Gemini takes a batch's model from the path.
 pub(super) fn check_named_models(body: &[u8], upstream: &str) -> Result<(), Refusal> {
     let named = batches::named_models(body).map_err(Refusal::Malformed)?;
     let is_same = named.iter().all(|model| model.trim_start_matches("models/") == upstream);
@@ -186,7 +191,7 @@ pub(super) fn invalid(message: impl Into<String>) -> Refusal {
     Refusal::Malformed(Malformed::new(message.into()))
 }
 
-/// Says which request a refusal is about.
+/// Adds `place`, such as `line 3`, to a refusal, so that the client can find the refused request.
 pub(super) fn locate(mut refusal: Refusal, place: &str) -> Refusal {
     if let Refusal::Guardrail(refusal) = &mut refusal {
         refusal.place = Some(place.to_owned());

@@ -36,7 +36,7 @@ pub(super) struct NewBatch<'a> {
     pub(super) body: Checked<Bytes>,
 }
 
-/// What turns the provider's IDs into the caller's.
+/// The keys and the scope needed to replace the provider's object IDs with the gateway's, for one caller.
 pub(crate) struct Viewer<'a> {
     pub(crate) cipher: &'a ObjectCipher,
     pub(crate) scope: Scope,
@@ -68,19 +68,19 @@ impl NewBatch<'_> {
     ) -> Result<Bytes, Refusal> {
         // The batch's requests are logged when it is settled, so they are checked with a context that records nothing.
         // Only what Guardrails and ContentLogs did is copied to this request's context.
-        let mut lines = context.unrecorded();
-        let checked = self.check(ingress, &mut lines).await;
-        context.guardrails.extend(&lines.guardrails);
-        context.has_content = lines.has_content;
+        let mut line_context = context.unrecorded();
+        let checked = self.check(ingress, &mut line_context).await;
+        context.guardrails.extend(&line_context.guardrails);
+        context.has_content = line_context.has_content;
         let (submission, cost) = checked?;
         admitted.submit_batch(submission, cost, context).await
     }
 
-    /// Checks every request, with `lines` as their context. Returns what to send to the provider, and the max cost.
+    /// Checks every request. Returns what to send to the provider, and the max cost.
     async fn check(
         self,
         ingress: Ingress<'_>,
-        lines: &mut RequestContext,
+        line_context: &mut RequestContext,
     ) -> Result<(Submission, BatchCost), Refusal> {
         let Self { route, call, account, scope, origin, body } = self;
         let gateway = ingress.gateway;
@@ -99,9 +99,9 @@ impl NewBatch<'_> {
         match input {
             Input::Inline(requests) => {
                 for (index, range) in requests.into_iter().enumerate() {
-                    // Yield now and then, because other requests share this thread. This budget is Tokio's.
+                    // Yield to Tokio now and then, because other requests share this thread.
                     tokio::task::consume_budget().await;
-                    let request = checker.check(body.slice(range.clone()), lines).await;
+                    let request = checker.check(body.slice(range.clone()), line_context).await;
                     let request =
                         request.map_err(|refusal| locate(refusal, &format!("request {}", index + 1)))?;
                     changes.push((range, request.into_inner()));
@@ -110,7 +110,7 @@ impl NewBatch<'_> {
             Input::File(id, range) => {
                 let file =
                     InputFile { account, id: &id, scope, name_prefix: gateway.cipher().name_prefix(origin) };
-                copy = file.check(&mut checker, lines).await?;
+                copy = file.check(&mut checker, line_context).await?;
                 if let Some(copy_id) = copy.as_deref() {
                     changes.push((range, Value::from(copy_id).to_string().into()));
                 }
