@@ -78,14 +78,15 @@ impl BucketBalance {
         })
     }
 
-    /// What this node's wallet can still get. A regional group reports its leases to the leader after granting them, so
-    /// the replica may not include `own_lease` yet.
+    /// What this node's wallet can still get. The result is capped by the limit minus `own_lease`, because the replica
+    /// may not include that lease yet: a regional group reports its leases to the leader after granting them.
     pub(super) fn unleased(&self, own_lease: Amount) -> Amount {
         let free = self.free.min(self.allowed.saturating_sub(own_lease));
         free.saturating_sub(self.reserved_elsewhere).saturating_add(self.in_transit)
     }
 
-    /// What is free, leased or reserved by requests. The replica may not include `own_spend` yet.
+    /// What is free, leased or reserved by requests. The result is capped by the limit minus `own_spend`, because the
+    /// replica may not include this node's spend yet.
     pub(super) fn unspent(&self, own_spend: Amount) -> Amount {
         let unspent = self.free.saturating_sub(self.reserved_elsewhere).saturating_add(self.outstanding);
         unspent.min(self.allowed.saturating_sub(own_spend))

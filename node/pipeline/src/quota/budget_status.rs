@@ -1,8 +1,8 @@
-//! Reads what a bucket has spent and has left, to tell its callers. Unlike the balance that admission uses, only
-//! spending lowers it: leases and reservations do not.
+//! Reads what a bucket has spent and has left, for the budget headers and status that clients see. Unlike the balance
+//! that admission uses, only spending lowers it: leases and reservations do not.
 //!
-//! The replica has what all nodes have reported. This node's unreported spend is added, so that callers see their own
-//! requests at once.
+//! This node's replica of the quota state has the spend that all nodes have reported. This node's unreported spend is
+//! added to that, so that clients see their own requests at once.
 
 use std::sync::PoisonError;
 
@@ -15,7 +15,7 @@ use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::quota_state::command::LeaseId;
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::Terms;
+use tollgate_ratelimit::wallet::{LocalBucket, Terms};
 use tollgate_ratelimit::window::{Refill, Window};
 
 use super::local_buckets::{Remaining, remaining};
@@ -39,9 +39,37 @@ pub struct BudgetStatus {
 pub(super) struct CachedBudgetStatus {
     at: NodeTime,
     lease: Option<LeaseId>,
-    budget_status: BudgetStatus,
-    /// The spend from that lease that `budget_status` includes.
-    reported: Amount,
+    replicated: ReplicatedStatus,
+}
+
+/// A bucket's status according to the replica.
+#[derive(Default)]
+struct ReplicatedStatus {
+    status: BudgetStatus,
+    /// How much of the spend from this node's lease `status` includes.
+    own_reported: Amount,
+}
+
+/// This node's lease on a bucket.
+#[derive(Clone, Copy)]
+struct OwnLease {
+    id: LeaseId,
+    spent: Amount,
+}
+
+impl OwnLease {
+    fn of(local_bucket: &LocalBucket, now: NodeTime) -> Option<Self> {
+        let (id, spent) = local_bucket.lease_spend(now)?;
+        Some(Self { id, spent })
+    }
+}
+
+impl ReplicatedStatus {
+    /// Returns the status plus what this node has spent and not reported yet.
+    fn with_unreported(&self, own_lease: Option<OwnLease>) -> BudgetStatus {
+        let unreported = own_lease.map_or(0, |lease| lease.spent.saturating_sub(self.own_reported));
+        BudgetStatus { spent: self.status.spent.saturating_add(unreported), ..self.status }
+    }
 }
 
 impl BudgetStatus {
@@ -81,33 +109,26 @@ pub(super) fn budget_status(
         return BudgetStatus { limit, spent: limit.saturating_sub(amount), until_ms };
     }
 
-    // The ID of this node's lease, and what the node has spent from it.
-    let own = bucket.local_bucket.lease_spend(now);
-    let lease = own.map(|(lease, _)| lease);
+    let own_lease = OwnLease::of(&bucket.local_bucket, now);
+    let lease = own_lease.map(|lease| lease.id);
     let mut cached = bucket.cache.budget_status.lock().unwrap_or_else(PoisonError::into_inner);
     let is_stale = |entry: &CachedBudgetStatus| {
-        entry.lease != lease || now.since(entry.at) >= entry.budget_status.ttl_ms(bucket)
+        entry.lease != lease || now.since(entry.at) >= entry.replicated.status.ttl_ms(bucket)
     };
     if cached.as_ref().is_some_and(is_stale) {
         *cached = None;
     }
-    let CachedBudgetStatus { at, budget_status, reported, .. } = cached.get_or_insert_with(|| {
+    let entry = cached.get_or_insert_with(|| {
         let is_global = is_global();
-        let read = member
-            .node
-            .replica()
-            .with_state(|state| read(state.quota(), bucket.local_bucket.name(), own, is_global));
+        let name = bucket.local_bucket.name();
+        let replicated =
+            member.node.replica().with_state(|state| read(state.quota(), name, own_lease, is_global));
         // If the replica does not have the budget yet, the status is all zeros.
-        let (budget_status, reported) = read.unwrap_or_default();
-        CachedBudgetStatus { at: now, lease, budget_status, reported }
+        CachedBudgetStatus { at: now, lease, replicated: replicated.unwrap_or_default() }
     });
-    let unreported = own.map_or(0, |(_, spent)| spent.saturating_sub(*reported));
-    let until_ms = budget_status.until_ms.map(|until_ms| until_ms.saturating_sub(now.since(*at)));
-    BudgetStatus {
-        limit: budget_status.limit,
-        spent: budget_status.spent.saturating_add(unreported),
-        until_ms,
-    }
+    let status = entry.replicated.with_unreported(own_lease);
+    let until_ms = status.until_ms.map(|until_ms| until_ms.saturating_sub(now.since(entry.at)));
+    BudgetStatus { until_ms, ..status }
 }
 
 /// The budget status of any bucket of a budget. `None` if the quota state does not have the budget yet.
@@ -124,26 +145,25 @@ pub fn budget_status_of_key(member: &Member, compiled: &CompiledBudget, key: &st
     let wallet = member.wallet.current();
     limit.apply_to(&mut budget);
 
-    // An unused bucket gets no local bucket, because callers choose some keys freely.
-    // A bucket that refills within seconds is read from the replica alone.
+    // This node's unreported spend is in the local bucket, and looking that up creates it. So it is skipped for a
+    // bucket that is not open (never used in this window), because clients choose some keys freely. A bucket that
+    // refills within seconds is read from the replica alone too.
     let is_leased = is_open && Refill::of(&budget).fast_fill_ms().is_none();
     let local_bucket = if is_leased { wallet.local_bucket(&name, &Terms::of(&budget)).ok() } else { None };
-    let own = local_bucket.and_then(|local_bucket| local_bucket.lease_spend(member.wallet.now()));
+    let own_lease = local_bucket.and_then(|local_bucket| OwnLease::of(&local_bucket, member.wallet.now()));
     let is_global = member.wallet.is_global(&wallet);
-    let (budget_status, reported) =
-        member.node.replica().with_state(|state| read(state.quota(), &name, own, is_global))?;
-    let unreported = own.map_or(0, |(_, spent)| spent.saturating_sub(reported));
-    Some(BudgetStatus { spent: budget_status.spent.saturating_add(unreported), ..budget_status })
+    let replicated =
+        member.node.replica().with_state(|state| read(state.quota(), &name, own_lease, is_global))?;
+    Some(replicated.with_unreported(own_lease))
 }
 
-/// Returns the budget status according to the replica, and how much of the spend from this node's lease it includes.
-/// `own` is that lease's ID and what this node has spent from it.
+/// Reads a bucket's status from the replica. Returns `None` if the replica does not have the budget yet.
 fn read(
     quota_state: &QuotaState,
     name: &BucketName,
-    own: Option<(LeaseId, Amount)>,
+    own_lease: Option<OwnLease>,
     is_global: bool,
-) -> Option<(BudgetStatus, Amount)> {
+) -> Option<ReplicatedStatus> {
     let now = stamp().max(quota_state.now());
     let window = &quota_state.budget_by_id(name.budget)?.window;
     let span = window.span_at(now)?;
@@ -153,7 +173,10 @@ fn read(
     let Some(view) = quota_state.bucket_at(name, span.start, now) else {
         let until_ms = until_ms(if is_rolling { now } else { span.end });
         let limit = quota_state.bucket_limit(name)?.capacity;
-        return Some((BudgetStatus { limit, spent: 0, until_ms }, 0));
+        return Some(ReplicatedStatus {
+            status: BudgetStatus { limit, spent: 0, until_ms },
+            own_reported: 0,
+        });
     };
 
     let amount = |value: i128| Amount::try_from(value.max(0)).unwrap_or(Amount::MAX);
@@ -164,17 +187,18 @@ fn read(
     } else {
         (amount(view.allowed), view.spent)
     };
-    let reported = match own {
-        Some((lease, _)) if is_global => {
+    let own_reported = match own_lease {
+        Some(own) if is_global => {
             let known =
-                quota_state.leases(name, span.start).into_iter().find(|one| one.record.lease == lease);
+                quota_state.leases(name, span.start).into_iter().find(|one| one.record.lease == own.id);
             // `overrun` is the reported spend beyond what the lease had granted.
             known.map_or(0, |one| one.record.settled.saturating_add(one.record.overrun))
         }
         // The replica does not have the leases of a regional group, so it is assumed to include as much of this node's
         // spend as its total allows.
-        Some((_, own_spend)) => own_spend.min(view.spent),
+        Some(own) => own.spent.min(view.spent),
         None => 0,
     };
-    Some((BudgetStatus { limit, spent, until_ms: until_ms(view.full_at) }, reported))
+    let status = BudgetStatus { limit, spent, until_ms: until_ms(view.full_at) };
+    Some(ReplicatedStatus { status, own_reported })
 }

@@ -1,8 +1,8 @@
-//! How budgets apply while an operator lets this node serve without a quorum.
+//! How budgets apply while an operator lets this node serve without a quorum ("fail open").
 //!
-//! A budget is then enforced like a bounded one: the node may spend, without a lease, what the bucket had left when the
-//! node last heard of it, less what it has spent before a restart. That usage is charged when the quorum returns, and any
-//! excess becomes debt.
+//! No leases are granted then, so each budget gets `Bounded` enforcement, which lets a node spend a fixed amount
+//! without a lease. That amount is what the bucket had left in this node's replica, minus what the node spent before
+//! its last restart. The usage is charged when the quorum returns, and any excess becomes debt.
 //!
 //! Rate limits do not apply. Nothing would refill them, and charging a whole outage to one minute afterwards would
 //! refuse the caller for as long as the outage had lasted.
@@ -20,11 +20,12 @@ pub(super) fn is_suspended(member: &Member, budget: &Budget) -> bool {
     applies_to(member, budget) && !Refill::of(budget).is_slow()
 }
 
-/// The enforcement that replaces that of `budget` for one of its buckets now, if any.
+/// The enforcement to use for `bucket` while the node fails open. `None` means that the budget's own applies.
 pub(super) fn enforcement(member: &Member, budget: &Budget, bucket: &BucketName) -> Option<Enforcement> {
     if !applies_to(member, budget) {
         return None;
     }
+    // What this node spent from a lease or a bucket before its last restart.
     let earlier_spend = |source| member.wallet.global().map_or(0, |wallet| wallet.earlier_spend(&source));
     let unspent = member.node.replica().with_state(|state| {
         let quota_state = state.quota();

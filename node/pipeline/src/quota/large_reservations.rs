@@ -18,9 +18,9 @@ impl LargeReservations {
     pub(crate) fn record<'a>(&self, budgets: impl Iterator<Item = &'a CompiledBudget>) {
         let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for budget in budgets {
-            if latest.insert(budget.budget.name.clone(), Instant::now()).is_none()
-                && latest.len().is_power_of_two()
-            {
+            let is_new = latest.insert(budget.budget.name.clone(), Instant::now()).is_none();
+            // Expired entries are removed only when the map grows to a power of two, which amortizes the scan.
+            if is_new && latest.len().is_power_of_two() {
                 latest.retain(|_, at| at.elapsed() < LIFETIME);
             }
         }

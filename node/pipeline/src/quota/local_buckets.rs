@@ -51,14 +51,14 @@ pub(crate) struct Remaining {
     pub until_ms: Option<u64>,
 }
 
-/// Where local buckets come from.
+/// The node and the wallet from which `find_bucket` gets a local bucket that is not cached.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     member: &'a Member,
     wallet: &'a NodeWallet,
 }
 
-/// The cached budgets, and how many buckets they have.
+/// The parts of a `WorkerCache` that `find_bucket` updates: the cached budgets, and how many buckets they have.
 struct Cached<'a> {
     budgets: &'a mut HashMap<String, CachedBudget>,
     count: &'a mut usize,
@@ -315,8 +315,8 @@ impl WorkerCache {
             self.accounts.clear();
         }
 
-        // An account is not cached if its ledger row depends on headers. Nor is it for a request of an older revision,
-        // which other budgets may cover.
+        // The cache is skipped if the ledger row depends on headers, or if the request uses an older configuration
+        // revision, whose budgets may differ.
         let is_cacheable = !request.rule.tags.uses_headers() && revision == self.revision;
         let pricing = Pricing { prices: &quota.prices, usage_stats };
         let cached = if is_cacheable { self.accounts.find(pricing, request, row) } else { None };

@@ -48,13 +48,17 @@ pub(crate) fn reported_budgets(
     all.sort_by_key(|(_, balance)| std::cmp::Reverse(balance.thousandths_left()));
 
     // Of the budgets with the same unit, only the last one is kept, which has the least left.
-    let units: SmallVec<[_; INLINE_BUDGETS]> = all.iter().map(|(index, _)| &budget(*index).unit).collect();
     let mut position = 0;
-    all.retain(|_| {
-        let is_last_of_unit = !units[position + 1..].contains(&units[position]);
-        position += 1;
-        is_last_of_unit
-    });
+    while position < all.len() {
+        let (index, _) = all[position];
+        let unit = &budget(index).unit;
+        let has_scarcer = all[position + 1..].iter().any(|(later, _)| budget(*later).unit == *unit);
+        if has_scarcer {
+            all.remove(position);
+        } else {
+            position += 1;
+        }
+    }
     let indices = all.iter().map(|(index, _)| *index).collect();
     *scarcest = Some(Scarcest { until: now.plus(ttl_ms.unwrap_or_default()), indices });
     all

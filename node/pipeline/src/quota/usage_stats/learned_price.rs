@@ -1,4 +1,6 @@
 //! The price of a model at a backend, learned from responses that cost more than the requested model's price.
+//!
+//! A higher price applies at once, and decays slowly with each cheaper response.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +10,7 @@ use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT};
 /// Each cheaper response lowers a price by this fraction of the difference.
 const DECAY_DIVISOR: u64 = 64;
 
-/// The prices of input and output tokens. Both are 0 until something is learned, and never again afterwards.
+/// The prices of input and output tokens. Both are 0 until something is learned, and never decay back to 0.
 #[derive(Debug, Default)]
 pub(crate) struct LearnedPrice([AtomicU64; 2]);
 
@@ -18,7 +20,7 @@ impl LearnedPrice {
         self.0.iter().all(|price| price.load(Ordering::Relaxed) == 0)
     }
 
-    /// Records the prices of a response. A higher one applies at once.
+    /// Records the input and output prices of a response. A higher one applies at once.
     pub(crate) fn record(&self, prices: [PerMillion; 2]) {
         for (known, seen) in self.0.iter().zip(prices) {
             let next = |old: u64| {
