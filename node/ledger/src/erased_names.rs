@@ -1,6 +1,8 @@
 //! Shows the buckets of erased people under their pseudonyms.
 //!
-//! A bucket keeps its real key until its window ends, because another key would give the person a fresh budget.
+//! An *erasure* replaces a person's names with pseudonyms, which are keyed hashes of the names. A bucket keeps its real
+//! key until its window ends, because another key would give the person a fresh budget. Views therefore hash each name
+//! in a key, and show the hash if the cluster remembers it as erased.
 
 use std::collections::HashMap;
 
@@ -14,7 +16,7 @@ use crate::cluster::Cluster;
 /// The names of everybody who was pseudonymized.
 pub struct ErasedNames {
     hasher: Pseudonymizer,
-    /// When each name was last erased, by its pseudonym. That of a consumer starts with its namespace.
+    /// When each name was last erased, by its pseudonym. A consumer's entry is `namespace/pseudonym`.
     erased_ms: HashMap<String, u64>,
 }
 
@@ -34,6 +36,7 @@ impl ErasedNames {
         if self.erased_ms.is_empty() || per.is_empty() {
             return key.clone();
         }
+        // A key has one value per dimension, joined by `/`. Within a value, `/` and `%` are percent-encoded.
         let shown = per.iter().zip(key.0.split('/')).map(|(dimension, escaped)| {
             let value = escaped.replace("%2F", "/").replace("%25", "%");
             let pseudonym = self.pseudonym(dimension, &value, window);
@@ -42,29 +45,17 @@ impl ErasedNames {
         Key(shown.collect::<Vec<_>>().join("/").into())
     }
 
-    /// What replaces one value of a key, if it names an erased person.
+    /// The pseudonym for one value of a key, if the value names an erased person.
     fn pseudonym(&self, dimension: &Dimension, value: &str, window: Span) -> Option<String> {
-        let is_erased =
-            |pseudonym: &String| self.erased_ms.get(pseudonym).is_some_and(|at| *at >= window.start.0);
-        // A key and a session are written `namespace/consumer/name`.
-        let of_consumer = || {
-            let mut parts = value.splitn(3, '/');
-            let namespace = parts.next()?;
-            let consumer = self.hasher.pseudonym(&format!("{namespace}/{}", parts.next()?));
-            let consumer = Some(format!("{namespace}/{consumer}")).filter(is_erased)?;
-            Some(match parts.next() {
-                Some(name) => format!("{consumer}/{}", self.hasher.pseudonym(name)),
-                None => consumer,
-            })
-        };
-        let of_name = || Some(self.hasher.pseudonym(value)).filter(is_erased);
         match dimension {
-            Dimension::Consumer | Dimension::Session { .. } => of_consumer(),
+            Dimension::Consumer | Dimension::Session { .. } => self.consumer_pseudonym(value, window),
             Dimension::User
             | Dimension::EndUser
             | Dimension::ApiKey
             | Dimension::Header(_)
-            | Dimension::Label(_) => of_consumer().or_else(of_name),
+            | Dimension::Label(_) => {
+                self.consumer_pseudonym(value, window).or_else(|| self.name_pseudonym(value, window))
+            }
             Dimension::Organization
             | Dimension::Team
             | Dimension::Model
@@ -73,6 +64,34 @@ impl ErasedNames {
             | Dimension::Source
             | Dimension::Capacity => None,
         }
+    }
+
+    /// The pseudonym for a value that belongs to an erased consumer. The value is `namespace/consumer`, or
+    /// `namespace/consumer/name` for one of the consumer's API keys or sessions.
+    fn consumer_pseudonym(&self, value: &str, window: Span) -> Option<String> {
+        let mut parts = value.splitn(3, '/');
+        let namespace = parts.next()?;
+        let consumer = parts.next()?;
+        let hash = self.hasher.pseudonym(&format!("{namespace}/{consumer}"));
+        let pseudonym = format!("{namespace}/{hash}");
+        if !self.is_erased(&pseudonym, window) {
+            return None;
+        }
+        Some(match parts.next() {
+            Some(name) => format!("{pseudonym}/{}", self.hasher.pseudonym(name)),
+            None => pseudonym,
+        })
+    }
+
+    /// The pseudonym for a plain name, such as a user's, if that name was erased.
+    fn name_pseudonym(&self, name: &str, window: Span) -> Option<String> {
+        let pseudonym = self.hasher.pseudonym(name);
+        self.is_erased(&pseudonym, window).then_some(pseudonym)
+    }
+
+    /// Whether the name behind `pseudonym` was erased at or after the start of `window`.
+    fn is_erased(&self, pseudonym: &str, window: Span) -> bool {
+        self.erased_ms.get(pseudonym).is_some_and(|at_ms| *at_ms >= window.start.0)
     }
 }
 

@@ -33,26 +33,37 @@ impl Export {
         let count = Arc::clone(&exported);
         let mut done = BTreeSet::<Digest>::new();
         threads::spawn_periodic("ledger export", EXPORT_INTERVAL, move || {
-            let archive = archiver.archive();
-            let directory = &archiver.setup.directory;
-            let Archive { segments, expired, replaced, .. } = &archive;
-            for digest in expired.iter().chain(replaced.iter().map(|one| &one.old.digest)) {
-                done.remove(digest);
-            }
-            count.store(done.len(), Ordering::Relaxed);
-            for segment in segments.iter() {
-                if !done.contains(&segment.digest) && directory.segment(segment.digest).exists() {
-                    let original = archive.predecessors(segment.digest).pop().unwrap_or(*segment);
-                    self.copy(directory, segment, original.digest)?;
-                    done.insert(segment.digest);
-                    count.store(done.len(), Ordering::Relaxed);
-                }
-            }
-            Ok(())
+            self.copy_new(&archiver, &mut done, &count)
         })?;
         Ok(exported)
     }
 
+    /// Exports the local segments that are not in `done` yet, and adds them to it. `count` publishes its length.
+    fn copy_new(
+        &self,
+        archiver: &Archiver,
+        done: &mut BTreeSet<Digest>,
+        count: &AtomicUsize,
+    ) -> Result<(), String> {
+        let archive = archiver.archive();
+        let directory = &archiver.setup.directory;
+        let Archive { segments, expired, replaced, .. } = &archive;
+        for digest in expired.iter().chain(replaced.iter().map(|one| &one.old.digest)) {
+            done.remove(digest);
+        }
+        count.store(done.len(), Ordering::Relaxed);
+        for segment in segments.iter() {
+            if !done.contains(&segment.digest) && directory.segment(segment.digest).exists() {
+                let original = archive.predecessors(segment.digest).pop().unwrap_or(*segment);
+                self.copy(directory, segment, original.digest)?;
+                done.insert(segment.digest);
+                count.store(done.len(), Ordering::Relaxed);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes `segment` under the name of its first version, `original`, unless a file of the same size is there.
     fn copy(&self, directory: &Directory, segment: &Segment, original: Digest) -> Result<(), String> {
         let name = format!("{original}.parquet");
         if self.0.has(&name, segment.bytes) {

@@ -22,35 +22,49 @@ const WEEK_HOURS: u32 = 7 * 24;
 pub(crate) struct Rollup {
     /// The digest of the segments' digests.
     pub(crate) name: Digest,
+    /// The start (inclusive) and end (exclusive), in hours since the Unix epoch.
     pub(crate) hours: (u32, u32),
     pub(crate) segments: BTreeSet<Digest>,
+}
+
+/// The segments that lie within the time range of one month's rollup.
+#[derive(Default)]
+struct Month {
+    rows: u64,
+    segments: BTreeSet<Digest>,
 }
 
 /// The rollups that should exist for `segments`: one per large month. For an unfinished month, it covers only complete
 /// weeks.
 pub(crate) fn expected(segments: &[Segment]) -> Vec<Rollup> {
-    let newest = segments.iter().map(|segment| segment.end_hour).max().unwrap_or(0);
-    let mut months: BTreeMap<(u32, u32), (u64, BTreeSet<Digest>)> = BTreeMap::new();
+    let newest_hour = segments.iter().map(|segment| segment.end_hour).max().unwrap_or(0);
+    let mut months: BTreeMap<(u32, u32), Month> = BTreeMap::new();
     for segment in segments {
-        let (first, end) = Period::Month.bounds(segment.first_hour, &TimeZone::UTC);
-        let first = first.saturating_add(MAX_HOURS_BEHIND);
-        let end = end.saturating_sub(MAX_HOURS_AHEAD);
-        let end = if end < newest {
-            end
-        } else {
-            let complete_weeks = newest.saturating_sub(first.saturating_add(1)) / WEEK_HOURS;
-            first + complete_weeks * WEEK_HOURS
-        };
+        let (first, end) = covered_hours(segment.first_hour, newest_hour);
         if first <= segment.first_hour && segment.end_hour <= end {
-            let (rows, digests) = months.entry((first, end)).or_default();
-            *rows += segment.rows;
-            digests.insert(segment.digest);
+            let month = months.entry((first, end)).or_default();
+            month.rows += segment.rows;
+            month.segments.insert(segment.digest);
         }
     }
 
-    let large = months.into_iter().filter(|(_, (rows, _))| *rows >= PART_ROWS as u64);
-    let name = |segments: &BTreeSet<Digest>| {
-        digest(&segments.iter().flat_map(|segment| segment.0).collect::<Vec<_>>())
-    };
-    large.map(|(hours, (_, segments))| Rollup { name: name(&segments), hours, segments }).collect()
+    let large = months.into_iter().filter(|(_, month)| month.rows >= PART_ROWS as u64);
+    large.map(|(hours, Month { segments, .. })| Rollup { name: name(&segments), hours, segments }).collect()
+}
+
+/// The time range of the rollup for the UTC month that contains `hour`. `newest_hour` is where the newest segment ends.
+fn covered_hours(hour: u32, newest_hour: u32) -> (u32, u32) {
+    let (month_start, month_end) = Period::Month.bounds(hour, &TimeZone::UTC);
+    let first = month_start.saturating_add(MAX_HOURS_BEHIND);
+    let end = month_end.saturating_sub(MAX_HOURS_AHEAD);
+    let is_finished = end < newest_hour;
+    if is_finished {
+        return (first, end);
+    }
+    let complete_weeks = newest_hour.saturating_sub(first.saturating_add(1)) / WEEK_HOURS;
+    (first, first + complete_weeks * WEEK_HOURS)
+}
+
+fn name(segments: &BTreeSet<Digest>) -> Digest {
+    digest(&segments.iter().flat_map(|segment| segment.0).collect::<Vec<_>>())
 }

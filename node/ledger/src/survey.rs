@@ -1,9 +1,13 @@
 //! Scans the buckets of the current windows for metrics, forecasts and warnings.
+//!
+//! Reading the quota state delays Raft, so scans read it in chunks. Forecasts use a bucket's *spending history*: the
+//! samples that the leader takes of the fullest buckets once a minute (see [`crate::warn`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tollgate_cluster::state::State;
 use tollgate_cluster::state::warnings::{BucketWindow, MAX_SAMPLED_BUCKETS};
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
@@ -43,7 +47,7 @@ pub struct BucketUsage {
     pub allowed: Amount,
 }
 
-/// The forfeited amount that a bucket still lacks. A rolling bucket has none, because it refills.
+/// The amount that a bucket has lost to forfeits. It is 0 for a rolling bucket, which refills that amount.
 pub fn forfeited(budget: &Budget, view: &BucketView) -> Amount {
     match budget.window {
         Window::Rolling(_) => 0,
@@ -72,7 +76,7 @@ impl BucketUsage {
         }
     }
 
-    /// Whom the bucket is for, as views show it.
+    /// The bucket's key as text for display, with erased names replaced by their pseudonyms.
     pub fn describe(&self, erased: &ErasedNames) -> String {
         let (_, name) = &self.bucket;
         erased.shown_key(&self.budget.per, &name.key, self.window).describe(&self.budget.per)
@@ -112,28 +116,29 @@ impl BucketUsage {
         self.forecast_at(clock::stamp(), burn, samples_all)
     }
 
-    /// Forecasts from the history `burn` if that covers the last hour. A shorter history normally means that the bucket
-    /// is new, because sampling starts soon after its first request. That is certain only with `samples_all`, which
-    /// says that no bucket is left out of the sampling.
-    fn forecast_at(&self, now: Timestamp, burn: &SpendHistory, samples_all: bool) -> Option<Forecast> {
-        let project = |history: &SpendHistory| history.forecast(self.window, (now, self.spent), self.allowed);
+    /// Forecasts from `history`. If that covers less than an hour, there are two explanations: the bucket is new, or it
+    /// was left out of the sampling until recently. `samples_all` rules out the second one.
+    fn forecast_at(&self, now: Timestamp, history: &SpendHistory, samples_all: bool) -> Option<Forecast> {
         if self.is_rate_limit() {
             return None;
         }
-        let sampled = project(burn)?;
+        let project = |history: &SpendHistory| history.forecast(self.window, (now, self.spent), self.allowed);
+        let from_samples = project(history)?;
         let hour_ago = Timestamp(now.0.saturating_sub(HOUR_MS)).max(self.window.start);
-        if burn.points().first().is_some_and(|(at, _)| *at <= hour_ago) {
-            return Some(sampled);
+        let covers_last_hour = history.points().first().is_some_and(|(at, _)| *at <= hour_ago);
+        if covers_last_hour {
+            return Some(from_samples);
         }
-        // The history is shorter than an hour. Forecast again as if everything had been spent in the last hour.
-        let mut last_hour = SpendHistory::default();
-        last_hour.add(hour_ago, 0);
-        let recent = project(&last_hour)?;
+
+        // A new bucket has spent everything within the last hour.
+        let mut new_history = SpendHistory::default();
+        new_history.add(hour_ago, 0);
+        let as_new_bucket = project(&new_history)?;
         if samples_all {
-            return Some(recent);
+            return Some(as_new_bucket);
         }
-        // The bucket may be older than its history, so forecast only if both assumptions agree on whether it runs out.
-        (recent.runs_out.is_some() == sampled.runs_out.is_some()).then_some(sampled)
+        // The bucket may be older than its history, so forecast only if both explanations agree on whether it runs out.
+        (as_new_bucket.runs_out.is_some() == from_samples.runs_out.is_some()).then_some(from_samples)
     }
 }
 
@@ -177,25 +182,36 @@ pub fn unused(cluster: &Cluster, used: &BTreeSet<BudgetId>) -> Vec<BucketUsage> 
 pub fn for_each(cluster: &Cluster, mut visit: impl FnMut(BucketUsage)) {
     // This node's clock may be behind the quota state's.
     let now = cluster.with_state(|state| clock::stamp().max(state.quota().now()));
-    let mut next = Some(0);
-    while let Some(offset) = next {
-        let (views, budgets) = cluster.with_state(|state| {
-            let (mut views, next_offset) =
-                state.quota().buckets_at(now, offset..offset.saturating_add(CHUNK_BUCKETS));
-            next = next_offset;
-            views.retain(|view| view.window.start <= now && now < view.window.end);
-            let mut budgets = BTreeMap::new();
-            for id in views.iter().map(|view| view.name.budget) {
-                budgets.entry(id).or_insert_with(|| state.quota().active_budget(id).cloned().map(Arc::new));
-            }
-            (views, budgets)
-        });
-        for view in &views {
-            if let Some(budget) = &budgets[&view.name.budget] {
+    let mut next_offset = Some(0);
+    while let Some(offset) = next_offset {
+        let chunk = cluster.with_state(|state| read_chunk(state, now, offset));
+        for view in &chunk.views {
+            if let Some(budget) = &chunk.budgets[&view.name.budget] {
                 visit(BucketUsage::from_view(budget, view));
             }
         }
+        next_offset = chunk.next_offset;
     }
+}
+
+/// The buckets that are read while the state is locked once.
+struct Chunk {
+    views: Vec<BucketView>,
+    /// The budget of each bucket in `views`, or `None` if it is no longer configured.
+    budgets: BTreeMap<BudgetId, Option<Arc<Budget>>>,
+    /// Where the next chunk starts, or `None` after the last one.
+    next_offset: Option<u32>,
+}
+
+fn read_chunk(state: &State, now: Timestamp, offset: u32) -> Chunk {
+    let (mut views, next_offset) =
+        state.quota().buckets_at(now, offset..offset.saturating_add(CHUNK_BUCKETS));
+    views.retain(|view| view.window.start <= now && now < view.window.end);
+    let mut budgets = BTreeMap::new();
+    for id in views.iter().map(|view| view.name.budget) {
+        budgets.entry(id).or_insert_with(|| state.quota().active_budget(id).cloned().map(Arc::new));
+    }
+    Chunk { views, budgets, next_offset }
 }
 
 /// Visits every bucket and returns those closest to their limit: first the fullest of each budget, then the second
@@ -207,19 +223,23 @@ pub fn most_used(cluster: &Cluster, mut visit: impl FnMut(&BucketUsage)) -> Vec<
         // Keep each budget's fullest buckets, in descending order.
         let max = if usage.is_rate_limit() { MAX_RATE_LIMITS_PER_BUDGET } else { MAX_SAMPLED_BUCKETS };
         let (_, name) = &usage.bucket;
-        let kept = budgets.entry(name.budget).or_default();
-        kept.insert(
-            kept.partition_point(|bucket| bucket.spent_millionths() >= usage.spent_millionths()),
-            usage,
-        );
-        kept.truncate(max);
+        let fullest = budgets.entry(name.budget).or_default();
+        let rank = fullest.partition_point(|bucket| bucket.spent_millionths() >= usage.spent_millionths());
+        fullest.insert(rank, usage);
+        fullest.truncate(max);
     });
-    let mut all: Vec<_> = budgets.into_values().flat_map(|kept| kept.into_iter().enumerate()).collect();
-    all.sort_by_key(|(rank, bucket)| (*rank, Reverse(bucket.spent_millionths())));
-    // `quotas` are the buckets that are not rate limits.
-    let (rates, quotas): (Vec<_>, Vec<_>) =
-        all.into_iter().map(|(_, bucket)| bucket).partition(BucketUsage::is_rate_limit);
-    quotas.into_iter().take(MAX_SAMPLED_BUCKETS).chain(rates.into_iter().take(MAX_RATE_LIMITS)).collect()
+
+    // Interleave the budgets by each bucket's rank within its own budget.
+    let mut ranked: Vec<_> =
+        budgets.into_values().flat_map(|fullest| fullest.into_iter().enumerate()).collect();
+    ranked.sort_by_key(|(rank, bucket)| (*rank, Reverse(bucket.spent_millionths())));
+    let (rate_limits, others): (Vec<_>, Vec<_>) =
+        ranked.into_iter().map(|(_, bucket)| bucket).partition(BucketUsage::is_rate_limit);
+    others
+        .into_iter()
+        .take(MAX_SAMPLED_BUCKETS)
+        .chain(rate_limits.into_iter().take(MAX_RATE_LIMITS))
+        .collect()
 }
 
 #[cfg(test)]

@@ -14,13 +14,14 @@ use serde_json::{Value, json};
 use tollgate_cluster::state::State;
 use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::warnings::{Level, THRESHOLDS, Warning};
+use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_runtime::threads;
 
 use crate::cluster::Cluster;
-use crate::exhausted::ExhaustedBuckets;
+use crate::exhausted::{ExhaustedBuckets, Refusals};
 use crate::survey::{self, BucketUsage};
 use crate::webhook::Webhook;
 
@@ -30,6 +31,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
 const SLEEP_FACTOR: u32 = 20;
 /// The limit on crossings per proposal.
 const MAX_BATCH: usize = 1_000;
+const MILLIONTHS_PER_PERCENT: u128 = 10_000;
 
 /// Starts the sampling thread and, if a webhook is set, the warning and delivery threads. Returns the table in which
 /// the caller must record this node's budget refusals.
@@ -89,41 +91,48 @@ fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
 fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(), String> {
     let mut levels = Vec::new();
     for (name, refusals) in exhausted.recent() {
-        levels.extend(cluster.with_state(|state| {
-            let quota = state.quota();
-            let budget = quota.budget_by_id(name.budget)?;
-            let view = quota.bucket(&name, budget.window.span_at(quota.now())?.start)?;
-            let usage = BucketUsage::from_view(&Arc::new(budget.clone()), &view);
-            // Only a bucket that has reached 80 % can be reported as exhausted.
-            let level = level(&usage).filter(|level| level.percent >= THRESHOLDS[1])?;
-            // Report the next whole percentage above what is spent, such as 98 for 97.3 %. One percent is 10,000
-            // millionths.
-            let percent = u8::try_from(usage.spent_millionths() / 10_000 + 1).unwrap_or(100).min(100);
-            refusals.show_exhaustion(level.spent, level.allowed).then_some(Level { percent, ..level })
-        }));
+        levels.extend(cluster.with_state(|state| exhausted_level(state, &name, &refusals)));
     }
-    let record = cluster.with_state(|state| {
-        let warnings = &state.history().warnings;
-        // The empty record only asks whether the cluster's data format has this kind of record.
-        if state.supports_record(&Record::Exhausted(Vec::new())) {
-            levels.retain(|level| warnings.is_new_exhaustion(level));
-            return (!levels.is_empty()).then_some(Record::Exhausted(levels));
-        }
-
-        // An older data format has no such record, so the buckets are reported as 100 % used.
-        let mut levels: Vec<_> = levels.into_iter().map(|level| Level { percent: 100, ..level }).collect();
-        levels.retain(|level| warnings.is_change(level));
-        (!levels.is_empty()).then_some(Record::Levels(levels))
-    });
+    let record = cluster.with_state(|state| exhaustion_record(state, levels));
     record.map_or(Ok(()), |record| cluster.record(record))
+}
+
+/// The level to report for a bucket, if `refusals` show that it is used up.
+fn exhausted_level(state: &State, name: &BucketName, refusals: &Refusals) -> Option<Level> {
+    let quota = state.quota();
+    let budget = quota.budget_by_id(name.budget)?;
+    let view = quota.bucket(name, budget.window.span_at(quota.now())?.start)?;
+    let usage = BucketUsage::from_view(&Arc::new(budget.clone()), &view);
+    // Only a bucket that has reached 80 % can be reported as exhausted.
+    let level = level(&usage).filter(|level| level.percent >= THRESHOLDS[1])?;
+    // Report the next whole percentage above what is spent, such as 98 for 97.3 %.
+    let percent = u8::try_from(usage.spent_millionths() / MILLIONTHS_PER_PERCENT + 1).unwrap_or(100).min(100);
+    refusals.show_exhaustion(level.spent, level.allowed).then_some(Level { percent, ..level })
+}
+
+/// The record for the exhausted buckets that the cluster does not know about yet. `None` if it knows them all.
+fn exhaustion_record(state: &State, mut levels: Vec<Level>) -> Option<Record> {
+    let warnings = &state.history().warnings;
+    // The empty record only asks whether the cluster's data format has this kind of record.
+    if state.supports_record(&Record::Exhausted(Vec::new())) {
+        levels.retain(|level| warnings.is_new_exhaustion(level));
+        return (!levels.is_empty()).then_some(Record::Exhausted(levels));
+    }
+
+    // An older data format has no such record, so the buckets are reported as 100 % used.
+    for level in &mut levels {
+        level.percent = 100;
+    }
+    levels.retain(|level| warnings.is_change(level));
+    (!levels.is_empty()).then_some(Record::Levels(levels))
 }
 
 /// The highest threshold that a bucket has reached, unless the bucket gets no warnings.
 fn level(usage: &BucketUsage) -> Option<Level> {
     let BucketUsage { bucket, spent, allowed, .. } = usage;
-    // One percent is 10,000 millionths.
-    let reached =
-        THRESHOLDS.into_iter().rfind(|percent| usage.spent_millionths() >= u128::from(*percent) * 10_000);
+    let reached = THRESHOLDS
+        .into_iter()
+        .rfind(|percent| usage.spent_millionths() >= u128::from(*percent) * MILLIONTHS_PER_PERCENT);
     usage.is_watched().then(|| Level {
         bucket: bucket.clone(),
         percent: reached.unwrap_or(0),

@@ -1,8 +1,9 @@
 //! The unit in which logs move between nodes, and the names of the files that have moved.
 //!
-//! A *bundle* is one log file, with the files that belong to it, such as an index. An *inherited* file is in the same
-//! directory as the node's own, so that searches, limits and erasures treat both alike. Its name has the suffix
-//! `@ID@NAME`, for the node that served its requests.
+//! A *bundle* is one log file, with the files that belong to it, such as an index. A node that leaves the cluster
+//! hands its bundles to other nodes, which *inherit* them. An inherited file is in the same directory as the node's
+//! own, so that searches, limits and erasures treat both alike. Its name has the suffix `@ID@NAME`, which identifies
+//! the node that served its requests.
 
 use std::path::PathBuf;
 

@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct Fetcher {
     /// Whether fetching is paused until this node first needs a segment.
     is_lazy: bool,
-    /// The number of segments already checked for presence.
+    /// The number of segments already checked for presence. Setting it to 0 starts a new check of all segments.
     scanned: usize,
     /// Indexes of the missing segments. The newest are fetched first, because most queries read them.
     missing: BTreeSet<usize>,
@@ -70,30 +70,35 @@ impl Fetcher {
             return deleted;
         }
 
-        let segments = &archive.segments;
         let started = Instant::now();
         // Offered files come first, because the leader waits for a quorum to have them. An error does not end the tick.
-        let mut outcome = archive.offered().map_or(Ok(()), |segment| fetch(setup, &segment)).and(deleted);
-        for replacement in &archive.replacing {
-            if started.elapsed() < MAX_TICK_DURATION {
-                outcome = fetch(setup, &replacement.new).and(outcome);
-            }
-        }
+        let offered = fetch_offered(setup, &archive, started);
+        self.verify_next_if_due(directory, &archive.segments, started);
+        self.find_missing(directory, &archive.segments);
+        let missing = self.fetch_missing(setup, &archive.segments, started);
+        // Only one error is reported.
+        missing.and(offered).and(deleted)
+    }
 
-        // Periodically verify the next file in turn. Setting `scanned` to 0 starts a new check for missing files.
-        if self.verified_at.elapsed() >= CHECK_INTERVAL && !segments.is_empty() {
-            self.verified_index = (self.verified_index + 1) % segments.len();
-            self.verified_at = started;
-            self.scanned = 0;
-            let digest = segments[self.verified_index].digest;
-            if directory.find(digest).is_some()
-                && let Err(error) = directory.verify(digest)
-            {
-                tracing::warn!("segment {digest}: {error}");
-            }
-            directory.prune_checksums();
+    /// Once per `CHECK_INTERVAL`, verifies the next file in turn and starts a new check for missing files.
+    fn verify_next_if_due(&mut self, directory: &Directory, segments: &[Segment], started: Instant) {
+        if self.verified_at.elapsed() < CHECK_INTERVAL || segments.is_empty() {
+            return;
         }
+        self.verified_index = (self.verified_index + 1) % segments.len();
+        self.verified_at = started;
+        self.scanned = 0;
+        let digest = segments[self.verified_index].digest;
+        if directory.find(digest).is_some()
+            && let Err(error) = directory.verify(digest)
+        {
+            tracing::warn!("segment {digest}: {error}");
+        }
+        directory.prune_checksums();
+    }
 
+    /// Fills `self.missing` with the unscanned segments that this node lacks.
+    fn find_missing(&mut self, directory: &Directory, segments: &[Segment]) {
         // A file that was found damaged must be fetched again.
         let damaged_count = directory.damaged_count();
         if damaged_count != self.damaged_count {
@@ -102,28 +107,39 @@ impl Fetcher {
         }
 
         // Finish a pass before starting the next, so that files that no node has do not block the others.
-        if self.missing.is_empty() {
-            // A segment also counts as missing without its summary, the derived file that `commit` writes.
-            let is_present =
-                |digest| directory.segment(digest).exists() && has_checksum(&directory.summary(digest));
-            self.missing
-                .extend((self.scanned..segments.len()).filter(|index| !is_present(segments[*index].digest)));
-            self.scanned = segments.len();
+        if !self.missing.is_empty() {
+            return;
         }
+        // A segment also counts as missing without its summary, the derived file that `commit` writes.
+        let is_present =
+            |digest| directory.segment(digest).exists() && has_checksum(&directory.summary(digest));
+        self.missing
+            .extend((self.scanned..segments.len()).filter(|index| !is_present(segments[*index].digest)));
+        self.scanned = segments.len();
+    }
 
-        let has_work = !self.missing.is_empty();
+    /// Fetches missing segments, newest first, until the tick's time is up. Returns the last error.
+    fn fetch_missing(
+        &mut self,
+        setup: &ArchiverSetup,
+        segments: &[Segment],
+        started: Instant,
+    ) -> Result<(), String> {
+        if self.missing.is_empty() {
+            return Ok(());
+        }
+        let mut outcome = Ok(());
         while started.elapsed() < MAX_TICK_DURATION
             && let Some(index) = self.missing.pop_last()
         {
             let Some(segment) = segments.get(index) else { continue };
-            if let Err(error) = fetch(setup, segment).and_then(|()| commit(directory, segment.digest)) {
+            if let Err(error) = fetch(setup, segment).and_then(|()| commit(&setup.directory, segment.digest))
+            {
                 outcome = Err(error);
                 self.scanned = 0;
             }
         }
-        if has_work {
-            remove_uncommitted(setup);
-        }
+        remove_uncommitted(setup);
         outcome
     }
 
@@ -149,6 +165,17 @@ impl Fetcher {
         self.deleted_replaced = archive.replaced.len();
         Ok(())
     }
+}
+
+/// Fetches the files that wait for a quorum: the closing segment and the replacements. Returns the last error.
+fn fetch_offered(setup: &ArchiverSetup, archive: &Archive, started: Instant) -> Result<(), String> {
+    let mut outcome = archive.offered().map_or(Ok(()), |segment| fetch(setup, &segment));
+    for replacement in &archive.replacing {
+        if started.elapsed() < MAX_TICK_DURATION {
+            outcome = fetch(setup, &replacement.new).and(outcome);
+        }
+    }
+    outcome
 }
 
 fn commit(directory: &Directory, digest: Digest) -> Result<(), String> {

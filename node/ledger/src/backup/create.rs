@@ -1,4 +1,5 @@
-//! Writes a backup. The state is one consistent copy, and the segments that it names never change.
+//! Writes a backup: first an encrypted copy of the replicated state, then the ledger segments that this state lists,
+//! and last the manifest. Segments are immutable, so the backup is consistent although the cluster keeps running.
 
 use std::convert::Infallible;
 use std::io;

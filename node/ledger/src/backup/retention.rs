@@ -1,4 +1,8 @@
-//! Deletes the oldest scheduled backups of one cluster. Their numbers decide which, so no clock can make it delete more.
+//! Deletes the oldest scheduled backups of one cluster. Backups are ordered by their sequence numbers and not by time,
+//! so a wrong clock cannot cause more deletions.
+//!
+//! A backup consists of a *state* file, which is written first, ledger segments, which all backups share, and a
+//! *manifest*, which is written last. A state without a manifest thus belongs to a running or interrupted backup.
 //!
 //! A segment is deleted only if an expired backup lists it, no other backup does, and no backup is running. An expired
 //! backup loses its segments first and its manifest afterwards, so the next run completes an interrupted one.
@@ -36,7 +40,7 @@ struct Needs {
 }
 
 impl Retention {
-    /// Deletes the expired backups. One that cannot be deleted does not keep the others.
+    /// Deletes the expired backups. Continues after one fails, and returns the first error.
     pub(super) fn apply(&self, store: &Store, now: Timestamp) -> Result<(), String> {
         // The states are listed first, so a backup that finishes in between is in both lists.
         let states = list_states(store)?;
@@ -77,6 +81,12 @@ impl Retention {
 }
 
 impl Needs {
+    /// Whether a backup has started since the manifests were read. It may rely on any segment at the destination.
+    fn has_new_backup(&self, store: &Store) -> Result<bool, String> {
+        Ok(!list_states(store)?.is_subset(&self.states))
+    }
+
+    /// Adds the segments that the backup `id` lists.
     fn add(&mut self, store: &Store, id: &str) {
         match Manifest::read(store, id) {
             Ok(manifest) => self.segments.extend(manifest.segments),
@@ -92,11 +102,12 @@ fn may_be_running(id: &str, now: Timestamp) -> bool {
     id::started_at(id).is_some_and(|started_at| id::age(started_at, now) < MAX_RUNNING_TIME)
 }
 
-/// Deletes a backup with the segments that no other needs. If that is not known yet, a later run deletes the backup.
+/// Deletes a backup and the segments that no other backup needs. If it is unknown which segments the others need,
+/// leaves the backup to a later run.
 fn delete_backup(store: &Store, backup: &Scheduled<'_>, needs: &Needs) -> Result<(), String> {
     let listed = Manifest::read(store, backup.id)?.segments;
     for segment in listed.iter().filter(|segment| !needs.segments.contains(*segment)) {
-        if !needs.is_complete || !list_states(store)?.is_subset(&needs.states) {
+        if !needs.is_complete || needs.has_new_backup(store)? {
             return Ok(());
         }
         delete(store, &segment_name(segment.parse::<Digest>()?))?;

@@ -179,8 +179,9 @@ impl Scheduler {
     }
 }
 
-/// `age` is that of the newest backup. `since_own` is the monotonic time since this process's last backup. It keeps a
-/// jumping clock from replacing all backups in quick succession.
+/// The time until the next backup is due. `age` is the wall-clock age of the newest backup, and `since_own` is the
+/// monotonic time since this process's last backup. The smaller one counts, so that a jumping wall clock cannot replace
+/// all backups in quick succession.
 fn time_until_due(interval: Duration, age: Option<Duration>, since_own: Option<Duration>) -> Duration {
     let elapsed = age.into_iter().chain(since_own).min();
     elapsed.map_or(Duration::ZERO, |elapsed| interval.saturating_sub(elapsed))

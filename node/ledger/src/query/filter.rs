@@ -94,17 +94,29 @@ impl Filter {
 
     /// False only if no text between `min` and `max` can match.
     pub(crate) fn may_match_range(&self, (min, max): (&[u8], &[u8])) -> bool {
-        // Every match starts with the text before the first `*`. `spans` tests whether a range can have such a text.
-        let prefix = self.pattern.split('*').next().unwrap_or_default().as_bytes();
-        let spans = |min: &[u8], max: &[u8]| prefix <= max && (min <= prefix || min.starts_with(prefix));
         let column = self.field.column();
-        if column == Column::Tags || spans(min, max) {
+        if column == Column::Tags {
             return true;
         }
+        // Every match starts with the text before the first `*`.
+        let prefix = self.pattern.split('*').next().unwrap_or_default().as_bytes();
+        let may_contain_prefix =
+            |min: &[u8], max: &[u8]| prefix <= max && (min <= prefix || min.starts_with(prefix));
+        if may_contain_prefix(min, max) {
+            return true;
+        }
+        if !column.has_namespace() {
+            return false;
+        }
 
-        // The pattern may omit the namespace. If both bounds have the same one, compare without it.
+        // The pattern may omit the namespace. If both bounds have the same one, compare without it. A range over
+        // several namespaces may contain any name.
         let namespace = min.iter().position(|byte| *byte == b'/').map(|slash| &min[..=slash]);
-        let shared = namespace.filter(|namespace| max.starts_with(namespace)).map(<[u8]>::len);
-        column.has_namespace() && shared.is_none_or(|skip| spans(&min[skip..], &max[skip..]))
+        match namespace {
+            Some(namespace) if max.starts_with(namespace) => {
+                may_contain_prefix(&min[namespace.len()..], &max[namespace.len()..])
+            }
+            Some(_) | None => true,
+        }
     }
 }

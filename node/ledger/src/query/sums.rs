@@ -1,4 +1,5 @@
-//! Aggregates rows into the result lines of a query.
+//! Aggregates rows into the result lines of a query. A *line* has the sums of one group in one period, like a row of a
+//! SQL `GROUP BY` result.
 //!
 //! Rows are added in batches: `stage` queues each row, `resolve_staged` finds the lines of all queued rows, and
 //! `add_counter` adds the rows' amounts to those lines.
@@ -129,36 +130,45 @@ impl<'q> Sums<'q> {
         true
     }
 
-    /// Finds or creates the line of each staged row and returns the line indexes. A million lines do not fit in the CPU
-    /// cache, and one lookup causes four dependent cache misses. Each step therefore runs for all rows before the next,
-    /// so that the misses overlap.
+    /// Finds or creates the line of each staged row and returns the line indexes.
     pub(crate) fn resolve_staged(&mut self) -> Vec<usize> {
+        self.prefetch_staged();
         let Self { headers, values, line_index, hasher, staged, buffer, .. } = self;
 
-        // These three steps only prefetch the table entries, the headers and the values. `black_box` keeps the compiler
-        // from removing them.
-        let likely: Vec<_> = staged.iter().filter_map(|(hash, _)| line_index.find(*hash, |_| true)).collect();
-        let starts: Vec<usize> = likely.into_iter().map(|index| headers[*index].values.start).collect();
-        black_box(starts.into_iter().filter_map(|start| values.get(start)).fold(0, |all, byte| all ^ byte));
-
-        let lines = staged.drain(..).map(|(hash, row)| {
-            let text = &buffer[row.values.clone()];
-            if let Some(index) = line_index.find(hash, |index| {
-                headers[*index].hours == row.hours && values[headers[*index].values.clone()] == *text
-            }) {
-                headers[*index].last_hour = headers[*index].last_hour.max(row.last_hour);
-                return *index;
+        let mut lines = Vec::with_capacity(staged.len());
+        for (hash, row) in staged.drain(..) {
+            let row_values = &buffer[row.values.clone()];
+            let is_same_line = |index: &usize| {
+                headers[*index].hours == row.hours && values[headers[*index].values.clone()] == *row_values
+            };
+            if let Some(&line) = line_index.find(hash, is_same_line) {
+                headers[line].last_hour = headers[line].last_hour.max(row.last_hour);
+                lines.push(line);
+                continue;
             }
-            headers.push(LineHeader { values: values.len()..values.len() + text.len(), ..row });
-            values.extend_from_slice(text);
-            line_index.insert_unique(hash, headers.len() - 1, |index| {
+
+            let line = headers.len();
+            headers.push(LineHeader { values: values.len()..values.len() + row_values.len(), ..row });
+            values.extend_from_slice(row_values);
+            // The table calls the closure to rehash its entries when it grows.
+            line_index.insert_unique(hash, line, |index| {
                 hasher.hash_one((&values[headers[*index].values.clone()], headers[*index].hours))
             });
-            headers.len() - 1
-        });
-        let lines = lines.collect();
+            lines.push(line);
+        }
         buffer.clear();
         lines
+    }
+
+    /// Loads the table entries, headers and values that the staged rows probably need into the CPU cache. A million
+    /// lines do not fit in the cache, and one lookup causes four dependent cache misses. Each step therefore runs for
+    /// all rows before the next, so that the misses overlap.
+    fn prefetch_staged(&self) {
+        let Self { headers, values, line_index, staged, .. } = self;
+        let likely: Vec<_> = staged.iter().filter_map(|(hash, _)| line_index.find(*hash, |_| true)).collect();
+        let starts: Vec<usize> = likely.into_iter().map(|index| headers[*index].values.start).collect();
+        // `black_box` keeps the compiler from removing the reads.
+        black_box(starts.into_iter().filter_map(|start| values.get(start)).fold(0, |all, byte| all ^ byte));
     }
 
     /// Adds to the counter with the index `counter`. Each pair is the index of a line and the amount to add.

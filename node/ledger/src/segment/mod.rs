@@ -18,7 +18,7 @@ use crate::counters::COUNTER_NAMES;
 pub use crate::query::flat_row::Consumers;
 
 /// Column order: the text columns up to `tags`, `start`, `until`, `prices`, the counters, then the other text columns.
-/// Older files lack those.
+/// Older files end after the counters.
 const START_COLUMN: usize = Column::Tags as usize + 1;
 const UNTIL_COLUMN: usize = START_COLUMN + 1;
 const FIRST_COUNTER_COLUMN: usize = START_COLUMN + 3;

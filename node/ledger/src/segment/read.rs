@@ -129,13 +129,16 @@ fn add_row_group(
     // Each pair is the index of a row and the index of the result line that it is added to.
     let mut lines: Vec<(usize, usize)> = Vec::with_capacity(rows.len());
     for batch in rows.chunks(STAGED_ROWS) {
-        let staged = batch.iter().copied().filter(|row| {
+        let mut staged = Vec::with_capacity(batch.len());
+        for &row in batch {
             for (index, values) in &columns {
-                texts[*index] = text(&values[*row]);
+                texts[*index] = text(&values[row]);
             }
-            sums.stage(&texts, (hour(start[*row]), hour(until[*row])))
-        });
-        let staged: Vec<usize> = staged.collect();
+            let is_in_time_range = sums.stage(&texts, (hour(start[row]), hour(until[row])));
+            if is_in_time_range {
+                staged.push(row);
+            }
+        }
         lines.extend(staged.into_iter().zip(sums.resolve_staged()));
     }
 
