@@ -1,4 +1,7 @@
-//! The provider's own bill, by day, key and model. `POST /simulate/bill` changes it with a JSON object:
+//! What the mock provider charges, by day, API key and model. The usage and cost reports in `reports` are read from
+//! this bill, so that tests can reconcile the gateway's ledger with them.
+//!
+//! To create a discrepancy, a test posts a JSON object to `/simulate/bill`:
 //!
 //! | Field | Effect |
 //! | --- | --- |
@@ -48,7 +51,7 @@ struct MeterName {
     key: String,
     model: String,
     origin: Origin,
-    /// Whether the reports leave this usage out while they are late.
+    /// Whether the usage arrived while the reports were late. It stays hidden until they catch up.
     is_late: bool,
 }
 

@@ -91,7 +91,8 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     Ok(request)
 }
 
-/// `open_calls` is the number of function calls in the previous content, which all need a response.
+/// Reads one message, which Gemini calls a content. `open_calls` is the number of function calls in the previous
+/// message. This message must answer all of them.
 fn read_content(
     request: &mut ModelRequest,
     model: &str,
@@ -118,6 +119,18 @@ fn read_content(
         }
         Some(_) | None => return Err(ApiError::field("contents", "the role user or model")),
     }
+    let message_text = read_parts(request, parts)?;
+    if content["role"] == "user" && !message_text.is_empty() {
+        if !request.user_message.is_empty() {
+            request.user_message.push(' ');
+        }
+        request.user_message.push_str(message_text.trim_start());
+    }
+    Ok(())
+}
+
+/// Adds the parts of one message to the prompt, and returns the message's text.
+fn read_parts(request: &mut ModelRequest, parts: &[Value]) -> Result<String, ApiError> {
     let mut message_text = String::new();
     for part in parts {
         check_fields(part, &KNOWN_PART_FIELDS, "parts")?;
@@ -134,13 +147,7 @@ fn read_content(
             None => request.prompt.add_text(&part.to_string()),
         }
     }
-    if content["role"] == "user" && !message_text.is_empty() {
-        if !request.user_message.is_empty() {
-            request.user_message.push(' ');
-        }
-        request.user_message.push_str(message_text.trim_start());
-    }
-    Ok(())
+    Ok(message_text)
 }
 
 /// Checks the `thoughtSignature` fields, the opaque values that a client must send back with the model's calls.

@@ -1,4 +1,7 @@
 //! Generates model output (reasoning, text or tool calls) as tokens, within the request's limits.
+//!
+//! Each dialect's handler parses its body into a [`ModelRequest`], and formats the [`Completion`] that is generated
+//! here. Tests steer tool calls through the user's message: see `explicit_calls` and `chosen_tools`.
 
 use serde_json::{Deserializer, Map, Value};
 

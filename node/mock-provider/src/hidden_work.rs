@@ -38,8 +38,9 @@ impl HiddenWork {
             let searches = self.tool_uses.min(1);
             return ToolUsage { input_tokens: searches * self.tool_tokens, searches };
         }
-        let is_a = |tool: &Value, kind: &str| tool["type"].as_str().is_some_and(|own| own.starts_with(kind));
-        let Some(tool) = array_items(&body["tools"]).find(|tool| is_a(tool, "web_")) else {
+        let type_starts_with =
+            |tool: &Value, prefix: &str| tool["type"].as_str().is_some_and(|kind| kind.starts_with(prefix));
+        let Some(tool) = array_items(&body["tools"]).find(|tool| type_starts_with(tool, "web_")) else {
             return ToolUsage::default();
         };
         let at_most = |wanted: u64, limit: &Value| limit.as_u64().map_or(wanted, |limit| limit.min(wanted));
@@ -47,7 +48,7 @@ impl HiddenWork {
         let uses = at_most(uses, &body["max_tool_calls"]);
         ToolUsage {
             input_tokens: uses * at_most(self.tool_tokens, &tool["max_content_tokens"]),
-            searches: if is_a(tool, "web_search") { uses } else { 0 },
+            searches: if type_starts_with(tool, "web_search") { uses } else { 0 },
         }
     }
 }

@@ -30,17 +30,19 @@ pub(crate) fn read(headers: &HeaderMap, body: &Bytes) -> Result<Option<Value>, A
     let mut fields = Map::new();
     while !rest.starts_with(b"--") {
         let headers_end = memmem::find(rest, HEADERS_END).ok_or_else(|| invalid("headers for each field"))?;
-        let value = &rest[headers_end + HEADERS_END.len()..];
-        let end = memmem::find(value, delimiter.as_bytes()).ok_or_else(|| invalid("a closing boundary"))?;
-        let (name, value) = field(&String::from_utf8_lossy(&rest[..headers_end]), &value[..end])
-            .ok_or_else(|| invalid("a name for each field"))?;
-        if let Some(list) = name.strip_suffix("[]") {
-            let list = fields.entry(list).or_insert_with(|| json!([]));
+        let after_headers = &rest[headers_end + HEADERS_END.len()..];
+        let value_len =
+            memmem::find(after_headers, delimiter.as_bytes()).ok_or_else(|| invalid("a closing boundary"))?;
+        let (name, value) =
+            field(&String::from_utf8_lossy(&rest[..headers_end]), &after_headers[..value_len])
+                .ok_or_else(|| invalid("a name for each field"))?;
+        if let Some(list_name) = name.strip_suffix("[]") {
+            let list = fields.entry(list_name).or_insert_with(|| json!([]));
             list.as_array_mut().ok_or_else(|| invalid("a single field or a list, not both"))?.push(value);
         } else if fields.insert(name, value).is_some() {
             return Err(invalid("each field once"));
         }
-        rest = &rest[headers_end + HEADERS_END.len() + end + delimiter.len()..];
+        rest = &after_headers[value_len + delimiter.len()..];
     }
     Ok(Some(Value::Object(fields)))
 }

@@ -43,13 +43,14 @@ pub(crate) struct Playback {
     frames: Arc<[Frame]>,
     /// The index of the next frame to send.
     next: usize,
-    /// The index of the frame before which the fault occurs, and its kind.
-    fault: Option<(usize, FaultKind)>,
-    /// The protocol's error event. It is empty unless the body is an event stream, so it also tells the two apart.
+    /// The fault that has yet to be injected.
+    fault: Option<PendingFault>,
+    /// The protocol's error event. It is empty unless the body is an event stream.
     error: Bytes,
     config: PlaybackConfig,
-    /// When the frame at index `due_for` is to be sent.
+    /// The time at which to send the frame `due_for`.
     due: Instant,
+    /// The index of the last frame whose delay was added to `due`.
     due_for: Option<usize>,
     sleep: Option<Pin<Box<Sleep>>>,
     /// Bytes that are ready to send, already split as the `bytes=` option requires.
@@ -59,10 +60,18 @@ pub(crate) struct Playback {
     stage: Stage,
 }
 
+#[derive(Clone, Copy)]
+struct PendingFault {
+    /// The index of the frame before which the fault occurs.
+    before_frame: usize,
+    kind: FaultKind,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Playing,
     Stalled,
+    /// The connection is closed once [`FLUSH_DELAY`] has passed.
     Aborting(FaultKind),
     Ended,
 }
@@ -80,7 +89,10 @@ enum Step {
 impl Playback {
     pub(crate) fn events(events: Events, mut config: PlaybackConfig) -> Self {
         config.tracker.begin_stream();
-        let fault = config.fault.map(|fault| (fault_index(&events.frames, fault.after_chunks), fault.kind));
+        let fault = config.fault.map(|fault| PendingFault {
+            before_frame: fault_index(&events.frames, fault.after_chunks),
+            kind: fault.kind,
+        });
         Self::new(events.frames, fault, events.error, config)
     }
 
@@ -93,14 +105,13 @@ impl Playback {
             Frame { bytes: first, token_count: TokenCount::Zero },
             Frame { bytes: second, token_count: TokenCount::Zero },
         ]);
-        // The fault comes before frame 1, the second half.
-        let fault = config.fault.map(|fault| (1, fault.kind));
+        let fault = config.fault.map(|fault| PendingFault { before_frame: 1, kind: fault.kind });
         Self::new(frames, fault, Bytes::new(), config)
     }
 
     fn new(
         frames: Arc<[Frame]>,
-        fault: Option<(usize, FaultKind)>,
+        fault: Option<PendingFault>,
         error: Bytes,
         mut config: PlaybackConfig,
     ) -> Self {
@@ -138,11 +149,11 @@ impl Playback {
                 return Step::Abort;
             }
         }
-        if let Some((index, kind)) = self.fault
-            && index == self.next
+        if let Some(fault) = self.fault
+            && fault.before_frame == self.next
         {
             self.fault = None;
-            return self.inject_fault(kind);
+            return self.inject_fault(fault.kind);
         }
         let Some(frame) = self.frames.get(self.next) else {
             self.end(Outcome::Completed);
@@ -150,7 +161,7 @@ impl Playback {
         };
         let bytes = frame.bytes.clone();
         let token_count = frame.token_count;
-        if let Some(due) = self.wait(token_count) {
+        if let Some(due) = self.schedule_next_frame(token_count) {
             return Step::Wait(due);
         }
         self.next += 1;
@@ -175,7 +186,7 @@ impl Playback {
             }
             FaultKind::Cut => {
                 self.end(Outcome::Failed);
-                if self.error.is_empty() {
+                if !self.is_event_stream() {
                     // Without event framing, only closing the connection shows that the body is incomplete.
                     self.stage = Stage::Aborting(kind);
                     return Step::Wait(Instant::now() + FLUSH_DELAY);
@@ -183,7 +194,7 @@ impl Playback {
                 Step::End
             }
             // A body without an error event can signal failure only by closing the connection.
-            FaultKind::Error | FaultKind::Garbage if self.error.is_empty() => {
+            FaultKind::Error | FaultKind::Garbage if !self.is_event_stream() => {
                 self.inject_fault(FaultKind::Cut)
             }
             FaultKind::Error => {
@@ -198,13 +209,17 @@ impl Playback {
         }
     }
 
+    fn is_event_stream(&self) -> bool {
+        !self.error.is_empty()
+    }
+
     fn end(&mut self, outcome: Outcome) {
         self.config.tracker.end(outcome);
         self.stage = Stage::Ended;
     }
 
     /// Returns the time at which the next frame is due, or `None` if it is already due.
-    fn wait(&mut self, token_count: TokenCount) -> Option<Instant> {
+    fn schedule_next_frame(&mut self, token_count: TokenCount) -> Option<Instant> {
         let slow = if token_count.is_chunk() { self.config.options.slow } else { Duration::ZERO };
         if self.config.token_interval.is_zero() && slow.is_zero() {
             return None;
@@ -258,9 +273,9 @@ impl Playback {
                 ready!(sleep.as_mut().poll(cx));
                 self.sleep = None;
             }
-            if let Some(chunk) = self.outbox.pop_front() {
+            if let Some(bytes) = self.outbox.pop_front() {
                 self.should_yield = self.config.options.chunk_bytes.is_some();
-                return Poll::Ready(Some(Ok(BodyFrame::data(chunk))));
+                return Poll::Ready(Some(Ok(BodyFrame::data(bytes))));
             }
             match self.step() {
                 Step::Send(bytes) => self.enqueue(bytes),

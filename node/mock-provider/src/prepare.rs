@@ -70,16 +70,7 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
         validate::check_version(&route, &body)?;
     }
 
-    // The model comes from an Azure deployment, a Google or Amazon path, or the body. Only Azure accepts one in both
-    // the path and the body.
-    let named = match (route.deployment.as_ref().or(route.model.as_ref()), body["model"].as_str()) {
-        (Some(_), Some(_)) if route.model.is_some() => {
-            return Err(ApiError::field("model", "no model in the body, because the path has one"));
-        }
-        (Some(named), _) => named.as_str(),
-        (None, Some(model)) if !model.is_empty() => model,
-        (None, _) => return Err(ApiError::field("model", "the name of a model")),
-    };
+    let named = requested_model(&route, &body)?;
     let (model, suffix) = match named.split_once(SCRIPT_SUFFIX) {
         Some((model, suffix)) => (model, Some(suffix)),
         None => (named, None),
@@ -93,6 +84,19 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
     let model = model.to_owned();
     let source = ReplySource::Generated { endpoint: route.endpoint, body };
     Ok(Prepared::Accepted(Box::new(AcceptedRequest { model, schedule, seed, source })))
+}
+
+/// Returns the model name, including any script suffix. It comes from an Azure deployment, a Google or Amazon path, or
+/// the body. Only Azure accepts a name in both the path and the body.
+fn requested_model<'a>(route: &'a Route, body: &'a Value) -> Result<&'a str, ApiError> {
+    let in_body = body["model"].as_str();
+    if route.model.is_some() && in_body.is_some() {
+        return Err(ApiError::field("model", "no model in the body, because the path has one"));
+    }
+    if let Some(in_path) = route.deployment.as_deref().or(route.model.as_deref()) {
+        return Ok(in_path);
+    }
+    in_body.filter(|model| !model.is_empty()).ok_or_else(|| ApiError::field("model", "the name of a model"))
 }
 
 /// Returns the response to a model list or model lookup, or `None` for other endpoints.

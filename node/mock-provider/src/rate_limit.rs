@@ -1,4 +1,10 @@
-//! A provider account's rate limits, enforced by each vendor's own rule. Time is an argument.
+//! Simulates a provider account's rate limits, by each vendor's own rule. The caller passes in the time.
+//!
+//! An account has up to three limits per minute: requests, tokens and output tokens. Each is either a token bucket or
+//! a fixed window. A request reserves an amount when it arrives, and settles its final amount when it ends.
+//!
+//! Usage is stored in *units* of 1/60,000 of a request or token, so that refills need no fractions: a limit of 600 per
+//! minute refills exactly 600 units in each millisecond.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -10,6 +16,8 @@ pub(crate) const TOKENS: usize = 1;
 pub(crate) const OUTPUT_TOKENS: usize = 2;
 
 const MINUTE_MS: u64 = 60_000;
+/// The units in one request or token.
+const UNITS_PER_ITEM: u64 = MINUTE_MS;
 /// Azure checks requests over this interval.
 const AZURE_REQUEST_WINDOW_MS: u64 = 10_000;
 /// Bedrock counts each output token of Claude this many times.
@@ -48,9 +56,9 @@ pub struct RateLimit {
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// It would fit after this many milliseconds.
+    /// The request would fit after this many milliseconds.
     Wait(u64),
-    /// It counts this many tokens, which is more than the bucket can ever hold.
+    /// The request counts this many tokens, which is more than the bucket can ever hold.
     TooLarge(u64),
     /// The provider is busy, although no limit is reached.
     Contention,
@@ -95,8 +103,7 @@ pub struct Standing {
 #[derive(Debug)]
 pub struct RateLimiter {
     limit: RateLimit,
-    /// The used part of each limit, which can exceed the limit. One request or token is 60,000 here, so that a token
-    /// bucket refills by a whole number in each millisecond.
+    /// The used part of each limit, in units. It can exceed the limit after a request settles.
     used: [u64; 3],
     /// The charges of the running requests, which are settled when they end.
     pending: BTreeMap<RequestEnd, [Charge; 3]>,
@@ -184,7 +191,7 @@ impl RateLimiter {
         self.limit.vendor
     }
 
-    /// Counts a request, and returns the tokens that it finally counts.
+    /// Admits or refuses a request. Returns the tokens that it will count once it has settled.
     pub fn arrive(&mut self, demand: Demand, now_ms: u64) -> Result<u64, Refused> {
         self.advance(now_ms);
         let result = self.count(demand, now_ms);
@@ -197,7 +204,7 @@ impl RateLimiter {
             return Err(Refused::Contention);
         }
         let tokens = self.token_charge(demand);
-        if self.capacity(TOKENS).is_some_and(|capacity| tokens.reserved > capacity / MINUTE_MS) {
+        if self.capacity(TOKENS).is_some_and(|capacity| tokens.reserved > capacity / UNITS_PER_ITEM) {
             return Err(Refused::TooLarge(tokens.reserved));
         }
         // One charge per limit: the request itself, its tokens, and its output, which counts only when it ends.
@@ -210,7 +217,7 @@ impl RateLimiter {
         }
 
         for (index, charge) in charges.iter().enumerate() {
-            self.used[index] = self.used[index].saturating_add(charge.reserved.saturating_mul(MINUTE_MS));
+            self.used[index] = self.used[index].saturating_add(to_units(charge.reserved));
             self.counted[index] += charge.settled;
         }
         let end = RequestEnd { at_ms: now_ms + demand.duration_ms, request_number: self.counted[REQUESTS] };
@@ -246,7 +253,7 @@ impl RateLimiter {
     pub fn standings(&self) -> [Option<Standing>; 3] {
         std::array::from_fn(|index| {
             let limit = self.limit.per_minute[index]?;
-            let remaining = self.capacity(index)?.saturating_sub(self.used[index]) / MINUTE_MS;
+            let remaining = self.capacity(index)?.saturating_sub(self.used[index]) / UNITS_PER_ITEM;
             // A token bucket refills `limit` units of `used` in each millisecond.
             let reset_ms = self.window_left_ms(index).unwrap_or(self.used[index] / limit);
             Some(Standing { limit, remaining, reset_ms })
@@ -255,7 +262,7 @@ impl RateLimiter {
 
     /// Returns how long `amount` must wait for the limit at `index`, or `None` if it fits now.
     fn wait_ms(&self, index: usize, amount: u64) -> Option<u64> {
-        let wanted = self.used[index].saturating_add(amount.saturating_mul(MINUTE_MS));
+        let wanted = self.used[index].saturating_add(to_units(amount));
         let excess = wanted.saturating_sub(self.capacity(index)?);
         if excess == 0 {
             return None;
@@ -263,9 +270,9 @@ impl RateLimiter {
         Some(self.window_left_ms(index).unwrap_or(excess.div_ceil(self.limit.per_minute[index]?)))
     }
 
-    /// Returns the max of `used` for the limit at `index`, or `None` if that limit is not set.
+    /// Returns the units that the window or token bucket at `index` holds, or `None` if that limit is not set.
     fn capacity(&self, index: usize) -> Option<u64> {
-        // `used` is scaled by 60,000, so a window of 10 seconds gets a sixth of the limit per minute.
+        // The limit per minute equals the units per millisecond, so this product is in units.
         Some(self.limit.per_minute[index]? * self.window_ms(index).unwrap_or(self.limit.burst_ms))
     }
 
@@ -290,9 +297,7 @@ impl RateLimiter {
             let (end, charges) = next.remove_entry();
             self.refill(end.at_ms);
             for (used, Charge { reserved, settled }) in self.used.iter_mut().zip(charges) {
-                *used = used
-                    .saturating_add(settled.saturating_mul(MINUTE_MS))
-                    .saturating_sub(reserved.saturating_mul(MINUTE_MS));
+                *used = used.saturating_add(to_units(settled)).saturating_sub(to_units(reserved));
             }
         }
         self.refill(now_ms);
@@ -312,6 +317,11 @@ impl RateLimiter {
         }
         self.now_ms += elapsed_ms;
     }
+}
+
+/// Converts a number of requests or tokens to units.
+const fn to_units(amount: u64) -> u64 {
+    amount.saturating_mul(UNITS_PER_ITEM)
 }
 
 #[cfg(test)]

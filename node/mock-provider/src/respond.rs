@@ -81,19 +81,7 @@ pub(crate) async fn respond(
     server.stats.record(request.clone());
     let exchange = Exchange { server: &server, request: &request, reset_flag };
     if let Some(result) = exchange.stored_object() {
-        let mut response = match result {
-            Ok(body) => plain(StatusCode::OK, JSON, body),
-            Err(error) => exchange.refusal(&error),
-        };
-        // Google's resumable upload takes two requests. The first gets the URL, and the second the final status.
-        let url = accounts::upload_url(&request).and_then(|url| HeaderValue::try_from(url).ok());
-        if let Some(url) = url {
-            response.headers_mut().insert("x-goog-upload-url", url);
-        }
-        if request.uri.query().is_some_and(|query| query.starts_with("upload_id=")) {
-            response.headers_mut().insert("x-goog-upload-status", HeaderValue::from_static("final"));
-        }
-        return Ok(response);
+        return Ok(exchange.stored_object_response(result));
     }
 
     let prepared = match too_long {
@@ -125,6 +113,22 @@ impl Exchange<'_> {
         let batch =
             self.server.batches.respond(accounts, self.request, &|path, body| self.run_in_batch(path, body));
         batch.or_else(|| accounts.respond(self.request))
+    }
+
+    fn stored_object_response(&self, result: Result<Bytes, ApiError>) -> Response<ResponseBody> {
+        let mut response = match result {
+            Ok(body) => plain(StatusCode::OK, JSON, body),
+            Err(error) => self.refusal(&error),
+        };
+        // Google's resumable upload takes two requests. The first gets the URL, and the second the final status.
+        let url = accounts::upload_url(self.request).and_then(|url| HeaderValue::try_from(url).ok());
+        if let Some(url) = url {
+            response.headers_mut().insert("x-goog-upload-url", url);
+        }
+        if self.request.uri.query().is_some_and(|query| query.starts_with("upload_id=")) {
+            response.headers_mut().insert("x-goog-upload-status", HeaderValue::from_static("final"));
+        }
+        response
     }
 
     /// Counts and bills the input of a request.
@@ -186,18 +190,11 @@ impl Exchange<'_> {
             }
         };
 
-        // Applies `--rate-limit`, and pairs the reply with its rate limit headers. Prebuilt replies are exempt.
-        let throttled = |reply: Reply| {
-            let ReplySource::Generated { body, .. } = &accepted.source else {
-                return Ok((Vec::new(), reply));
-            };
-            let behaviour = &self.server.behaviour;
-            let output = u32::try_from(reply.usage.output).unwrap_or(u32::MAX);
-            let duration = options.latency.unwrap_or(behaviour.latency)
-                + behaviour.token_interval.saturating_mul(output);
-            Ok((throttle::apply(self.server, body, &reply.usage, duration)?, reply))
-        };
-        let (headers, reply) = match self.reply(&accepted, &options).and_then(throttled) {
+        let throttled = self.reply(&accepted, &options).and_then(|reply| {
+            let headers = self.apply_rate_limit(&accepted, &options, &reply.usage)?;
+            Ok((headers, reply))
+        });
+        let (headers, reply) = match throttled {
             Ok(headers_and_reply) => headers_and_reply,
             Err(error) => {
                 tracker.end(Outcome::Failed);
@@ -220,6 +217,23 @@ impl Exchange<'_> {
         let mut response = self.send(reply, config).await;
         response.headers_mut().extend(headers);
         Ok(response)
+    }
+
+    /// Applies `--rate-limit`, and returns the response's rate limit headers. Prebuilt replies are exempt.
+    fn apply_rate_limit(
+        &self,
+        accepted: &AcceptedRequest,
+        options: &ResponseOptions,
+        usage: &Usage,
+    ) -> Result<Vec<(HeaderName, HeaderValue)>, ApiError> {
+        let ReplySource::Generated { body, .. } = &accepted.source else {
+            return Ok(Vec::new());
+        };
+        let behaviour = &self.server.behaviour;
+        let output = u32::try_from(usage.output).unwrap_or(u32::MAX);
+        let duration =
+            options.latency.unwrap_or(behaviour.latency) + behaviour.token_interval.saturating_mul(output);
+        throttle::apply(self.server, body, usage, duration)
     }
 
     /// Builds the whole reply, without sending or counting it.

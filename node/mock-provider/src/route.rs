@@ -75,22 +75,30 @@ pub(crate) struct Route {
 /// Infers a request's dialect, for errors and for paths that several dialects share. `dialects` is the server's
 /// setting, which enables either one dialect or all.
 pub(crate) fn infer_dialect(dialects: Dialects, path: &str, headers: &HeaderMap) -> Dialect {
-    let looks_anthropic = || path.contains("/messages") || headers.contains_key("anthropic-version");
     match dialects {
+        Dialects::Openai => Dialect::OpenAi,
         Dialects::Anthropic => Dialect::Anthropic,
         Dialects::Gemini => Dialect::Gemini,
         Dialects::Bedrock => Dialect::Amazon,
-        Dialects::All if ["/rerank", "/embed", "/chat"].iter().any(|suffix| path.ends_with(suffix)) => {
-            Dialect::Cohere
-        }
-        Dialects::All if parse_amazon_path(path).is_some() => Dialect::Amazon,
-        // `rawPredict` and `streamRawPredict`, which both end with `awPredict`, serve Anthropic's models.
-        Dialects::All if parse_google_path(path).is_some_and(|(_, verb)| !verb.ends_with("awPredict")) => {
-            Dialect::Gemini
-        }
-        Dialects::All if parse_google_path(path).is_some() || looks_anthropic() => Dialect::Anthropic,
-        Dialects::Openai | Dialects::All => Dialect::OpenAi,
+        Dialects::All => guess_dialect(path, headers),
     }
+}
+
+fn guess_dialect(path: &str, headers: &HeaderMap) -> Dialect {
+    if ["/rerank", "/embed", "/chat"].iter().any(|suffix| path.ends_with(suffix)) {
+        return Dialect::Cohere;
+    }
+    if parse_amazon_path(path).is_some() {
+        return Dialect::Amazon;
+    }
+    if let Some((_, verb)) = parse_google_path(path) {
+        // `rawPredict` and `streamRawPredict`, which both end with `awPredict`, serve Anthropic's models.
+        return if verb.ends_with("awPredict") { Dialect::Anthropic } else { Dialect::Gemini };
+    }
+    if path.contains("/messages") || headers.contains_key("anthropic-version") {
+        return Dialect::Anthropic;
+    }
+    Dialect::OpenAi
 }
 
 /// Routes a request. Fails if its path is unknown or belongs to a dialect that is not enabled, if its method is wrong,

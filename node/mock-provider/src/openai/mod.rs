@@ -38,15 +38,19 @@ pub(crate) fn model(name: &str, created_s: u64) -> Value {
     json!({"id": name, "object": "model", "created": created_s, "owned_by": "simulated"})
 }
 
-/// Reads `tools`. `at` is the JSON pointer to the function in a tool: `/function` for Chat Completions, empty for
+/// Reads `tools`. `pointer` is the JSON pointer to the function in a tool: `/function` for Chat Completions, empty for
 /// Responses.
-pub(super) fn read_functions(request: &mut ModelRequest, body: &Value, at: &str) -> Result<(), ApiError> {
+pub(super) fn read_functions(
+    request: &mut ModelRequest,
+    body: &Value,
+    pointer: &str,
+) -> Result<(), ApiError> {
     if body["tools"].is_null() {
         return Ok(());
     }
     let tools = body["tools"].as_array().ok_or_else(|| ApiError::field("tools", "a list of tools"))?;
     for (namespace, tool) in functions(tools) {
-        let function = tool.pointer(at).unwrap_or(&Value::Null);
+        let function = tool.pointer(pointer).unwrap_or(&Value::Null);
         let name =
             function["name"].as_str().ok_or_else(|| ApiError::field("tools", "a name for each function"))?;
         let name = qualified_name(namespace, name);
@@ -57,13 +61,13 @@ pub(super) fn read_functions(request: &mut ModelRequest, body: &Value, at: &str)
 }
 
 /// Reads `tools`, `tool_choice` and `parallel_tool_calls`.
-fn read_tools(request: &mut ModelRequest, body: &Value, at: &str) -> Result<(), ApiError> {
-    read_functions(request, body, at)?;
+fn read_tools(request: &mut ModelRequest, body: &Value, pointer: &str) -> Result<(), ApiError> {
+    read_functions(request, body, pointer)?;
     if body["tools"].is_null() {
         return Ok(());
     }
     let choice = &body["tool_choice"];
-    let function = choice.pointer(at).and_then(|function| function["name"].as_str());
+    let function = choice.pointer(pointer).and_then(|function| function["name"].as_str());
     request.choice = match (choice.as_str(), function) {
         (Some("auto"), _) | (None, None) => ToolChoice::Auto,
         (Some("none"), _) => ToolChoice::Never,
@@ -108,12 +112,12 @@ fn split_qualified_name<'a>(body: &'a Value, qualified: &str) -> Option<(&'a str
     })
 }
 
-/// Reads the schema of `response_format` (Chat Completions) or `text.format` (Responses), at the JSON pointer `at`.
-fn read_format(format: &Value, at: &str) -> Result<Option<Value>, ApiError> {
+/// Reads the schema of `response_format` (Chat Completions) or `text.format` (Responses), at the JSON `pointer`.
+fn read_format(format: &Value, pointer: &str) -> Result<Option<Value>, ApiError> {
     match format["type"].as_str() {
         None | Some("text") => Ok(None),
         Some("json_object") => Ok(Some(json!({"type": "object"}))),
-        Some("json_schema") => match format.pointer(at) {
+        Some("json_schema") => match format.pointer(pointer) {
             Some(schema) => Ok(Some(schema.clone())),
             None => Err(ApiError::field("response_format", "a schema")),
         },

@@ -1,4 +1,6 @@
 //! Parses a failure script. The grammar is in the parent module.
+//!
+//! The private functions fail with a description of what they expected, which [`ScriptError`] puts into a message.
 
 use std::str::FromStr;
 
