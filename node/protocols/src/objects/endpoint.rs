@@ -1,11 +1,12 @@
-//! Serves the endpoints for objects that providers store, such as files and batches. Clients must use the gateway's IDs
-//! here, which encrypt the provider's ID and the object's *origin*: its owner, backend and API key.
+//! Serves the endpoints for objects that providers store, such as files and batches.
 //!
-//! A *grant* is the result of authenticating the client for some rules: its identity there, and the rules that it may
-//! use. An *account* is a backend with one of its API keys.
+//! An object lives in one provider *account*: a backend with one of its API keys. Clients never see the provider's ID.
+//! They get a gateway ID, which encrypts that ID and the object's *origin*: its owner and account. `serve`
+//! authenticates the client, finds the account, replaces the IDs in the request (with a `Scope`), forwards the request,
+//! and replaces the IDs in the response.
 //!
-//! A *candidate* is one of the backends of a rule, and a `Place` names a grant, a rule, a candidate and a key. A
-//! `Route` here is the parsed URL path, not a configured route. A `Scope` translates the IDs of one request.
+//! A *grant* is the client's identity with the rules that it may use, and a *candidate* is one of a rule's backends.
+//! A `Route` here is the parsed URL path, not a configured route.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
@@ -72,8 +73,11 @@ pub async fn serve(
     }
 
     let id = first_id(&route);
-    if let Some(id) =
-        id.filter(|id| turns::is_kept(id) && route.collection == "responses" && call.method == Method::DELETE)
+    // A response that the gateway stores in place of its provider is deleted without a call to a backend.
+    if let Some(id) = id
+        && turns::is_kept(id)
+        && route.collection == "responses"
+        && call.method == Method::DELETE
     {
         return Box::pin(super::kept::delete(ingress, call, id, context)).await;
     }
@@ -93,14 +97,9 @@ pub async fn serve(
 
     let input = match route.action {
         Action::List(max_limit) => {
-            placement::keep_rule_of_model(ingress, &call, None, &mut grants);
-            return list::serve(
-                ingress,
-                Listing { route: &route, max_limit, base_url: &call.base_url() },
-                grants,
-                context,
-            )
-            .await;
+            placement::restrict_to_model(ingress, &call, None, &mut grants);
+            let listing = Listing { route: &route, max_limit, base_url: &call.base_url() };
+            return list::serve(ingress, listing, grants, context).await;
         }
         Action::Upload => {
             let body = call.take_body()?;
@@ -188,8 +187,9 @@ fn find_place(
         }
         Input::Json(body) => (None, body.clone()),
     };
-    let model = placement::keep_rule_of_model(ingress, call, model.as_deref(), grants);
-    placement::of_new(ingress, route.dialect, &body, grants).ok_or_else(|| not_found(route, model))
+    let model = placement::restrict_to_model(ingress, call, model.as_deref(), grants);
+    placement::choose_for_new_object(ingress, route.dialect, &body, grants)
+        .ok_or_else(|| not_found(route, model))
 }
 
 /// The body of a request.
@@ -277,14 +277,14 @@ impl ObjectRequest<'_> {
         let request =
             |payload| AccountRequest { method: method.clone(), segments: &segments, query, payload };
 
-        // Deleting an object or cancelling a response can affect a job that is not settled yet, so that is prepared
-        // first.
-        let mut cancelled = None;
+        // Deleting an object or cancelling a response can affect a job that is not settled yet, so `deletion` handles
+        // that job before the request is sent.
+        let mut cancelled_job = None;
         let sent = async {
             if method == Method::DELETE {
                 Box::pin(deletion::prepare(account, *origin, &segments)).await?;
             } else if let ["responses" | "interactions", id, "cancel"] = segments[..] {
-                cancelled = Box::pin(deletion::prepare_cancellation(account, *origin, id)).await;
+                cancelled_job = Box::pin(deletion::prepare_cancellation(account, *origin, id)).await;
             }
             match input {
                 CheckedInput::Json(body) => account.send(request(Payload::Json(body))).await,
@@ -301,7 +301,7 @@ impl ObjectRequest<'_> {
         let sent = sent.await;
         // A cancelled response may be charged for the time until it is settled, so settle it now and not at the next
         // poll.
-        if let Some(job) = cancelled {
+        if let Some(job) = cancelled_job {
             job.settle_soon();
         }
         sent.map_err(|refusal| {
@@ -351,7 +351,7 @@ impl ObjectRequest<'_> {
     ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
         admitted.start_attempt();
         let response = async { relay(self.send(input).await?, &self.account, self.route.action).await }.await;
-        // These name the call's Guardrails, so that they also apply to the later parts of a resumable upload.
+        // The parameters name the call's Guardrails, so that they also apply to the later parts of a resumable upload.
         let upload_parameters = admitted.upload_parameters();
         let mut response = admitted.respond(response, context).await?;
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = self;

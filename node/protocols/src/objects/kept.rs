@@ -1,4 +1,4 @@
-//! Deletes a response that the gateway keeps because its provider does not.
+//! Deletes a Responses API response that the gateway stores itself, because the provider does not store it.
 
 use http::Response;
 use serde_json::json;
@@ -15,7 +15,7 @@ pub(super) async fn delete(
     id: &str,
     context: &mut RequestContext,
 ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
-    // The client may be another consumer at each group of routes.
+    // The client may authenticate as a different consumer for each group of routes, so each identity (grant) is tried.
     for grant in ingress.grants(&mut call, Wanted::ALL, context).await? {
         if grant.delete_turn(id).await? {
             let deleted = json!({"id": id, "object": "response", "deleted": true});

@@ -111,11 +111,14 @@ impl Reader<'_> {
     /// Returns the objects with the gateway's IDs.
     async fn read(self, query: &Query, max_limit: u32) -> Result<Vec<Value>, Refusal> {
         let format = Format::of(self.route);
-        let mut filters = query.filters.clone();
         let is_batches = self.route.collection == "batches";
-        // The wanted IDs are known in advance for batches, and if the query lists IDs.
+        // The wanted IDs are known in advance for batches, and if the query lists IDs. Reading then stops when all are
+        // found. Otherwise every page is read, and each object's owner is found from its name or its batch.
+        let has_known_ids = is_batches || !query.ids.is_empty();
         let mut wanted =
             if is_batches { self.batches() } else { self.decrypt_own(query.ids.iter().cloned()) };
+
+        let mut filters = query.filters.clone();
         if query.ids.is_empty() || is_batches {
             filters.push((format.limit.to_owned(), max_limit.to_string()));
         } else {
@@ -127,9 +130,6 @@ impl Reader<'_> {
 
         let mut owned = Vec::new();
         let mut results = ResultFiles::default();
-        // If the wanted IDs are known in advance, reading stops when all are found. Otherwise every page is read, and
-        // each object's owner is found from its name or its batch.
-        let has_known_ids = is_batches || !query.ids.is_empty();
         loop {
             if has_known_ids && wanted.is_empty() {
                 break;
@@ -257,7 +257,8 @@ impl<'a> Pages<'a> {
         // A page without a cursor was the last.
         if self.count > 0 && self.cursor.is_none() {
             return Ok(None);
-        } else if self.count == MAX_PAGES {
+        }
+        if self.count == MAX_PAGES {
             let name = self.path.join("/");
             return Err(self
                 .account

@@ -1,7 +1,8 @@
-//! Chooses the rule and the account for a new object.
+//! Chooses where a new stored object, such as a file or a batch, is created: through which rule, and in which provider
+//! *account* (a backend with one of its API keys). The object endpoints call this if the path names no object.
 //!
 //! A *grant* is the result of authenticating the client for some rules: its identity there, and the rules that it may
-//! use. An *account* is a backend with one of its API keys.
+//! use. A *candidate* is one of a rule's backends.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,9 +20,9 @@ use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::state::objects;
 use tollgate_pipeline::state::objects::scope::Scope;
 
-/// If the request names a model, keeps only that model's rule, and returns the model. Envoy AI Gateway's clients send a
-/// form field or a query parameter.
-pub(super) fn keep_rule_of_model(
+/// If the request names a model, removes all rules but that model's from `grants`, and returns the model. Envoy AI
+/// Gateway's clients name it in a form field (`in_form`) or a query parameter.
+pub(super) fn restrict_to_model(
     Ingress { config, listener, .. }: Ingress<'_>,
     call: &Call,
     in_form: Option<&str>,
@@ -53,8 +54,8 @@ pub(super) struct Place {
     pub(super) key: u32,
 }
 
-/// The place for the object that `body` describes.
-pub(super) fn of_new(
+/// Chooses the place for the object that `body` describes. Returns `None` if no granted rule can store it.
+pub(super) fn choose_for_new_object(
     Ingress { gateway, config, .. }: Ingress<'_>,
     dialect: Dialect,
     body: &Bytes,
@@ -68,7 +69,7 @@ pub(super) fn of_new(
         scopes.push(scope);
     }
 
-    // The first place with the lowest rank wins.
+    // `in_rule` finds and ranks the best account of one rule. The first place with the lowest rank wins.
     let mut best = None;
     for (grant_index, (grant, scope)) in grants.iter().zip(&scopes).enumerate() {
         for (rule_index, rule) in grant.granted().iter().enumerate() {
@@ -86,9 +87,8 @@ pub(super) fn of_new(
     best.map(|(_, place)| place)
 }
 
-/// The error for a client's own object if no rule has its backend. A 404 would make the client give the object up,
-/// although the cause may be a mistake in the configuration.
-/// Returns `None` in any other case.
+/// Returns an error if `id` is the client's own object, but no rule has the object's backend any more. The usual 404
+/// would make the client give the object up, although the cause may be a mistake in the configuration.
 pub(crate) async fn missing_backend(
     ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
     call: &Call,

@@ -1,4 +1,7 @@
-//! The client of a connection, whose handshake supplies everything but the body of each turn.
+//! Authenticates and authorizes the client of a WebSocket connection.
+//!
+//! Each *turn* (one request for a response) is handled like an HTTP request. A WebSocket message has only a body, so
+//! the turn takes its URL, headers and credentials from the handshake, which `Client` keeps.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

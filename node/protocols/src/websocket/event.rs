@@ -1,4 +1,5 @@
-//! The JSON events that both APIs exchange, and their error event.
+//! The JSON events of the Responses and Realtime APIs over WebSocket. `Object` is an event that can be read and edited
+//! member by member. `Failure` is an `error` event for the client, which may also close the connection.
 
 use std::collections::BTreeMap;
 

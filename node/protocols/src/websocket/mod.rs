@@ -37,11 +37,12 @@ pub enum Api {
     Realtime,
 }
 
-/// The rest of a connection after its handshake. It reaches the connection's task as an extension of the response.
+/// Serves a connection after its handshake. It reaches the connection's task as an extension of the 101 response.
+/// Extensions must be `Clone`, so the one-shot function is behind a shared lock.
 #[derive(Clone)]
 pub struct Session(Arc<Mutex<Option<Start>>>);
 
-/// Takes the signal that becomes true when the node drains.
+/// Returns the future that serves the connection. The argument becomes true when the node drains.
 type Start = Box<dyn FnOnce(watch::Receiver<bool>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
 
 impl Session {

@@ -255,7 +255,8 @@ async fn drain(draining: &mut Option<watch::Receiver<bool>>) {
     *draining = None;
 }
 
-/// Counts the connection's buffers as body memory. Each stays as large as the longest message that it has held.
+/// Counts the connection's read and write buffers toward the node's memory limit for bodies. Each buffer stays as large
+/// as the longest message that it has held.
 struct CountedIo {
     io: TokioIo<Upgraded>,
     read_buffer: Permit,
@@ -279,7 +280,8 @@ impl AsyncRead for CountedIo {
     ) -> Poll<io::Result<()>> {
         if self.is_broken {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
-        } else if self.pending > self.max_pending {
+        }
+        if self.pending > self.max_pending {
             return Poll::Ready(Err(io::Error::other("too many control frames")));
         }
 

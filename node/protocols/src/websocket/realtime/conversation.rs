@@ -1,5 +1,7 @@
-//! What the gateway knows of a session's conversation and settings: enough to size a reservation and to price its
-//! usage.
+//! Tracks the conversation and the settings of a Realtime session from its events.
+//!
+//! The provider keeps the conversation, and each response reads all of it as input. The gateway keeps only token counts
+//! and audio durations: enough to size the next response's reservation and to price its usage.
 
 use serde_json::Value;
 use tollgate_api::canonical::Usage;
@@ -26,7 +28,7 @@ enum AudioFormat {
 }
 
 impl AudioFormat {
-    /// Reads the format of one `side` of a session. `beta_name` is the setting's name in the beta protocol.
+    /// Reads the format of one `side` (`input` or `output`). `beta_name` is the setting's name in the beta protocol.
     fn read(session: &Value, side: &str, beta_name: &str) -> Self {
         match session["audio"][side]["format"]["type"].as_str().or(session[beta_name].as_str()) {
             Some("audio/pcmu" | "audio/pcma" | "g711_ulaw" | "g711_alaw") => Self::G711,
@@ -79,11 +81,8 @@ impl Conversation {
     /// The unsettled input audio, if the session's model is billed by duration. It is 0 for a session that only
     /// transcribes, which names no model, because each transcription reports its own duration.
     pub(super) fn timed_audio_ms(&self) -> u64 {
-        if self.is_timed && (self.model.is_some() || !self.is_transcribing) {
-            self.unsettled_audio_ms
-        } else {
-            0
-        }
+        let only_transcribes = self.model.is_none() && self.is_transcribing;
+        if self.is_timed && !only_transcribes { self.unsettled_audio_ms } else { 0 }
     }
 
     /// Returns the milliseconds of audio to bill: the unsettled input, which is reset, plus `output_tokens` of output.
@@ -107,8 +106,9 @@ impl Conversation {
         self.has_audio = true;
         // Each whole token, which is 100 ms of audio, is counted now. The remaining characters wait for the next call.
         self.audio_chars += chars as u64;
-        self.new_tokens += self.audio_chars / per_token;
-        self.unsettled_audio_ms += self.audio_chars / per_token * (1_000 / INPUT_TOKENS_PER_S);
+        let tokens = self.audio_chars / per_token;
+        self.new_tokens += tokens;
+        self.unsettled_audio_ms += tokens * (1_000 / INPUT_TOKENS_PER_S);
         self.audio_chars %= per_token;
     }
 
@@ -158,23 +158,10 @@ impl Conversation {
         self.open_transcriptions += usize::from(self.is_transcribing);
     }
 
-    /// Records the end of a transcription. A duration counts as audio tokens, as on `/v1/audio/transcriptions`.
+    /// Records the end of a transcription.
     pub(super) fn record_transcription(&mut self, usage: &Value) {
         self.open_transcriptions = self.open_transcriptions.saturating_sub(1);
-        let by_duration = || {
-            let duration = std::time::Duration::try_from_secs_f64(usage["seconds"].as_f64()?).ok()?;
-            // A started second counts as a whole one.
-            let input = duration.as_secs().saturating_add(1).saturating_mul(INPUT_TOKENS_PER_S);
-            let modalities =
-                Modalities { audio: Tokens { input, ..Tokens::default() }, ..Modalities::default() };
-            Some(CallUsage {
-                model: None,
-                usage: Usage { input, total: input, ..Usage::default() },
-                modalities,
-                audio_ms: u64::try_from(duration.as_millis()).ok()?,
-            })
-        };
-        if let Some(call) = read_usage(usage).or_else(by_duration) {
+        if let Some(call) = read_usage(usage).or_else(|| read_duration_usage(usage)) {
             self.transcriptions.push(CallUsage { model: self.transcription_model.clone(), ..call });
         }
     }
@@ -184,6 +171,21 @@ impl Conversation {
 pub(super) fn transcription_models(session: &Value) -> impl Iterator<Item = &str> {
     let settings = [&session["audio"]["input"]["transcription"], &session["input_audio_transcription"]];
     settings.into_iter().filter_map(|settings| settings["model"].as_str())
+}
+
+/// Reads the usage of a transcription that reports only its duration. The duration counts as audio tokens, as on
+/// `/v1/audio/transcriptions`.
+fn read_duration_usage(usage: &Value) -> Option<CallUsage> {
+    let duration = std::time::Duration::try_from_secs_f64(usage["seconds"].as_f64()?).ok()?;
+    // A started second counts as a whole one.
+    let input = duration.as_secs().saturating_add(1).saturating_mul(INPUT_TOKENS_PER_S);
+    let modalities = Modalities { audio: Tokens { input, ..Tokens::default() }, ..Modalities::default() };
+    Some(CallUsage {
+        model: None,
+        usage: Usage { input, total: input, ..Usage::default() },
+        modalities,
+        audio_ms: u64::try_from(duration.as_millis()).ok()?,
+    })
 }
 
 /// Reads the usage of a response or a transcription. Cached tokens are part of the input.

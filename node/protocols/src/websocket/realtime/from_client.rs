@@ -1,4 +1,4 @@
-//! Checks each event of the client, and admits those that lead to a response.
+//! Checks each event from the client of a Realtime session, and reserves budget for those that lead to a response.
 //!
 //! A *turn* is one response with its reservation. The *standby* is a reservation for the response that the provider may
 //! start by itself when speech ends. `EventPass` is the proof that an event was authorized.
@@ -54,13 +54,14 @@ impl Session<'_> {
             "response.create" => self.on_create(&mut event, text, event_id.clone()).await,
             _ => self.on_other(&kind, &mut event, text).await,
         };
-        pass.map(|pass| Forward::Event(pass, checked.map(|_parsed| event.to_json()))).map_err(
-            |mut failure| {
+        match pass {
+            Ok(pass) => Ok(Forward::Event(pass, checked.map(|_parsed| event.to_json()))),
+            Err(mut failure) => {
                 // An error names the client's event that caused it.
                 failure.event["error"]["event_id"] = event_id;
-                failure
-            },
-        )
+                Err(failure)
+            }
+        }
     }
 
     /// Applies the input guardrails. Returns the event with any masked text replaced.
@@ -139,7 +140,7 @@ impl Session<'_> {
         let reads_conversation = response.raw("input").is_none();
         turn.new_tokens = if reads_conversation { earlier_tokens } else { 0 };
         turn.client_event_id = event_id;
-        // The provider's errors name this ID. The client's own need not be unique.
+        // The provider's errors name the event's ID. The client's ID need not be unique, so the request ID replaces it.
         event.set("event_id", &turn.call.context().request_id());
         event.set("response", &response);
         self.turns.push(turn);
@@ -160,7 +161,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Returns the settings in the member `name` without `model`, which must be the session's.
+    /// Returns the settings in the event's member `name`, ready for the provider. Their `model` is removed, and the
+    /// event is refused if that is not the session's model.
     fn settings(&self, event: &Object, name: &str) -> Result<Object, Failure> {
         let settings = if event.raw(name).is_some() { event.get(name) } else { Some(Object::default()) };
         let mut settings =
@@ -178,7 +180,7 @@ impl Session<'_> {
         }
 
         settings.remove("model");
-        // A stored prompt's variables can name files.
+        // A stored prompt's variables can name files, whose gateway IDs must be replaced with the provider's.
         if let Some(prompt) = settings.raw("prompt") {
             let resolved = self.link.resolve_ids(&format!(r#"{{"prompt":{prompt}}}"#).into());
             let resolved = resolved.map_err(|refusal| self.refuse(refusal))?;

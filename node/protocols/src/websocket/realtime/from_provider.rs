@@ -1,4 +1,4 @@
-//! Meters the provider's events, and settles each response when it ends.
+//! Meters the provider's events in a Realtime session, and settles each response when it ends.
 //!
 //! A *turn* is one response with its reservation. The *standby* is a reservation for the response that the provider may
 //! start by itself when speech ends.
@@ -15,7 +15,7 @@ use super::turn::{Turn, response_stats};
 use super::{End, Session};
 use tollgate_pipeline::driver::{ProviderEvent, TurnSize};
 
-/// Input audio that is billed by duration waits for a response up to this length.
+/// The max length of unsettled input audio that is billed by duration. More is settled without waiting for a response.
 const MAX_UNSETTLED_AUDIO_MS: u64 = 60_000;
 
 impl Session<'_> {
@@ -30,8 +30,7 @@ impl Session<'_> {
                 self.conversation.record_settings(&event["session"]);
             }
             "response.created" => {
-                // This assigns the response to a turn.
-                self.turn_of(response_id).await?;
+                self.assign_turn(response_id).await?;
             }
             // The provider started this response and no budget admitted it, but its usage must still be charged.
             "response.done" if self.refused.iter().any(|id| id == response_id) => {
@@ -39,39 +38,15 @@ impl Session<'_> {
                 self.charge_unreserved(read_usage(&event["response"]["usage"]));
             }
             "response.done" => {
-                let index = self.turn_of(response_id).await?;
-                let mut turn = self.turns.remove(index);
-                let reported = read_usage(&event["response"]["usage"]);
-                self.link.record_guardrails(turn.call.context_mut());
-                if let Some(reported) = &reported {
-                    self.conversation.record_response(&reported.usage, turn.new_tokens);
-                }
-                let end = if turn.call.context().is_abandoned {
-                    EndReason::ClientGone
-                } else {
-                    EndReason::Complete
-                };
-                turn.settle(reported, &mut self.conversation, end);
+                let index = self.assign_turn(response_id).await?;
+                self.settle_turn(index, read_usage(&event["response"]["usage"]));
             }
             "input_audio_buffer.committed" => self.conversation.record_commit(),
             "conversation.item.input_audio_transcription.completed"
             | "conversation.item.input_audio_transcription.failed" => {
                 self.conversation.record_transcription(&event["usage"]);
             }
-            "error" => {
-                // The gateway sent `response.create` with the turn's request ID as its `event_id`. If the error names
-                // that ID, the turn ends, and the client gets its own ID back.
-                let is_cause = |turn: &Turn| {
-                    turn.response_id.is_none()
-                        && event["error"]["event_id"] == turn.call.context().request_id()
-                };
-                if let Some(index) = self.turns.iter().position(is_cause) {
-                    let mut turn = self.turns.remove(index);
-                    event["error"]["event_id"] = turn.client_event_id.take();
-                    text.replace(event.to_string());
-                    turn.reject();
-                }
-            }
+            "error" => self.on_provider_error(&mut event, &mut text),
             kind => {
                 let turn =
                     self.turns.iter_mut().find(|turn| turn.response_id.as_deref() == Some(response_id));
@@ -88,11 +63,35 @@ impl Session<'_> {
         Ok(text)
     }
 
+    /// Removes the turn at `index`, whose response is done, and settles it with the usage that the provider `reported`.
+    fn settle_turn(&mut self, index: usize, reported: Option<CallUsage>) {
+        let mut turn = self.turns.remove(index);
+        self.link.record_guardrails(turn.call.context_mut());
+        if let Some(reported) = &reported {
+            self.conversation.record_response(&reported.usage, turn.new_tokens);
+        }
+        let end = if turn.call.context().is_abandoned { EndReason::ClientGone } else { EndReason::Complete };
+        turn.settle(reported, &mut self.conversation, end);
+    }
+
+    /// Ends the turn whose `response.create` caused the error `event`, if there is one. The gateway sent that request
+    /// with the turn's request ID as its `event_id`, so `text` is rewritten to give the client its own ID back.
+    fn on_provider_error(&mut self, event: &mut Value, text: &mut ProviderEvent) {
+        let is_cause = |turn: &Turn| {
+            turn.response_id.is_none() && event["error"]["event_id"] == turn.call.context().request_id()
+        };
+        let Some(index) = self.turns.iter().position(is_cause) else { return };
+        let mut turn = self.turns.remove(index);
+        event["error"]["event_id"] = turn.client_event_id.take();
+        text.replace(event.to_string());
+        turn.reject();
+    }
+
     /// Settles finished transcriptions, and input audio that is billed by duration, as a request of their own. Audio
-    /// alone is settled only if it exceeds `kept_ms`. While a turn exists, its settlement covers both instead.
-    pub(super) async fn settle_transcriptions(&mut self, kept_ms: u64) -> Result<(), End> {
+    /// alone is settled only if it exceeds `threshold_ms`. While a turn exists, its settlement covers both instead.
+    pub(super) async fn settle_transcriptions(&mut self, threshold_ms: u64) -> Result<(), End> {
         let is_due =
-            !self.conversation.transcriptions.is_empty() || self.conversation.timed_audio_ms() > kept_ms;
+            !self.conversation.transcriptions.is_empty() || self.conversation.timed_audio_ms() > threshold_ms;
         if is_due && self.turns.is_empty() {
             let mut turn = self.unrequested_turn(TurnSize::SMALLEST).await?;
             turn.call.context_mut().operation = "realtime_transcription";
@@ -117,7 +116,7 @@ impl Session<'_> {
 
     /// Returns the index of a response's turn. A new response is assigned to the oldest turn that has none, or else
     /// gets a new turn. If that is refused, the response is cancelled and the session ends.
-    async fn turn_of(&mut self, response_id: &str) -> Result<usize, End> {
+    async fn assign_turn(&mut self, response_id: &str) -> Result<usize, End> {
         // A turn without a response ID has been requested, but the provider has not created its response yet.
         let find = |id| self.turns.iter().position(|turn| turn.response_id.as_deref() == id);
         let index = if let Some(index) = find(Some(response_id)).or_else(|| find(None)) {

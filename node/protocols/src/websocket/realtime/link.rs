@@ -1,4 +1,4 @@
-//! Reads the model and the protocol version from a session's handshake, and connects it to a backend.
+//! Reads the model and the protocol version from a Realtime handshake, and connects the session to a backend.
 
 use bytes::Bytes;
 use tollgate_api::objects::routes::RealtimeProtocol;

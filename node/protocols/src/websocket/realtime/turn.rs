@@ -1,4 +1,5 @@
-//! One response of a Realtime session: what it has produced, in case the provider reports no usage.
+//! A *turn* is one response of a Realtime session, from its reservation to its settlement. It counts the response's
+//! output, in order to cancel the response at a budget's limit, and to estimate the usage if the provider reports none.
 
 use std::time::Instant;
 

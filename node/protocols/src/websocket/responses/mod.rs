@@ -25,6 +25,7 @@ use turn::{Output, Turn};
 
 /// The max number of running and waiting turns on one connection.
 const MAX_TURNS: usize = 32;
+/// The max length of a `stream_id`.
 const MAX_LANE_BYTES: usize = 256;
 /// The max number of events that wait for the client. Turns stop reading from their backends beyond that.
 const MAX_QUEUED_EVENTS: usize = 16;
@@ -119,7 +120,8 @@ impl Connection<'_> {
         let parsed = memory.owner().run_sized(Effort::Parse, text.len(), || parse(text, &mut lane)).await;
         let failure = match parsed {
             Ok(request) if self.waiting.len() + self.running.len() < MAX_TURNS => {
-                return self.waiting.push_back(Create { lane, request, memory });
+                self.waiting.push_back(Create { lane, request, memory });
+                return;
             }
             Ok(_) => {
                 let message = format!("a connection can have at most {MAX_TURNS} unfinished responses");
@@ -192,11 +194,13 @@ fn parse(text: &str, lane: &mut Lane) -> Result<Object, Refusal> {
             "stream_id",
             format!("`stream_id` must be a string of at most {MAX_LANE_BYTES} bytes"),
         ));
-    } else if kind != "response.create" {
+    }
+    if kind != "response.create" {
         // The error quotes only the start of the client's text.
         let kind: String = kind.chars().take(64).collect();
         return Err(invalid("type", format!("unsupported event type `{kind}`; expected `response.create`")));
-    } else if request.get("background") == Some(true) {
+    }
+    if request.get("background") == Some(true) {
         return Err(invalid(
             "background",
             "background responses are not supported over WebSocket; use HTTP POST",

@@ -41,46 +41,66 @@ pub(super) struct Turn<'a> {
     conversation: Option<(Conversation, Permit)>,
     /// Whether the request lets the provider store the response. A stored response needs no history here.
     may_be_stored: bool,
-    has_succeeded: bool,
+    status: Status,
     /// The output items that the response has finished so far.
     items: Vec<Object>,
-    /// What the client is told if the stream has no final event. None after that event.
-    failure: Option<Failure>,
+    /// The stream's last `error` event. It is held back until the stream ends, because `response.failed` may follow,
+    /// and a turn must have only one final event.
+    held_error: Option<Failure>,
+}
+
+/// Whether the client has been sent the response's final event, and which.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Status {
+    /// No final event yet.
+    Unfinished,
+    /// `response.completed` or `response.incomplete`.
+    Succeeded,
+    /// `response.failed`.
+    Failed,
 }
 
 impl<'a> Turn<'a> {
     pub(super) fn new(client: &'a Client, lane: Lane, outputs: mpsc::Sender<Output>) -> Self {
-        let message = "the backend's stream ended before the response did";
-        let failure = Some(Failure::with_code(StatusCode::BAD_GATEWAY, "upstream_error", message));
         Self {
             client,
             lane,
             outputs,
             conversation: None,
             may_be_stored: false,
-            has_succeeded: false,
+            status: Status::Unfinished,
             items: Vec::new(),
-            failure,
+            held_error: None,
         }
     }
 
     /// Runs the turn to its end. `previous` is the history that it continues.
     pub(super) async fn run(mut self, create: Create, previous: Option<Arc<History>>) {
         let mut context = self.client.context(OPERATION);
-        let continued: Option<String> = create.request.get(PREVIOUS);
+        let continued_id: Option<String> = create.request.get(PREVIOUS);
         let failure = match self.start(create, previous, &mut context).await {
             Ok(response) => {
                 self.relay(context.finish(response).into_body()).await;
-                self.failure.take()
+                self.take_stream_failure()
             }
             Err(refusal) => Some(Failure::of_turn(refusal, context)),
         };
-        if !self.has_succeeded
-            && let Some(id) = continued
+        if self.status != Status::Succeeded
+            && let Some(id) = continued_id
         {
             self.send(Output::Evict(self.lane.clone(), id)).await;
         }
         self.send(Output::Ended(self.lane.clone(), failure)).await;
+    }
+
+    /// The error to send after the stream has ended. `None` if the client already has a final event.
+    fn take_stream_failure(&mut self) -> Option<Failure> {
+        if self.status != Status::Unfinished {
+            return None;
+        }
+        let message = "the backend's stream ended before the response did";
+        let ended_early = || Failure::with_code(StatusCode::BAD_GATEWAY, "upstream_error", message);
+        Some(self.held_error.take().unwrap_or_else(ended_early))
     }
 
     /// Builds the HTTP request from the event and the history, and returns the streamed response.
@@ -102,7 +122,7 @@ impl<'a> Turn<'a> {
         // After `expand`, this can only name a response that the provider has stored.
         let stored_id = request.get::<String>(PREVIOUS);
         let mut memory = create.memory;
-        // Only the conversation is kept while the response streams, so free the rest and its memory permit.
+        // Only the conversation is kept while the response streams, so free the rest and shrink the memory permit.
         drop((create.request, previous));
         memory.shrink_to(conversation.bytes());
         self.conversation = Some((conversation, memory));
@@ -137,26 +157,24 @@ impl<'a> Turn<'a> {
     /// Passes one server-sent event to the client, and records what it says about the response.
     async fn on_event(&mut self, data: &[u8]) {
         let Ok(mut event) = serde_json::from_slice::<Object>(data) else { return };
-        // The final event has already been sent.
-        if self.failure.is_none() {
-            return; // The client would take it for an event of its next turn.
+        // After the final event, the client would take any other for an event of its next turn.
+        if self.status != Status::Unfinished {
+            return;
         }
         match event.get::<String>("type").as_deref() {
-            // The error is held back until the stream ends, because `response.failed` may follow, and a turn must have
-            // only one final event.
             Some("error") | None => {
-                self.failure = Some(Failure::new(&ApiError::from_event(data)));
+                self.held_error = Some(Failure::new(&ApiError::from_event(data)));
                 return;
             }
             Some("response.output_item.done") => self.items.extend(event.get::<Object>("item")),
             Some("response.completed" | "response.incomplete") => {
-                self.failure = None;
-                self.has_succeeded = true;
-                if let Some(history) = event.get("response").and_then(|response| self.history(&response)) {
+                self.status = Status::Succeeded;
+                if let Some(history) = event.get("response").and_then(|response| self.take_history(&response))
+                {
                     self.send(Output::History(history)).await;
                 }
             }
-            Some("response.failed") => self.failure = None,
+            Some("response.failed") => self.status = Status::Failed,
             Some(_) => {}
         }
         if let Some(lane) = &self.lane {
@@ -166,7 +184,7 @@ impl<'a> Turn<'a> {
     }
 
     /// The conversation including `response`. Returns `None` if the provider has stored the response.
-    fn history(&mut self, response: &Object) -> Option<History> {
+    fn take_history(&mut self, response: &Object) -> Option<History> {
         let is_stored = self.may_be_stored && response.get("store") != Some(false);
         // The turn's memory permit is released, because `into_history` takes one of its own.
         let (mut conversation, _) = self.conversation.take()?;
