@@ -1,10 +1,13 @@
-//! The time of the three logs, and the one rule by which they delete a file for its age.
+//! Decides when the request log, the incidents and the content store may delete a file for its age. A system clock that
+//! jumps ahead must not wipe out the logs.
 //!
-//! Hiding a record can be undone, so reads use the current time, [`unix_ms`]. Deleting cannot, so it uses the *trusted*
-//! time. That is the current time if other nodes have confirmed it. Otherwise it advances only while the node runs, and
-//! a *gap* (downtime, or a jump of the clock) is added after the node has run with it for an hour.
+//! Hiding an expired record can be undone, so reads use the current time, [`unix_ms`]. Deleting cannot, so it uses the
+//! *trusted* time, which is the current time if other nodes have confirmed it. Otherwise the trusted time advances only
+//! while the node runs. The rest is a *gap*, caused by downtime or a jump of the clock, and is trusted only after the
+//! node has run with it for an hour. For example, a single node that was off for a week hides its expired records at
+//! once, and deletes them an hour after its start.
 //!
-//! The trusted time is stored. The newest record cannot stand in for it, because a wrong clock may have dated that.
+//! The trusted time is saved in a file. The newest record's time is no substitute, because it may be wrong too.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -36,11 +39,14 @@ pub struct LogClock(Option<Arc<Mutex<Tracker>>>);
 pub(crate) struct Expiry {
     pub(crate) now_ms: u64,
     trusted_ms: u64,
+    /// The minimum age of files that are dated in the future. See `Observed::since_rewind_ms`.
     since_rewind_ms: u64,
 }
 
+/// Reads the clocks, and keeps `observed` up to date in memory and in `file`.
 struct Tracker {
     file: PathBuf,
+    /// Returns the current time if other nodes have confirmed it.
     confirmed_ms: fn() -> Option<u64>,
     observed: Observed,
     /// The instant up to which `observed` has counted the running time.
@@ -60,15 +66,16 @@ struct Observed {
     since_rewind_ms: u64,
 }
 
-/// A time that is ahead of the trusted time.
+/// A jump ahead of the trusted time that is not trusted yet.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Gap {
-    /// The trusted time, if the gap is real.
+    /// What the trusted time becomes if the gap is accepted.
     time_ms: u64,
     /// How long the node has run with the gap.
     run_ms: u64,
 }
 
+/// The current time according to this node's wall clock and, if available, to the cluster.
 #[derive(Clone, Copy)]
 struct Reading {
     wall_ms: u64,
@@ -119,7 +126,8 @@ impl LogClock {
 }
 
 impl Expiry {
-    /// Whether a file may be deleted whose records are all from before `end_ms`.
+    /// Whether a file whose records are all from before `end_ms` may be deleted. The date of a file from the future is
+    /// wrong, so its age is counted from when the clock was set back.
     pub(crate) fn is_due(self, end_ms: u64, retention_ms: u64) -> bool {
         if self.is_in_future(end_ms) {
             self.since_rewind_ms >= retention_ms
@@ -175,7 +183,8 @@ impl Observed {
         self.latest_ms = now_ms.max(reading.wall_ms);
 
         self.trusted_ms += elapsed_ms;
-        if reading.confirmed_ms.is_some() || now_ms <= self.trusted_ms + TOLERANCE_MS {
+        let can_trust_now = reading.confirmed_ms.is_some() || now_ms <= self.trusted_ms + TOLERANCE_MS;
+        if can_trust_now {
             self.trusted_ms = now_ms;
             self.gap = None;
         } else {

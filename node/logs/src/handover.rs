@@ -1,4 +1,5 @@
-//! The files' side of a *handover*, in which a node that leaves passes its logs to another. The caller moves the bytes.
+//! The file operations of a *handover*, in which a node that leaves the cluster passes its logs to another node. The
+//! caller does the networking. The unit of transfer is a [`Bundle`]: a log file and its companions, called *parts*.
 //!
 //! ```text
 //! leaving node    close, bundles ─▶ open ─▶ read, read, … ───────────────▶ delete

@@ -6,6 +6,9 @@
 //! An operator identifies the person by a set of *names*. A consumer is the person's if it is one of those names, or if
 //! a row shows that its user is. A consumer is written `namespace/name`, and a key `namespace/name/key`. Each column is
 //! replaced only if it is the person's: an end user's request through someone else's consumer keeps that consumer.
+//!
+//! A *run* is one erasure of one person. It changes ledger *rows* and log *records*. A node that missed the run repeats
+//! it on its logs later, from a [`HashedPerson`]. Arrays of four names are in the order of [`CallerNames`].
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -49,8 +52,11 @@ pub type CallerNames = [String; 4];
 /// How the person is involved in a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Roles {
+    /// The request's consumer is the person's, and so is its user.
     pub(crate) is_consumer: bool,
+    /// The request's API key is the person's, even if the consumer is not.
     pub(crate) owns_key: bool,
+    /// A trusted application sent the request on the person's behalf.
     pub(crate) is_end_user: bool,
 }
 
@@ -59,7 +65,7 @@ impl Roles {
         self.is_consumer || self.owns_key || self.is_end_user
     }
 
-    /// Those of a request's `user` and `end_user` that are the person's. The others are empty.
+    /// Returns `[user, end_user]`, with an empty string for a name that is someone else's or already a pseudonym.
     pub(crate) fn own_names<'n>(self, user: &'n str, end_user: &'n str) -> [&'n str; 2] {
         [(self.is_consumer, user), (self.is_end_user, end_user)]
             .map(|(is_own, name)| if is_own && !is_pseudonym(name) { name } else { "" })
@@ -73,13 +79,13 @@ pub struct Pseudonymizer {
     pub person: Person,
     /// The real names of the person's consumers that rows have revealed so far, for the report to the operator.
     pub found_consumers: BTreeSet<String>,
-    /// Those of `person.names` that rows or Consumers have had so far, for the same report.
+    /// The entries of `person.names` that have matched a row or a Consumer so far, for the report to the operator.
     pub matched_names: BTreeSet<String>,
     /// The pseudonyms of `person.names`. They identify the user in a row that an earlier run has changed.
     aliases: BTreeSet<String>,
     /// The names that are known only by their hashes.
     hashed: HashedPerson,
-    /// The records of the logs from these times stay as they are.
+    /// Log records in this time range are not changed. It is empty unless an earlier run is repeated.
     spared_ms: Range<u64>,
 }
 
@@ -184,7 +190,7 @@ impl Pseudonymizer {
         (new != old).then_some(new)
     }
 
-    /// Adds those of the person's names that a caller has to `matched_names`.
+    /// Records in `matched_names` which of the person's names match this caller, in any accepted spelling.
     pub fn note_names(&mut self, [consumer, key, user, end_user]: [&str; 4]) {
         if self.matched_names.len() == self.person.names.len() {
             return;
@@ -206,14 +212,10 @@ impl Pseudonymizer {
         may_quote_prompt: bool,
         [user, end_user]: [&str; 2],
     ) -> String {
-        let new = self.text(message);
-        // A budget's refusal has the names in an encoding of its own.
-        let starts = [user, end_user]
-            .map(|name| name.split(|c: char| !c.is_ascii_alphanumeric()).find(|part| !part.is_empty()));
-        let has_name = |word: &str| starts.contains(&Some(word));
-        let is_named = new.split(|c: char| !c.is_ascii_alphanumeric()).any(has_name) || !end_user.is_ascii();
-        let is_erased = may_quote_prompt || is_named || quotes::hide(message).is_some();
-        if is_erased && !message.is_empty() { ERASED.to_owned() } else { new }
+        let replaced = self.text(message);
+        let still_names_person = may_mention(&replaced, [user, end_user]);
+        let must_erase = may_quote_prompt || still_names_person || quotes::hide(message).is_some();
+        if must_erase && !message.is_empty() { ERASED.to_owned() } else { replaced }
     }
 
     /// A quick test for skipping files: whether a consumer, key, user or end user with this name could be the person's.
@@ -237,26 +239,25 @@ impl Pseudonymizer {
 
     /// Replaces the full names of the person's consumers and keys in a message.
     pub(crate) fn text(&self, text: &str) -> String {
-        let replace_word = |word: &str| {
-            let name = word.trim_matches(['`', '(', ')', ',', ';', ':', '.']);
-            // A word may be the person's consumer (`namespace/name`), a key of that consumer (`namespace/name/key`), or
-            // the person's key at someone else's consumer.
-            let (parent, last) = name.rsplit_once('/')?;
-            let new = if self.owns(name) {
-                self.consumer_pseudonym(name)
-            } else if self.owns(parent) {
-                format!("{}/{}", self.consumer_pseudonym(parent), self.pseudonym(last))
-            } else if parent.contains('/') && self.is_named_key(parent, last) {
-                format!("{parent}/{}", self.pseudonym(last))
-            } else {
-                return None;
-            };
-            Some(word.replacen(name, &new, 1))
+        let words = text.split(' ').map(|word| self.replace_word(word).unwrap_or_else(|| word.to_owned()));
+        words.collect::<Vec<_>>().join(" ")
+    }
+
+    /// Replaces a word that is the person's consumer (`namespace/name`), a key of that consumer (`namespace/name/key`),
+    /// or the person's key at someone else's consumer. Keeps punctuation around it. Returns `None` for any other word.
+    fn replace_word(&self, word: &str) -> Option<String> {
+        let name = word.trim_matches(['`', '(', ')', ',', ';', ':', '.']);
+        let (parent, last) = name.rsplit_once('/')?;
+        let new = if self.owns(name) {
+            self.consumer_pseudonym(name)
+        } else if self.owns(parent) {
+            format!("{}/{}", self.consumer_pseudonym(parent), self.pseudonym(last))
+        } else if parent.contains('/') && self.is_named_key(parent, last) {
+            format!("{parent}/{}", self.pseudonym(last))
+        } else {
+            return None;
         };
-        text.split(' ')
-            .map(|old| replace_word(old).unwrap_or_else(|| old.to_owned()))
-            .collect::<Vec<_>>()
-            .join(" ")
+        Some(word.replacen(name, &new, 1))
     }
 
     /// Whether the consumer is the person's: it is one of their names, or [`Self::claim_consumer`] has found it.
@@ -299,6 +300,15 @@ impl Pseudonymizer {
     }
 }
 
+/// Whether a message may contain one of these names. A budget's refusal encodes names, so only the first alphanumeric
+/// word of each is compared: `ann` for `ann@example.com`. A non-ASCII end user always counts as mentioned.
+fn may_mention(message: &str, [user, end_user]: [&str; 2]) -> bool {
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
+    let first_words = [user, end_user].map(|name| name.split(is_separator).find(|word| !word.is_empty()));
+    message.split(is_separator).any(|word| first_words.contains(&Some(word))) || !end_user.is_ascii()
+}
+
+/// The text after the last `/`, such as `key` for `namespace/consumer/key`.
 fn last_part(name: &str) -> &str {
     name.rsplit_once('/').map_or(name, |(_, last)| last)
 }

@@ -1,4 +1,7 @@
 //! Marks the parts of a message that may quote a prompt, and hides them from readers without the content permission.
+//!
+//! A provider's error can repeat the prompt. [`mark`] encloses such a text in `«…»` when the message is recorded, and
+//! [`hide`] replaces each enclosed text with a placeholder when it is read.
 
 const OPENING: char = '«';
 const CLOSING: char = '»';
@@ -17,12 +20,9 @@ pub fn mark(text: &str) -> String {
 
 /// The message without what may quote content, or `None` if it has nothing of that kind.
 pub fn hide(message: &str) -> Option<String> {
-    let unmarked_start =
-        UNMARKED_AFTER.iter().flat_map(|words| message.match_indices(words)).filter_map(|(at, words)| {
-            let rest = message[at + words.len()..].trim_start_matches(|c: char| c.is_ascii_digit());
-            Some(message.len() - rest.strip_prefix(": ")?.len())
-        });
-    if let Some(start) = unmarked_start.min().filter(|start| !message[..*start].contains(OPENING)) {
+    if let Some(start) = unmarked_quote_start(message)
+        && !message[..start].contains(OPENING)
+    {
         return Some(format!("{}{HIDDEN}", &message[..start]));
     }
 
@@ -33,6 +33,18 @@ pub fn hide(message: &str) -> Option<String> {
         hidden.extend([HIDDEN, part.split_once(CLOSING).map_or("", |(_, after)| after)]);
     }
     Some(hidden)
+}
+
+/// The position of the first provider error that has no marks. It follows one of `UNMARKED_AFTER`, an optional status
+/// code and a colon, and extends to the end of the message.
+fn unmarked_quote_start(message: &str) -> Option<usize> {
+    let phrases = UNMARKED_AFTER.iter().flat_map(|phrase| message.match_indices(phrase));
+    let starts = phrases.filter_map(|(at, phrase)| {
+        let after_status = message[at + phrase.len()..].trim_start_matches(|c: char| c.is_ascii_digit());
+        let quote = after_status.strip_prefix(": ")?;
+        Some(message.len() - quote.len())
+    });
+    starts.min()
 }
 
 #[cfg(test)]

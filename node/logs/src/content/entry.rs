@@ -1,4 +1,8 @@
-//! One prompt or response, and its encrypted form: two lengths, the header, and the compressed body.
+//! An entry is one stored prompt or response. This is its encrypted form, with little-endian lengths:
+//!
+//! ```text
+//! header length (u32) | body length (u32) | nonce, encrypted JSON header | nonce, encrypted zstd body
+//! ```
 //!
 //! The header is encrypted by itself, so that finding a person's entries needs no body.
 

@@ -1,4 +1,5 @@
-//! The content store's part in a handover: the log files that it passes on, and the place of those that it inherits.
+//! Lists the content store's files for a node that leaves the cluster, and places those that this node inherits.
+//! [`crate::handover`] does the transfer, and [`crate::bundle`] defines its terms.
 
 use std::path::Path;
 
@@ -31,10 +32,11 @@ impl ContentStore {
     /// Where an inherited file of this size belongs. Returns `None` if `name` is not the name of one.
     pub(crate) fn destination(&self, name: &str, bytes: u64) -> Option<Destination> {
         let log_file = LogFile::from_relative_name(&self.setup.directory, name)?;
+        // Only the name of an inherited file has an origin.
         log_file.origin.as_ref()?;
 
-        // Required content is never deleted to make room, so it must not take the disk space that this node needs for
-        // its own. It leaves as much free as it takes in total, up to the store's size limit.
+        // Content with `onFull: Refuse` is never deleted to make room, so inherited content of that kind must not fill
+        // the disk. As much space must stay free as all of it takes, up to the store's size limit.
         let mut headroom_bytes = 0;
         if self.setup.is_required(&log_file) {
             let mut inherited = LogFile::list(&self.setup.directory);

@@ -72,7 +72,7 @@ pub struct ContentStore {
     cipher: Mutex<Arc<Cipher>>,
     queue: Mutex<VecDeque<Queued>>,
     writer: Mutex<Writer>,
-    /// Whether an entry that must not be lost exceeds the limit, or waits for a working disk.
+    /// Whether required entries exceed the size limit or wait for a working disk, so that requests must be refused.
     is_stalled: AtomicBool,
     dropped: AtomicU64,
     /// Locked during an export, so that two never upload the same entries.
@@ -288,10 +288,10 @@ impl ContentStore {
 
                 // An entry that is erased or has expired counts as empty.
                 let file = log_file.open()?;
-                let is_kept = self.read_header(&file, slot)?.is_some_and(|header| {
+                let is_readable = self.read_header(&file, slot)?.is_some_and(|header| {
                     header.time_ms.saturating_add(self.setup.retention_ms(log_file)) > now_ms
                 });
-                let length = if is_kept { slot.length } else { 0 };
+                let length = if is_readable { slot.length } else { 0 };
 
                 // `offset` counts across all entries of the request, so skip the part of it that falls in this one.
                 let skipped = offset.min(length);

@@ -1,11 +1,13 @@
 //! Appends entries to the log files of their ContentLogs, and deletes log files that are too old or take too much room.
 //!
-//! A ContentLog is the resource that has prompts and responses stored. It is *required* if it has `onFull: Refuse`: its
-//! entries must not be lost, so requests are refused when the log is full.
+//! A ContentLog (`policy` in the code) is the resource that selects prompts and responses to store. It is *required* if
+//! it has `onFull: Refuse`: its entries must not be lost, so requests are refused when the log is full.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+
+use tollgate_crds::ContentLog;
 
 use super::log_file::{Appender, LogFile};
 use super::{Queued, Setup};
@@ -41,8 +43,26 @@ impl Writer {
         Queued { policy, header, .. }: &Queued,
         entry: &[u8],
     ) -> io::Result<()> {
-        let bytes = entry.len() as u64;
         let now_ms = header.time_ms;
+        self.claim_room(setup, policy, entry.len() as u64, now_ms)?;
+
+        let mut appender = match self.open.remove(&policy.name) {
+            Some(open) if can_reuse(&open, setup, policy, now_ms) => open,
+            previous => {
+                if let Some(previous) = &previous {
+                    previous.sync()?;
+                }
+                self.create_file(setup, policy, now_ms)?
+            }
+        };
+        appender.append(&header.request_id, entry)?;
+        self.has_unsynced |= policy.is_required;
+        self.open.insert(Arc::clone(&policy.name), appender);
+        Ok(())
+    }
+
+    /// Takes `bytes` from `self.room`, deleting old files if necessary. Fails if they do not fit and are not required.
+    fn claim_room(&mut self, setup: &Setup, policy: &ContentLog, bytes: u64, now_ms: u64) -> io::Result<()> {
         if self.room < bytes {
             self.prune(setup, bytes, now_ms)?;
         }
@@ -54,34 +74,20 @@ impl Writer {
             self.is_full = true;
         }
         self.room = self.room.saturating_sub(bytes);
-
-        let is_ahead = |start_ms: u64| start_ms > now_ms + MAX_DISORDER_MS;
-        // The open file is reused if its ContentLog's settings are unchanged, and it is neither too old nor too large.
-        let is_current = |Appender { log_file, bytes, .. }: &Appender| {
-            *log_file == LogFile::new(&setup.directory, policy, log_file.start_ms)
-                && !is_ahead(log_file.start_ms)
-                && now_ms < log_file.end_ms()
-                && *bytes < MAX_FILE_BYTES.min(setup.max_bytes / 8)
-        };
-        let mut appender = match self.open.remove(&policy.name) {
-            Some(open) if is_current(&open) => open,
-            previous => {
-                if let Some(previous) = &previous {
-                    previous.sync()?;
-                }
-                self.started_ms =
-                    if is_ahead(self.started_ms) { now_ms } else { now_ms.max(self.started_ms + 1) };
-                LogFile::new(&setup.directory, policy, self.started_ms).create()?
-            }
-        };
-
-        appender.append(&header.request_id, entry)?;
-        self.has_unsynced |= policy.is_required;
-        self.open.insert(Arc::clone(&policy.name), appender);
         Ok(())
     }
 
-    /// Makes the entries of the ContentLogs that must lose nothing durable, and deletes what has expired.
+    /// Starts a new log file. Its start time is later than the previous file's, unless the clock was set back.
+    fn create_file(&mut self, setup: &Setup, policy: &ContentLog, now_ms: u64) -> io::Result<Appender> {
+        self.started_ms = if was_clock_set_back(self.started_ms, now_ms) {
+            now_ms
+        } else {
+            now_ms.max(self.started_ms + 1)
+        };
+        LogFile::new(&setup.directory, policy, self.started_ms).create()
+    }
+
+    /// Syncs the required entries to disk, and periodically deletes what has expired or exceeds the size limit.
     pub(super) fn maintain(&mut self, setup: &Setup, now_ms: u64) -> io::Result<()> {
         if std::mem::take(&mut self.has_unsynced) {
             self.open.values().filter(|open| open.log_file.is_required).try_for_each(Appender::sync)?;
@@ -94,7 +100,7 @@ impl Writer {
         }
     }
 
-    /// Deletes expired log files, and then the oldest that may be lost until `needed` bytes are free.
+    /// Deletes expired log files, and then the oldest files that are not required until `needed` bytes are free.
     fn prune(&mut self, setup: &Setup, needed: u64, now_ms: u64) -> io::Result<()> {
         self.pruned_ms = now_ms;
         let mut all = LogFile::list(&setup.directory);
@@ -102,8 +108,9 @@ impl Writer {
         let expiry = setup.clock.expiry(now_ms);
         let has_expired = |log_file: &LogFile| expiry.is_due(log_file.end_ms(), setup.retention_ms(log_file));
 
-        // Required files do not count towards the size limit if they are inherited, or hidden and not deleted yet.
-        // Otherwise another node's departure, or a long downtime, would make this node refuse requests.
+        // Required files do not count towards the size limit if they are inherited from another node, or if they are
+        // past their retention but `clock` does not allow their deletion yet. Otherwise another node's departure, or a
+        // long downtime, would make this node refuse requests.
         let is_exempt = |log_file: &LogFile| {
             let is_extra = log_file.origin.is_some() || setup.is_hidden(log_file, expiry.now_ms);
             is_extra && setup.is_required(log_file) && !has_expired(log_file)
@@ -129,6 +136,20 @@ impl Writer {
         self.is_full = used > allowed;
         Ok(())
     }
+}
+
+/// Whether the open file can take another entry: its ContentLog is unchanged, and it is neither too old nor too large.
+fn can_reuse(open: &Appender, setup: &Setup, policy: &ContentLog, now_ms: u64) -> bool {
+    let log_file = &open.log_file;
+    *log_file == LogFile::new(&setup.directory, policy, log_file.start_ms)
+        && !was_clock_set_back(log_file.start_ms, now_ms)
+        && now_ms < log_file.end_ms()
+        && open.bytes < MAX_FILE_BYTES.min(setup.max_bytes / 8)
+}
+
+/// Whether the clock has been set back since a file was started at `start_ms`.
+const fn was_clock_set_back(start_ms: u64, now_ms: u64) -> bool {
+    start_ms > now_ms + MAX_DISORDER_MS
 }
 
 /// The error for a log that has reached its size limit.

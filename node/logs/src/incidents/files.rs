@@ -141,30 +141,25 @@ impl IncidentFiles {
         hours
     }
 
-    /// Returns the best matches among `found`, which has those that are not on disk yet, and the files in `hours` (see
-    /// [`Self::list`]). Reads the best-ranked hours first, and stops when no remaining hour can improve the result.
+    /// Returns the best matches. `hours` is the result of [`Self::list`], and `found` has the matches that are not on
+    /// disk yet. Reads the best-ranked hours first, and stops when no remaining hour can improve the result.
     pub(super) fn search(
         &self,
         search: &Search,
         mut hours: Vec<(Name, u64)>,
         mut found: Vec<Incident>,
     ) -> SearchResults {
-        // An incident's rank is its distance from `near_ms`, or without that from the end of time. Lower is better.
-        // `best_rank` is the lowest rank that any incident in an hour can have.
-        let best_rank = |hour: u64| {
-            search.rank(search.near_ms.unwrap_or(u64::MAX).clamp(hour * HOUR_MS, (hour + 1) * HOUR_MS))
-        };
-        hours.retain(|(name, _)| {
-            (search.since_ms / HOUR_MS..=search.until_ms.unwrap_or(u64::MAX) / HOUR_MS).contains(&name.hour)
-        });
-        hours.sort_by_key(|(name, _)| best_rank(name.hour));
+        let searched_hours = search.since_ms / HOUR_MS..=search.until_ms.unwrap_or(u64::MAX) / HOUR_MS;
+        hours.retain(|(name, _)| searched_hours.contains(&name.hour));
+        hours.sort_by_key(|(name, _)| best_rank(search, name.hour));
 
         let started = Instant::now();
         let mut incomplete = None;
         keep_best(search, &mut found);
         for (name, bytes) in hours {
-            if found.get(MAX_RESULTS - 1).is_some_and(|last| search.rank(last.time_ms) < best_rank(name.hour))
-            {
+            let worst_rank = found.get(MAX_RESULTS - 1).map(|last| search.rank(last.time_ms));
+            let cannot_improve = worst_rank.is_some_and(|worst| worst < best_rank(search, name.hour));
+            if cannot_improve {
                 break;
             }
             if started.elapsed() > SEARCH_TIMEOUT {
@@ -212,6 +207,12 @@ impl IncidentFiles {
     pub(super) fn path(&self, name: &Name) -> PathBuf {
         self.directory.join(name.file_name())
     }
+}
+
+/// The best (lowest) [`Search::rank`] that an incident in `hour` can have.
+fn best_rank(search: &Search, hour: u64) -> u64 {
+    let nearest_ms = search.near_ms.unwrap_or(u64::MAX).clamp(hour * HOUR_MS, (hour + 1) * HOUR_MS);
+    search.rank(nearest_ms)
 }
 
 /// Sorts `found` by rank, and keeps the best `MAX_RESULTS`.

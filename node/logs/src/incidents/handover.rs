@@ -1,4 +1,5 @@
-//! The incidents' part in a handover: the files that they pass on, and the place of those that they inherit.
+//! Lists the incident store's files for a node that leaves the cluster, and places those that this node inherits.
+//! [`crate::handover`] does the transfer, and [`crate::bundle`] defines its terms.
 
 use std::path::Path;
 
@@ -20,6 +21,7 @@ impl Incidents {
     /// Where an inherited file belongs. Returns `None` if `file_name` is not the name of one.
     pub(crate) fn destination(&self, file_name: &str) -> Option<Destination> {
         let name = Name::parse(file_name)?;
+        // Reject a name without the suffix of an inherited file.
         name.inherited.as_ref()?;
         Some(Destination { paths: vec![self.files.path(&name)], end_ms: name.end_ms(), headroom_bytes: 0 })
     }

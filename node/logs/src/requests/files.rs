@@ -81,17 +81,23 @@ impl Files {
         // sealing picks up those that a crash or an error has left.
         let sealed = if should_seal || self.open.is_none() { self.seal() } else { Ok(()) };
 
-        let mut used: u64 = disk::entries(&self.directory).map(|(_, bytes)| bytes).sum();
         // Leave room for the open file to grow.
-        let allowed = disk::allowance(&self.directory, used, max_bytes - max_open_bytes);
+        self.prune(max_bytes - max_open_bytes, expiry)?;
+        sealed
+    }
+
+    /// Deletes the expired sealed files, and the oldest ones while the directory exceeds `max_bytes`.
+    fn prune(&mut self, max_bytes: u64, expiry: Expiry) -> io::Result<()> {
+        let mut used: u64 = disk::entries(&self.directory).map(|(_, bytes)| bytes).sum();
+        let allowed = disk::allowance(&self.directory, used, max_bytes);
         for (name, bytes) in sealed_files(&self.directory).into_iter().rev() {
-            if used > allowed || expiry.is_due(name.end_ms(), name.retention_ms(retention_ms)) {
+            if used > allowed || expiry.is_due(name.end_ms(), name.retention_ms(self.limits.retention_ms)) {
                 disk::unless_deleted(fs::remove_file(name.within(&self.directory)))?;
                 used -= bytes.min(used);
             }
         }
         self.has_room = used <= allowed && allowed > 0;
-        sealed
+        Ok(())
     }
 
     /// Turns the open file, and those that a crash or an error has left, into sealed files.

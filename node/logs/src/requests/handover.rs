@@ -1,4 +1,5 @@
-//! The request log's part in a handover: the files that it passes on, and the place of those that it inherits.
+//! Lists the request log's files for a node that leaves the cluster, and places those that this node inherits.
+//! [`crate::handover`] does the transfer, and [`crate::bundle`] defines its terms.
 
 use std::path::Path;
 
@@ -21,6 +22,7 @@ impl RequestLog {
     /// Where an inherited file belongs. Returns `None` if `file_name` is not the name of one.
     pub(crate) fn destination(&self, file_name: &str) -> Option<Destination> {
         let name = Name::parse(file_name)?;
+        // Reject a name without the suffix of an inherited file.
         name.inherited.as_ref()?;
         Some(Destination {
             paths: vec![name.within(&self.directory)],
