@@ -1,5 +1,8 @@
 //! Turns the teams' shares of some bills into one statement, in whole cents of one currency.
 //!
+//! A [`Share`] is one team's part of one kind of charge, as reconciliation has divided it. Amounts pass through three
+//! units: nano-dollars in the shares, *micros* (millionths of the statement's currency) after conversion, and cents.
+//!
 //! Each bill is rounded on its own: first to the kinds of charges, then each kind to teams, and then a team's usage to
 //! models. So the charges add up to the bill, and all teams' fees add up to the bill's fees.
 
@@ -25,6 +28,13 @@ enum Total {
     OfShares(Vec<CurrencyTotal>),
     /// An amount that the operator has stated. The shares are only its proportions.
     Stated(Money),
+}
+
+/// A bill in micros of one currency. The shares need not add up to the total yet.
+struct Converted {
+    total: i64,
+    /// In the order of [`Bill::shares`].
+    shares: Vec<i64>,
 }
 
 /// How a statement is made.
@@ -178,7 +188,7 @@ impl Bill {
         Self { account, shares, total: Total::Stated(total) }
     }
 
-    /// Moves these kinds of charges to no team, and orders the shares by team.
+    /// Moves these kinds of charges to no team, orders the shares by team, and merges those that are now alike.
     fn leave_unallocated(&mut self, kinds: &[ShareKind]) {
         for share in self.shares.iter_mut().filter(|share| kinds.contains(&share.kind)) {
             share.team = None;
@@ -216,19 +226,25 @@ impl Bill {
 
     /// The cents of each share. The error is the currency whose rate is lacking.
     fn cents(&self, currency: &Currency, rates: &Rates) -> Result<Vec<i64>, Currency> {
-        let (total_micros, mut exact) = self.convert(currency, rates)?;
-        let total = currency.to_cents(total_micros);
-        let cent = currency.micros_per_cent();
+        let mut converted = self.convert(currency, rates)?;
+        let total_cents = currency.to_cents(converted.total);
+        let micros_per_cent = currency.micros_per_cent();
+        self.spread_remainder(&mut converted.shares, total_cents.saturating_mul(micros_per_cent));
+        Ok(self.round_shares(&converted.shares, micros_per_cent, total_cents))
+    }
 
-        // What the converted shares lack of the rounded total is spread by their size.
+    /// Adds what the converted shares lack of `total_micros` to them, in proportion to their size in USD.
+    fn spread_remainder(&self, converted: &mut [i64], total_micros: i64) {
         let gross: i128 = self.shares.iter().map(|share| i128::from(share.nano_usd).abs()).sum();
-        let converted = exact.iter().copied().fold(0, i64::saturating_add);
-        let rest = total.saturating_mul(cent).saturating_sub(converted);
-        for (exact, share) in exact.iter_mut().zip(&self.shares) {
-            let part = (i128::from(rest) * i128::from(share.nano_usd).abs()).div_euclid(gross.max(1));
-            *exact = exact.saturating_add(part.try_into().unwrap_or(0));
+        let remainder = total_micros.saturating_sub(converted.iter().copied().fold(0, i64::saturating_add));
+        for (amount, share) in converted.iter_mut().zip(&self.shares) {
+            let part = (i128::from(remainder) * i128::from(share.nano_usd).abs()).div_euclid(gross.max(1));
+            *amount = amount.saturating_add(part.try_into().unwrap_or(0));
         }
+    }
 
+    /// Rounds the shares, given in micros, to cents that add up to `total`: first by kind, then by team, then by model.
+    fn round_shares(&self, exact: &[i64], micros_per_cent: i64, total: i64) -> Vec<i64> {
         // The positions of the shares, by kind and team.
         let mut kinds = BTreeMap::<_, BTreeMap<_, Vec<usize>>>::new();
         for (index, share) in self.shares.iter().enumerate() {
@@ -239,53 +255,58 @@ impl Bill {
             kinds.values().map(|teams| teams.values().map(sum).fold(0, i64::saturating_add)).collect();
 
         let mut cents = vec![0; exact.len()];
-        for (teams, kind_total) in kinds.values().zip(round(&of_kinds, cent, total)) {
+        for (teams, kind_total) in kinds.values().zip(round(&of_kinds, micros_per_cent, total)) {
             let of_teams: Vec<i64> = teams.values().map(sum).collect();
-            for (lines, team_total) in teams.values().zip(round(&of_teams, cent, kind_total)) {
+            for (lines, team_total) in teams.values().zip(round(&of_teams, micros_per_cent, kind_total)) {
                 let of_lines: Vec<i64> = lines.iter().map(|index| exact[*index]).collect();
-                for (index, line_total) in lines.iter().zip(round(&of_lines, cent, team_total)) {
+                for (index, line_total) in lines.iter().zip(round(&of_lines, micros_per_cent, team_total)) {
                     cents[*index] = line_total;
                 }
             }
         }
-        Ok(cents)
+        cents
     }
 
-    /// The total and the shares in millionths of a currency. The shares need not add up to the total yet.
-    #[expect(clippy::cast_precision_loss, reason = "amounts have fewer than 16 significant digits")]
-    fn convert(&self, currency: &Currency, rates: &Rates) -> Result<(i64, Vec<i64>), Currency> {
-        let stated_rate = |currency: &Currency| {
-            if currency.is_usd() {
-                Ok(1.0)
-            } else {
-                rates.get(currency).copied().ok_or_else(|| currency.clone())
-            }
-        };
-        let others = match &self.total {
-            Total::OfShares(others) => others,
-            Total::Stated(total) if total.currency == *currency => {
-                return Ok((total.micros, vec![0; self.shares.len()]));
-            }
-            Total::Stated(total) => {
-                let usd = total.micros as f64 / 1e6 * stated_rate(&total.currency)?;
-                return Ok((micros(usd / stated_rate(currency)?), vec![0; self.shares.len()]));
-            }
-        };
-
-        let at = |rate: f64, nano_usd: i64| micros(nano_usd as f64 / 1e9 / rate);
-        let own = others.iter().find(|other| other.currency == *currency && other.usd_per_unit > 0.0);
-        let (total, rate) = match own {
-            // The part that was billed in this currency is taken as it is.
-            Some(own) => {
-                let rate = stated_rate(currency).unwrap_or(own.usd_per_unit);
-                (own.micros.saturating_add(at(rate, self.nano_usd() - own.nano_usd)), own.usd_per_unit)
-            }
-            None if self.shares.iter().all(|share| share.nano_usd == 0) => (0, 1.0),
-            None => (at(stated_rate(currency)?, self.nano_usd()), stated_rate(currency)?),
-        };
-        Ok((total, self.shares.iter().map(|share| at(rate, share.nano_usd)).collect()))
+    /// Converts the bill to `currency`. The error is the currency whose rate is lacking.
+    fn convert(&self, currency: &Currency, rates: &Rates) -> Result<Converted, Currency> {
+        match &self.total {
+            Total::OfShares(billed) => self.convert_shares(billed, currency, rates),
+            // These shares are only proportions. They start at 0, and `spread_remainder` divides the whole total.
+            Total::Stated(total) => Ok(Converted {
+                total: convert_money(total, currency, rates)?,
+                shares: vec![0; self.shares.len()],
+            }),
+        }
     }
 
+    /// Converts shares in USD. `billed` has the parts of the bill that were in other currencies.
+    fn convert_shares(
+        &self,
+        billed: &[CurrencyTotal],
+        currency: &Currency,
+        rates: &Rates,
+    ) -> Result<Converted, Currency> {
+        let shares_at = |rate: f64| -> Vec<i64> {
+            self.shares.iter().map(|share| from_usd(share.nano_usd, rate)).collect()
+        };
+
+        // The part that was billed in this currency is taken as it is, and only the rest is converted.
+        if let Some(native) = billed.iter().find(|part| part.currency == *currency && part.usd_per_unit > 0.0)
+        {
+            let rate = stated_rate(currency, rates).unwrap_or(native.usd_per_unit);
+            let rest = from_usd(self.nano_usd() - native.nano_usd, rate);
+            let total = native.micros.saturating_add(rest);
+            return Ok(Converted { total, shares: shares_at(native.usd_per_unit) });
+        }
+        // A bill of zero needs no rate.
+        if self.shares.iter().all(|share| share.nano_usd == 0) {
+            return Ok(Converted { total: 0, shares: vec![0; self.shares.len()] });
+        }
+        let rate = stated_rate(currency, rates)?;
+        Ok(Converted { total: from_usd(self.nano_usd(), rate), shares: shares_at(rate) })
+    }
+
+    /// Groups the shares by team. `cents` and `usd_cents` have one amount for each share.
     fn into_parts(self, cents: &[i64], usd_cents: Option<&[i64]>) -> Vec<Part> {
         let mut parts = Vec::new();
         let mut start = 0;
@@ -302,8 +323,9 @@ impl Bill {
             lines.retain(|line| line.cents != 0 || line.kind == ShareKind::Usage);
 
             let usd_cents = usd_cents.map(|all| all[range].iter().sum());
+            let is_zero = lines.iter().all(|line| line.cents == 0) && usd_cents.unwrap_or(0) == 0;
             let team = match shares[0].team.as_deref() {
-                None if lines.iter().all(|line| line.cents == 0) && usd_cents.unwrap_or(0) == 0 => continue,
+                None if is_zero => continue,
                 None => UNALLOCATED,
                 Some("") => NO_TEAM,
                 Some(team) => team,
@@ -314,6 +336,28 @@ impl Bill {
     }
 }
 
+/// The dollars per unit of a currency, as the operator has stated them. The error is the currency, if it has no rate.
+fn stated_rate(currency: &Currency, rates: &Rates) -> Result<f64, Currency> {
+    if currency.is_usd() { Ok(1.0) } else { rates.get(currency).copied().ok_or_else(|| currency.clone()) }
+}
+
+/// Converts an amount to micros of `currency`, by way of USD.
+#[expect(clippy::cast_precision_loss, reason = "amounts have fewer than 16 significant digits")]
+fn convert_money(amount: &Money, currency: &Currency, rates: &Rates) -> Result<i64, Currency> {
+    if amount.currency == *currency {
+        return Ok(amount.micros);
+    }
+    let usd = amount.micros as f64 / 1e6 * stated_rate(&amount.currency, rates)?;
+    Ok(micros(usd / stated_rate(currency, rates)?))
+}
+
+/// Converts nano-dollars to micros of the currency that has this rate.
+#[expect(clippy::cast_precision_loss, reason = "amounts have fewer than 16 significant digits")]
+fn from_usd(nano_usd: i64, usd_per_unit: f64) -> i64 {
+    micros(nano_usd as f64 / 1e9 / usd_per_unit)
+}
+
+/// The currency that all bills are in, or USD if they have several.
 fn common_currency(bills: &[Bill]) -> Currency {
     let mut all = bills.iter().flat_map(Bill::currencies);
     match all.next() {

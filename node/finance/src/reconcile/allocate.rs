@@ -1,4 +1,4 @@
-//! Divides a provider's amount among the teams.
+//! Divides what a provider has billed among the teams, for their statements. Each part is a [`Share`].
 //!
 //! | charge | is divided by |
 //! | --- | --- |
@@ -9,6 +9,8 @@
 //! | anything else, such as traffic outside the gateway | all usage of the account |
 //!
 //! Usage is weighed by its *value*: what it costs at the provider's prices, or at the ledger's where those are unknown.
+//! *Unlisted* usage is in the ledger but has no charge of its own on the bill, such as *prepaid* usage, which ran on
+//! purchased capacity. A *pair* is the ledger's side (`ours`) and the bill's (`theirs`) of one day and model.
 
 use std::collections::BTreeMap;
 
@@ -43,14 +45,17 @@ pub(super) struct Books<'a> {
     pub(super) earlier: &'a EarlierMonths,
 }
 
-/// The whole period of one model.
+/// The totals of one model over the whole period.
 #[derive(Default)]
 struct Model {
     usage: BTreeMap<String, TeamUsage>,
+    /// The value of each team's usage that is billed by token.
     values: Weights,
+    /// The value of each team's usage on purchased capacity.
     prepaid_values: Weights,
-    /// What the provider has billed to keys that may be the gateway's, and to others.
+    /// What the provider has billed to keys that may be the gateway's.
     own_nano_usd: i64,
+    /// What the provider has billed to other keys.
     foreign_nano_usd: i64,
     /// What the provider has billed beyond the ledger on some days, less what the ledger has beyond the bill on others.
     excess_nano_usd: i64,
@@ -61,6 +66,7 @@ struct Shares {
     /// The value of all usage, or its tokens if it was free.
     all_usage: Weights,
     usage: Vec<Share>,
+    /// The amounts of all other kinds, by team and kind. The team is `None` if no team has any usage.
     others: BTreeMap<(Option<String>, ShareKind), i64>,
 }
 
@@ -79,6 +85,18 @@ pub(super) fn allocate(
         shares.add_model(name, model);
     }
 
+    let capacity = add_fees(&mut shares, books, &models);
+    let unlisted = unlisted_usage(&models);
+    shares.add_up_to_limit(ShareKind::Fees, capacity, &unlisted);
+    let unrecognized = books.charges.unrecognized.iter().map(|line| line.nano_usd).sum();
+    shares.add_up_to_limit(ShareKind::Unrecognized, unrecognized, &unlisted);
+    add_corrections(&mut shares, books);
+    shares.into_list()
+}
+
+/// Divides the fees and credits, except for corrections. Fees for purchased capacity are divided differently, so their
+/// sum is returned instead.
+fn add_fees(shares: &mut Shares, books: &Books<'_>, models: &BTreeMap<&str, Model>) -> i64 {
     // Fees with the same models are added up first, so that the work does not grow with days times teams.
     let mut ledger = LedgerModels::new(books.recorded);
     let mut by_models = BTreeMap::<(ShareKind, Vec<&str>), i64>::new();
@@ -96,15 +114,10 @@ pub(super) fn allocate(
         let named = named.into_iter().filter_map(|name| models.get(name));
         shares.add(kind, amount, &sum(named.flat_map(|model| [&model.values, &model.prepaid_values])));
     }
-
-    let unlisted = unlisted_usage(&models);
-    shares.add_up_to_limit(ShareKind::Fees, capacity, &unlisted);
-    let unrecognized = books.charges.unrecognized.iter().map(|line| line.nano_usd).sum();
-    shares.add_up_to_limit(ShareKind::Unrecognized, unrecognized, &unlisted);
-    add_corrections(&mut shares, books);
-    shares.into_list()
+    capacity
 }
 
+/// Adds up the charges and the usage of each model over all days.
 fn by_model<'a>(
     books: &Books<'a>,
     list_prices: impl Fn(&Metered) -> PerType<PerMillion>,
@@ -114,14 +127,17 @@ fn by_model<'a>(
         models.entry(&line.model).or_default().own_nano_usd += line.nano_usd;
     }
     for ((name, _), pair) in books.pairs {
-        // The other pairs are fees and unrecognized charges.
-        if pair.ours.teams.is_empty() && !models.contains_key(name.as_str()) {
+        // A pair without usage on either side is a fee or an unrecognized charge.
+        let has_usage = !pair.ours.teams.is_empty() || models.contains_key(name.as_str());
+        if !has_usage {
             continue;
         }
         let model = models.entry(name).or_default();
         let causes = pair.line.amounts.difference_nano_usd;
+        // The usage charges above include those of other keys.
         model.own_nano_usd -= pair.foreign_nano_usd;
         model.foreign_nano_usd += pair.foreign_nano_usd;
+        // Bypass on the gateway's own keys is billed beyond the ledger. Negative causes are missing from the bill.
         model.excess_nano_usd += causes.bypass - pair.foreign_nano_usd;
         model.excess_nano_usd += causes.unexplained.min(0) + causes.open.min(0) + causes.unrecognized.min(0);
 
@@ -157,17 +173,19 @@ fn values<'p>(Pair { ours, theirs, .. }: &'p Pair, list: &PerType<PerMillion>) -
 fn unlisted_usage(models: &BTreeMap<&str, Model>) -> Weights {
     let mut unlisted = sum(models.values().map(|model| &model.prepaid_values));
     for model in models.values() {
-        let whole = total(&model.values);
-        let missing =
-            if model.own_nano_usd == 0 { whole } else { model.excess_nano_usd.min(0).unsigned_abs() };
+        let all_teams = total(&model.values);
+        let is_billed = model.own_nano_usd != 0;
+        let shortfall = model.excess_nano_usd.min(0).unsigned_abs();
+        let unbilled = if is_billed { shortfall.min(all_teams) } else { all_teams };
         for (team, value) in &model.values {
-            let part = scale((*value).try_into().unwrap_or(i64::MAX), missing.min(whole), whole);
+            let part = scale((*value).try_into().unwrap_or(i64::MAX), unbilled, all_teams);
             add(&mut unlisted, team, part.unsigned_abs());
         }
     }
     unlisted
 }
 
+/// Divides each correction by the usage in the month that it corrects.
 fn add_corrections(shares: &mut Shares, books: &Books<'_>) {
     let mut by_month = BTreeMap::<Day, Vec<&InvoiceLine>>::new();
     for line in &books.charges.fees {
@@ -200,6 +218,7 @@ fn add_corrections(shares: &mut Shares, books: &Books<'_>) {
 }
 
 impl Shares {
+    /// Divides a model's charges among the teams that used it. Traffic outside the gateway is divided by all usage.
     fn add_model(&mut self, name: &str, model: &Model) {
         let by_tokens = || model.usage.iter().map(|(team, usage)| (team.clone(), usage.tokens)).collect();
         let weights = if is_empty(&model.values) { by_tokens() } else { model.values.clone() };

@@ -59,6 +59,13 @@ pub(super) struct Billed {
     pub(super) may_mix_prices: bool,
 }
 
+/// The value of the ledger's tokens on one day of one model, in nano-dollars.
+struct Worth {
+    all: i64,
+    /// The part of `all` that comes from estimates.
+    estimated: i64,
+}
+
 /// All pairs, by model and day.
 pub(super) type Pairs = BTreeMap<(String, Day), Pair>;
 
@@ -69,6 +76,34 @@ pub(super) fn compare(
     charges: &Charges,
     list_prices: impl Fn(&Metered) -> PerType<PerMillion>,
 ) -> Pairs {
+    let mut pairs = pair_up(recorded, invoice, charges);
+
+    // Split each pair's difference. What was billed beyond the ledger is assigned afterwards, because that depends on
+    // the days before.
+    let mut excesses = BTreeMap::new();
+    for ((model, day), pair) in &mut pairs {
+        pair.line.day = date_of(*day).to_string();
+        pair.line.model = model.clone();
+        pair.line.amounts.ledger_nano_usd = pair.ours.nano_usd;
+        let list = list_prices(&pair.ours);
+        let is_open = *day >= invoice.open_from;
+        // Costs and tokens from reports of different ages would give wrong prices, so only the costs are used.
+        if invoice.is_skewed && is_open {
+            pair.theirs.tokens = [0; _];
+            pair.theirs.requests = 0;
+        } else if pair.ours.tokens != [0; _] && !pair.theirs.has_plausible_prices(&pair.known_prices(list)) {
+            pair.theirs.tokens = [0; _];
+            pair.is_implausible = true;
+        }
+        excesses.insert((model.clone(), *day), pair.split(&list, is_open));
+    }
+    explain_excesses(&mut pairs, excesses);
+    offset_unrecognized(&mut pairs, &charges.unrecognized);
+    pairs
+}
+
+/// Groups both sides by model and day. Fees, unrecognized charges and those of other keys get their cause at once.
+fn pair_up(recorded: &Recorded, invoice: &Invoice, charges: &Charges) -> Pairs {
     let pair = |ours: &Metered| Pair { ours: ours.clone(), ..Pair::default() };
     let mut pairs: Pairs =
         recorded.usage.iter().map(|((day, model), ours)| ((model.clone(), *day), pair(ours))).collect();
@@ -92,28 +127,6 @@ pub(super) fn compare(
     for line in &charges.unrecognized {
         pair_of(&mut pairs, line).line.amounts.difference_nano_usd.unrecognized += line.nano_usd;
     }
-
-    // Split each pair's difference. What was billed beyond the ledger is assigned afterwards, because that depends on
-    // the days before.
-    let mut excesses = BTreeMap::new();
-    for ((model, day), pair) in &mut pairs {
-        pair.line.day = date_of(*day).to_string();
-        pair.line.model = model.clone();
-        pair.line.amounts.ledger_nano_usd = pair.ours.nano_usd;
-        let list = list_prices(&pair.ours);
-        let is_open = *day >= invoice.open_from;
-        // Costs and tokens from reports of different ages would give wrong prices, so only the costs are used.
-        if invoice.is_skewed && is_open {
-            pair.theirs.tokens = [0; _];
-            pair.theirs.requests = 0;
-        } else if pair.ours.tokens != [0; _] && !pair.theirs.has_plausible_prices(&pair.known_prices(list)) {
-            pair.theirs.tokens = [0; _];
-            pair.is_implausible = true;
-        }
-        excesses.insert((model.clone(), *day), pair.split(&list, is_open));
-    }
-    explain_excesses(&mut pairs, excesses);
-    offset_unrecognized(&mut pairs, &charges.unrecognized);
     pairs
 }
 
@@ -223,16 +236,22 @@ impl Billed {
         self.requests = self.requests.saturating_add(*requests);
         if item.is_tokens() {
             let index = *item as usize;
-            // A cost without a count may be a sum of several prices.
+            // The prices differ if this line costs over 1% more or less than the earlier lines predict.
             let expected = scale(self.nano_usd[index], *tokens, self.tokens[index]);
             let is_other_price =
                 self.tokens[index] > 0 && expected.abs_diff(*nano_usd) > nano_usd.unsigned_abs() / 100;
-            self.may_mix_prices |= is_other_price || (*nano_usd != 0 && *tokens == 0);
+            // A cost without a count may be a sum of several prices.
+            let lacks_count = *nano_usd != 0 && *tokens == 0;
+            self.may_mix_prices |= is_other_price || lacks_count;
             self.nano_usd[index] += nano_usd;
             self.tokens[index] = self.tokens[index].saturating_add(*tokens);
         } else {
             self.other_nano_usd += nano_usd;
         }
+    }
+
+    fn total_nano_usd(&self) -> i64 {
+        self.nano_usd.iter().sum::<i64>() + self.other_nano_usd
     }
 
     /// Whether each charge has its tokens, so that its price is known. Tokens without any charge are not taken as free.
@@ -283,75 +302,113 @@ impl Pair {
     }
 
     /// Assigns the difference to its causes, except for the excess: what the provider has billed for usage that the
-    /// ledger lacks. Returns that for `explain_excesses`.
+    /// ledger lacks. Returns the excess, for `explain_excesses`.
     fn split(&mut self, list: &PerType<PerMillion>, is_open: bool) -> i64 {
-        let Self { ours, theirs, line, .. } = self;
-        let billed = theirs.nano_usd.iter().sum::<i64>() + theirs.other_nano_usd;
-        let causes = &mut line.amounts.difference_nano_usd;
-        let has_estimates = ours.estimated_tokens != [0; _];
-
-        // `worth` is the value of the ledger's tokens at the provider's prices, and `estimated` is the part of it that
-        // comes from estimates. If those prices are unknown, the ledger's own cost is used.
-        let (worth, estimated) = if theirs.has_prices() {
-            (theirs.value(ours.tokens, list), theirs.value(ours.estimated_tokens, list))
-        } else {
-            let part = ours.estimated_tokens.into_iter().fold(0, u64::saturating_add);
-            let all = ours.tokens.into_iter().fold(0, u64::saturating_add);
-            (ours.nano_usd, scale(ours.nano_usd, part, all))
-        };
-        causes.price = worth.saturating_sub(ours.nano_usd);
+        let worth = self.worth(list);
+        let quantity = self.theirs.total_nano_usd().saturating_sub(worth.all);
+        let may_be_incomplete = is_open && !self.has_all_requests();
+        let causes = &mut self.line.amounts.difference_nano_usd;
+        causes.price = worth.all.saturating_sub(self.ours.nano_usd);
 
         // The rest of the difference is one in quantity. It is negative if the ledger has more than the invoice.
-        let quantity = billed.saturating_sub(worth);
-        let has_all_requests = billed != 0 && theirs.requests > 0 && theirs.requests >= ours.requests;
-        if quantity < 0 && is_open && !has_all_requests {
-            // The provider has not reported everything yet.
+        if quantity < 0 && may_be_incomplete {
             causes.open = quantity;
-        } else if line.model == SEARCH {
-            // The ledger has no count of searches, so price and quantity cannot be told apart. The difference is a fee
-            // if the ledger has no cost for them, and otherwise one in price.
-            line.is_approximate = ours.nano_usd != 0 && quantity != 0;
-            if ours.nano_usd == 0 {
-                causes.fees += quantity;
-            } else {
-                causes.price += quantity;
-            }
+        } else if self.line.model == SEARCH {
+            self.explain_searches(quantity);
         } else if quantity < 0 {
             // The ledger has too much. Its estimates explain that, up to their own value.
-            causes.estimates = quantity.max(-estimated.max(0));
+            causes.estimates = quantity.max(-worth.estimated.max(0));
             causes.unexplained = quantity - causes.estimates;
-        } else if ours.lacks_prices && ours.tokens != [0; _] && !theirs.has_prices() {
-            // The ledger lacks a price and the bill a count, so nothing shows how much the ledger's usage has cost.
-            let may_get_counts = is_open && theirs.other_nano_usd == 0;
+        } else {
+            return self.explain_higher_bill(quantity, worth.estimated, is_open);
+        }
+        0
+    }
+
+    /// Values the ledger's tokens at the provider's prices. If those are unknown, the ledger's own cost is used.
+    fn worth(&self, list: &PerType<PerMillion>) -> Worth {
+        let Self { ours, theirs, .. } = self;
+        if theirs.has_prices() {
+            return Worth {
+                all: theirs.value(ours.tokens, list),
+                estimated: theirs.value(ours.estimated_tokens, list),
+            };
+        }
+        let estimated_tokens = ours.estimated_tokens.into_iter().fold(0, u64::saturating_add);
+        let all_tokens = ours.tokens.into_iter().fold(0, u64::saturating_add);
+        Worth { all: ours.nano_usd, estimated: scale(ours.nano_usd, estimated_tokens, all_tokens) }
+    }
+
+    /// Whether the provider has reported a cost, and at least as many requests as the ledger has.
+    fn has_all_requests(&self) -> bool {
+        let Self { ours, theirs, .. } = self;
+        theirs.total_nano_usd() != 0 && theirs.requests > 0 && theirs.requests >= ours.requests
+    }
+
+    /// The ledger has no count of searches, so price and quantity cannot be told apart. The difference is a fee if the
+    /// ledger has no cost for them, and otherwise one in price.
+    const fn explain_searches(&mut self, quantity: i64) {
+        let causes = &mut self.line.amounts.difference_nano_usd;
+        if self.ours.nano_usd == 0 {
+            causes.fees += quantity;
+        } else {
+            causes.price += quantity;
+        }
+        self.line.is_approximate = self.ours.nano_usd != 0 && quantity != 0;
+    }
+
+    /// Assigns `quantity`, the amount by which the bill exceeds the value of the ledger's tokens. `estimated` is the
+    /// value of the ledger's estimates. Returns the excess.
+    fn explain_higher_bill(&mut self, quantity: i64, estimated: i64, is_open: bool) -> i64 {
+        let ours = &self.ours;
+        let theirs = &self.theirs;
+        let has_tokens = ours.tokens != [0; _];
+        let has_estimates = ours.estimated_tokens != [0; _];
+        let may_get_counts = is_open && theirs.other_nano_usd == 0;
+
+        // If neither side has a price, nothing shows how much the ledger's usage has cost.
+        if has_tokens && ours.lacks_prices && !theirs.has_prices() {
+            let causes = &mut self.line.amounts.difference_nano_usd;
             if may_get_counts {
                 causes.open = quantity;
             } else {
                 causes.unexplained = quantity;
             }
-        } else if has_estimates {
-            // The ledger has too little, and its estimates may be too low. The difference is divided by count between
-            // the estimated requests (`own`) and those that only the provider has seen (`others`).
-            let others = theirs.requests.saturating_sub(ours.requests);
-            let own = ours.estimated_requests.max(1);
-            // Without request counts, assume that the real usage was at most twice the estimate. So the estimates
-            // explain at most their own value.
-            causes.estimates = if theirs.requests == 0 {
-                quantity.min(estimated.max(0))
-            } else {
-                scale(quantity, own, own.saturating_add(others))
-            };
-            line.is_approximate = quantity > 0 && !(has_all_requests && others == 0);
-            return quantity - causes.estimates;
-        } else if theirs.has_prices() || ours.tokens == [0; _] || theirs.requests > ours.requests {
-            // The provider's tokens or requests show usage that the ledger lacks, or the ledger has no tokens at all.
+            return 0;
+        }
+        if has_estimates {
+            return self.explain_low_estimates(quantity, estimated);
+        }
+        let shows_more_usage = theirs.has_prices() || !has_tokens || theirs.requests > ours.requests;
+        if shows_more_usage {
             return quantity;
-        } else if is_open && theirs.requests == 0 && theirs.other_nano_usd == 0 {
+        }
+
+        let causes = &mut self.line.amounts.difference_nano_usd;
+        if may_get_counts && theirs.requests == 0 {
             // The provider has reported a cost, but not yet the usage that would explain it.
             causes.open = quantity;
         } else {
             causes.unexplained = quantity;
         }
         0
+    }
+
+    /// The ledger's estimates may be too low. Divides `quantity` by count between the estimated requests and those
+    /// that only the provider has seen. Returns the second part, which is the excess.
+    fn explain_low_estimates(&mut self, quantity: i64, estimated: i64) -> i64 {
+        let unseen_requests = self.theirs.requests.saturating_sub(self.ours.requests);
+        let estimated_requests = self.ours.estimated_requests.max(1);
+        let explained = if self.theirs.requests == 0 {
+            // Without request counts, assume that the real usage was at most twice the estimate.
+            quantity.min(estimated.max(0))
+        } else {
+            scale(quantity, estimated_requests, estimated_requests.saturating_add(unseen_requests))
+        };
+        let has_same_requests = self.has_all_requests() && unseen_requests == 0;
+        self.line.amounts.difference_nano_usd.estimates = explained;
+        self.line.is_approximate = quantity > 0 && !has_same_requests;
+        quantity - explained
     }
 }
 

@@ -104,15 +104,20 @@ pub(super) fn price_list(
         return None;
     }
 
-    let name: Vec<_> =
-        name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
-    let name = name.join("-").to_ascii_lowercase();
+    Some(manifest(name, &entries))
+}
+
+/// The YAML of a PriceList with these entries, named after the account.
+fn manifest(account: &str, entries: &[String]) -> String {
+    let words: Vec<_> =
+        account.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let name = words.join("-").to_ascii_lowercase();
     // The hash keeps this list from replacing an earlier correction of the same account.
     let hash = hex::encode(&digest(&SHA256, entries.concat().as_bytes()).as_ref()[..4]);
     let head = format!(
         "apiVersion: tollgate.dev/v1alpha1\nkind: PriceList\nmetadata: {{name: reconciled-{name}-{hash}}}\nspec:\n  prices:\n"
     );
-    Some(head + &entries.concat())
+    head + &entries.concat()
 }
 
 impl Sample {
@@ -158,11 +163,7 @@ impl Sample {
         {
             let is_discount = (1..1_000_000_000).contains(&factor);
             if is_discount && (is_mixed || is_even) {
-                // The discount is one minus the factor. `scale` rounds it to thousandths of a percent, and the
-                // multiplication converts those to billionths of a percent. `format_dollars` prints any number of
-                // billionths as a decimal number.
-                let percent = scale(1_000_000_000 - factor, 1, 10_000) * 1_000_000;
-                return Change::Entry(json!({"discountPercent": format_dollars(percent)}));
+                return Change::Entry(json!({"discountPercent": discount_percent(factor)}));
             }
             if is_mixed && factor > 0 {
                 let prices = scaled_prices(catalog, factor);
@@ -202,6 +203,13 @@ impl Sample {
     }
 }
 
+/// The discount that a factor in billionths amounts to, to a thousandth of a percent: 850,000,000 gives `15.00`.
+fn discount_percent(factor: i64) -> String {
+    let milli_percent = scale(1_000_000_000 - factor, 1, 10_000);
+    // `format_dollars` prints any number of billionths as a decimal number.
+    format_dollars(milli_percent * 1_000_000)
+}
+
 /// All token prices of `price`, multiplied by `factor` billionths.
 fn scaled_prices(price: &Price, factor: i64) -> Map<String, Value> {
     let rates = price.prices.rates;
@@ -227,6 +235,7 @@ fn rounded(price: i64) -> i64 {
     scale(price, 1, PRICE_STEP.unsigned_abs()).saturating_mul(PRICE_STEP)
 }
 
+/// Whether two amounts are equal within [`TOLERANCE`].
 pub(super) fn is_near(one: i64, other: i64) -> bool {
     one.abs_diff(other) <= one.unsigned_abs().max(other.unsigned_abs()) / TOLERANCE
 }

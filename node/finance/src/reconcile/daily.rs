@@ -1,5 +1,8 @@
-//! The leader's daily comparison. Nothing is replicated, so a new leader compares again. It may then repeat an
-//! alert, with the same ID.
+//! Compares each BillingAccount with the ledger once a day, and sends an alert to the webhook if they differ by more
+//! than the account's threshold.
+//!
+//! Only the leader does this. Nothing is replicated, so a new leader compares again. It may then repeat an alert, with
+//! the same ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,21 +1,21 @@
-//! What a provider has billed, whichever report it comes from.
+//! A provider's bill in a common form, which reconciliation compares with the ledger.
+//!
+//! `fetch` builds an [`Invoice`] from a provider's API, and `focus` builds one from a billing export. A bill often
+//! describes a charge in free text, so a line carries [`ModelHints`] that help `recognize` find its model. The
+//! operator can also state what a charge is with a [`BillRule`]. A line to which a rule was applied is *mapped*.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
-use jiff::civil::Date;
-use jiff::{Timestamp, tz::Offset};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_crds::{BillRule, BilledTokenType, ChargeKind};
 
+pub use super::arithmetic::format_dollars;
+pub(crate) use super::arithmetic::{divide, nano_usd, scale, whole};
+pub(crate) use super::days::DAY_S;
+pub use super::days::{Day, date_of, day_of, first_of_month, month_of, start_of, today};
 use crate::currency::Money;
 use crate::names::vocabulary::{CACHES, INPUTS, OUTPUTS, WRITES, has_any};
-
-pub(crate) const DAY_S: i64 = 86_400;
-
-/// A UTC day, counted from 1970-01-01.
-pub type Day = u32;
 
 /// One provider's charges.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -77,6 +77,8 @@ pub struct InvoiceLine {
     pub is_mapped: bool,
 }
 
+// `recognize` uses `stands_for` if it is set: a rule or the reader of an export has then stated the model outright,
+// as in `claude-*`. Otherwise it looks for `resource` among the ledger's models, and then for the `spellings`.
 /// What tells the model of a charge, in order of precedence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -114,7 +116,8 @@ pub enum Item {
 }
 
 impl Invoice {
-    /// Leaves only what a node of version 0.2.0 accepts, for the time of a rolling upgrade.
+    /// Resets the fields that a node of version 0.2.0 would reject, so that it accepts the invoice during a rolling
+    /// upgrade. A field with its default value is not serialized.
     pub fn drop_newer_fields(&mut self) {
         self.has_stated_rate = false;
         self.hours = None;
@@ -122,6 +125,7 @@ impl Invoice {
         self.lines.retain(|line| !line.is_excluded);
         for line in &mut self.lines {
             let hints = std::mem::take(&mut line.hints);
+            // That version has no hints, so the model that a rule has named replaces the line's description.
             if line.is_mapped && line.item != Item::Fee {
                 line.model = hints.stands_for;
                 line.is_description = false;
@@ -134,31 +138,39 @@ impl Invoice {
 }
 
 impl InvoiceLine {
-    /// Applies the first rule that fits, unless one has been applied already. Returns that rule.
+    /// Applies the first rule that matches this line's name, and returns it. A line is mapped at most once.
     pub fn apply_first<'r>(&mut self, rules: &'r [BillRule]) -> Option<&'r BillRule> {
         if self.is_mapped || rules.is_empty() {
             return None;
         }
         let name = self.model.to_lowercase();
-        // Only a rule that says what a charge is can bring an excluded one back.
-        let fits = |rule: &&BillRule| {
-            (!self.is_excluded || rule.treat_as.is_some()) && name.contains(&rule.contains)
-        };
-        let rule = rules.iter().find(fits)?;
+        let rule = rules.iter().find(|rule| self.accepts(rule) && name.contains(&rule.contains))?;
+        self.apply(rule);
+        Some(rule)
+    }
 
+    /// A line that is already excluded accepts only a rule with `treat_as`, which can include it again.
+    const fn accepts(&self, rule: &BillRule) -> bool {
+        !self.is_excluded || rule.treat_as.is_some()
+    }
+
+    /// Overrides the line's model, kind of charge and token type with those that the rule states.
+    fn apply(&mut self, rule: &BillRule) {
         self.is_mapped = true;
         self.is_excluded = rule.treat_as == Some(ChargeKind::Excluded);
         if let Some(model) = &rule.model {
             self.hints.stands_for.clone_from(model);
         }
-        match rule.treat_as {
-            Some(ChargeKind::Fee) => self.item = Item::Fee,
-            // A correction is for another period, so it cannot be compared with this one's usage.
-            Some(ChargeKind::Usage) if !self.item.is_tokens() && self.corrects.is_none() => {
-                self.item = Item::OtherUsage;
-            }
-            Some(ChargeKind::Usage | ChargeKind::Excluded) | None => {}
+
+        if rule.treat_as == Some(ChargeKind::Fee) {
+            self.item = Item::Fee;
         }
+        // A correction is for an earlier period, so it never becomes usage of this one. Tokens are usage already.
+        let is_correction = self.corrects.is_some();
+        if rule.treat_as == Some(ChargeKind::Usage) && !is_correction && !self.item.is_tokens() {
+            self.item = Item::OtherUsage;
+        }
+
         if let Some(token_type) = rule.token_type
             && self.item != Item::Fee
         {
@@ -169,7 +181,6 @@ impl InvoiceLine {
                 BilledTokenType::Output => Item::Output,
             };
         }
-        Some(rule)
     }
 }
 
@@ -179,17 +190,22 @@ impl Item {
         if has_any(words, CACHES) {
             return Some(if has_any(words, WRITES) { Self::CacheWrite } else { Self::CachedInput });
         }
-        // The first word decides, because Google writes `output token count gemini 2.5 flash short input text`.
-        let first_of = |inputs: &[&str], outputs: &[&str]| {
-            words.iter().map(String::as_str).find_map(|word| {
-                if inputs.contains(&word) {
-                    Some(Self::Input)
-                } else {
-                    outputs.contains(&word).then_some(Self::Output)
-                }
-            })
-        };
-        first_of(INPUTS, OUTPUTS).or_else(|| first_of(&["prompt", "embed"], &["response", "completion"]))
+        Self::first_direction(words, INPUTS, OUTPUTS)
+            .or_else(|| Self::first_direction(words, &["prompt", "embed"], &["response", "completion"]))
+    }
+
+    /// `Input` or `Output`, by the first word that is in either list. A description can have words from both, as in
+    /// Google's `output token count gemini 2.5 flash short input text`.
+    fn first_direction(words: &[String], inputs: &[&str], outputs: &[&str]) -> Option<Self> {
+        for word in words {
+            if inputs.contains(&word.as_str()) {
+                return Some(Self::Input);
+            }
+            if outputs.contains(&word.as_str()) {
+                return Some(Self::Output);
+            }
+        }
+        None
     }
 
     /// Whether it is one of the token types.
@@ -216,79 +232,4 @@ pub struct ProviderKey {
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
-}
-
-/// The day that contains a time.
-pub fn day_of(at: Timestamp) -> Day {
-    Day::try_from(at.as_second().div_euclid(DAY_S)).unwrap_or(0)
-}
-
-/// The start of a day.
-pub fn start_of(day: Day) -> Timestamp {
-    Timestamp::from_second(i64::from(day) * DAY_S).unwrap_or(Timestamp::MAX)
-}
-
-/// A day as a date.
-pub fn date_of(day: Day) -> Date {
-    Offset::UTC.to_datetime(start_of(day)).date()
-}
-
-/// The first day of the month that contains a day.
-pub fn first_of_month(day: Day) -> Day {
-    day - Day::from(date_of(day).day().unsigned_abs() - 1)
-}
-
-/// The days of the month that contains a day.
-pub fn month_of(day: Day) -> Range<Day> {
-    let first = first_of_month(day);
-    first..first.saturating_add(date_of(day).days_in_month().unsigned_abs().into())
-}
-
-/// The current day.
-pub fn today() -> Day {
-    tollgate_runtime::clock::unix_hour(tollgate_runtime::clock::unix_ms()) / 24
-}
-
-/// Converts dollars. `None` for an amount that no invoice has.
-#[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
-pub(crate) fn nano_usd(dollars: f64) -> Option<i64> {
-    (dollars.abs() < 1e9).then(|| (dollars * 1e9).round() as i64)
-}
-
-/// Multiplies by a fraction, and rounds.
-pub(crate) fn scale(amount: i64, numerator: u64, denominator: u64) -> i64 {
-    let product = i128::from(amount) * i128::from(numerator);
-    let denominator = i128::from(denominator.max(1));
-    i64::try_from((product + denominator / 2).div_euclid(denominator)).unwrap_or(i64::MAX)
-}
-
-/// Divides `total` in proportion to `weights`, into parts that add up to it. `None` if all weights are 0.
-pub(crate) fn divide(total: i64, weights: &[u64]) -> Option<Vec<i64>> {
-    let sum: i128 = weights.iter().map(|weight| i128::from(*weight)).sum();
-    if sum == 0 {
-        return None;
-    }
-    // Each part is what its weight adds to a running total, so the rounding errors do not accumulate.
-    let mut given = 0;
-    let mut weight_so_far = 0;
-    let parts = weights.iter().map(|weight| {
-        weight_so_far += i128::from(*weight);
-        let due = i128::from(total).saturating_mul(weight_so_far) / sum;
-        i64::try_from(due - std::mem::replace(&mut given, due)).unwrap_or(i64::MAX)
-    });
-    Some(parts.collect())
-}
-
-/// Rounds a quantity. A negative one, as in a refund, counts as 0.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
-pub(crate) fn whole(quantity: f64) -> u64 {
-    quantity.round() as u64
-}
-
-/// Formats an amount in dollars, with at least two decimal places.
-pub fn format_dollars(nano_usd: i64) -> String {
-    let sign = if nano_usd < 0 { "-" } else { "" };
-    let amount = nano_usd.unsigned_abs();
-    let fraction = format!("{:09}", amount % 1_000_000_000);
-    format!("{sign}{}.{:0<2}", amount / 1_000_000_000, fraction.trim_end_matches('0'))
 }

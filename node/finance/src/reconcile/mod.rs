@@ -5,11 +5,16 @@
 //!  focus: a billing export ──┘           │                        └▶ allocate ───┘
 //!  query ───────────────────▶ Recorded ──┘
 //! ```
+//!
+//! `recognize` finds the model of each charge. `compare` splits the difference by cause, for each day and model.
+//! `correction` suggests better prices, and `allocate` divides the bill among the teams.
 
 mod allocate;
+mod arithmetic;
 mod compare;
 mod correction;
 pub mod daily;
+mod days;
 mod fetch;
 pub mod invoice;
 mod recognize;
@@ -23,6 +28,7 @@ use tollgate_crds::{BackendScope, BillingAccount, Snapshot};
 use tollgate_ledger::archiver::Archiver;
 
 use self::allocate::{Books, EarlierMonths};
+use self::compare::Pairs;
 use self::invoice::{Day, Invoice, InvoiceLine, date_of, first_of_month, month_of, today};
 use self::recorded::{Recorded, base_prices};
 use self::report::{AccountReport, Amounts, Comparison};
@@ -72,17 +78,9 @@ impl Reconciler<'_> {
         for line in &mut invoice.lines {
             line.apply_first(&snapshot.bill_rules);
         }
-        let included = invoice.lines.iter().filter(|line| !line.is_excluded);
-        let gross = included.map(|line| line.nano_usd.unsigned_abs()).fold(0, u64::saturating_add);
-        if gross > compare::MAX_NANO_USD.unsigned_abs() {
-            return Err("the charges add up to more than a billion dollars".to_owned());
-        }
+        check_total(&invoice)?;
 
-        let [first_hour, end_hour] = invoice.hours.unwrap_or([0, u32::MAX]);
-        let whole_days = hours_of(days);
-        let hours = whole_days.start.max(first_hour)..whole_days.end.min(end_hour);
-        let recorded =
-            Recorded::read(archiver, snapshot, scope, if hours.is_empty() { whole_days } else { hours })?;
+        let recorded = Recorded::read(archiver, snapshot, scope, billed_hours(&invoice, days))?;
         let backends = || snapshot.backends.iter().filter(|backend| scope.covers(backend));
         let catalog = backends()
             .flat_map(|backend| snapshot.quota.prices.catalog_models(backend))
@@ -105,14 +103,10 @@ impl Reconciler<'_> {
                 "no backend belongs to this account: name them with `backends` or --backend".to_owned(),
             );
         }
-        let implausible = pairs.iter().filter(|(_, pair)| pair.is_implausible).map(|((model, _), _)| model);
-        notes.extend(implausible.collect::<BTreeSet<_>>().into_iter().map(|model| {
-            format!(
-                "{model}: the bill's token counts give an implausible price, so only its costs are compared"
-            )
-        }));
+        notes.extend(implausible_price_notes(&pairs));
         let mut price_list = correction::price_list(name, &pairs, (snapshot, today), &mut notes);
-        if invoice.has_stated_rate && price_list.take().is_some() {
+        if invoice.has_stated_rate && price_list.is_some() {
+            price_list = None;
             notes.push(
                 "no PriceList is suggested, because the prices depend on the rate that you stated".to_owned(),
             );
@@ -146,6 +140,34 @@ impl Reconciler<'_> {
         };
         months.into_iter().rev().take(MAX_EARLIER_MONTHS).filter_map(read).collect()
     }
+}
+
+/// Refuses an invoice whose amounts are so large that sums of them could overflow.
+fn check_total(invoice: &Invoice) -> Result<(), String> {
+    let included = invoice.lines.iter().filter(|line| !line.is_excluded);
+    let gross = included.map(|line| line.nano_usd.unsigned_abs()).fold(0, u64::saturating_add);
+    if gross > compare::MAX_NANO_USD.unsigned_abs() {
+        return Err("the charges add up to more than a billion dollars".to_owned());
+    }
+    Ok(())
+}
+
+/// The hours of `days` that the invoice's billing periods cover, or all of them if the periods cover none.
+fn billed_hours(invoice: &Invoice, days: &Range<Day>) -> Range<u32> {
+    let [first_hour, end_hour] = invoice.hours.unwrap_or([0, u32::MAX]);
+    let whole_days = hours_of(days);
+    let covered = whole_days.start.max(first_hour)..whole_days.end.min(end_hour);
+    if covered.is_empty() { whole_days } else { covered }
+}
+
+/// One note for each model whose billed token counts were ignored.
+fn implausible_price_notes(pairs: &Pairs) -> Vec<String> {
+    let implausible = pairs.iter().filter(|(_, pair)| pair.is_implausible);
+    let models: BTreeSet<&String> = implausible.map(|((model, _), _)| model).collect();
+    let note = |model: &String| {
+        format!("{model}: the bill's token counts give an implausible price, so only its costs are compared")
+    };
+    models.into_iter().map(note).collect()
 }
 
 const fn hours_of(days: &Range<Day>) -> Range<u32> {

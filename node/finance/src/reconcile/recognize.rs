@@ -2,6 +2,9 @@
 //!
 //! A description is first matched with the ledger's models, and then with the catalog's. Only a model that one of them
 //! has can be reported as traffic that bypassed the gateway.
+//!
+//! Models are compared by *family*: the name without a date or a version. The *catalog* is the built-in price list.
+//! A line is *mapped* if an operator's rule was applied to it. A rule's model is in `hints.stands_for`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +57,8 @@ impl<'a> LedgerModels<'a> {
         found
     }
 
-    /// Why an operator's rule for this line may be a mistake.
+    /// Returns a note if the rule that mapped this line looks like a mistake: the ledger lacks the rule's model, or the
+    /// line's own description names a different one.
     fn doubt_about_mapping(&mut self, line: &InvoiceLine) -> Option<String> {
         let stands_for = &line.hints.stands_for;
         // A correction's model may have been used only in an earlier period.
@@ -69,10 +73,14 @@ impl<'a> LedgerModels<'a> {
         }
         let hints = ModelHints { stands_for: String::new(), ..line.hints.clone() };
         let named = self.of(&InvoiceLine { hints, ..line.clone() }).closest;
-        let other = named.first().filter(|_| named.iter().all(|model| !mapped.contains(model)))?;
+        if named.iter().any(|model| mapped.contains(model)) {
+            return None;
+        }
+        let other = named.first()?;
         Some(format!("`{}` is mapped to {stands_for}, but seems to be for {other}", line.model))
     }
 
+    /// Tries the stated model, then the exact ID of the model or the resource, and then a search of the description.
     fn find(&self, InvoiceLine { model, is_description, hints, .. }: &InvoiceLine) -> Found<'a> {
         let ModelHints { stands_for, resource, spellings } = hints;
         if !stands_for.is_empty() {
@@ -93,7 +101,8 @@ impl<'a> LedgerModels<'a> {
     }
 }
 
-/// Sorts the lines that are not excluded. `catalog` has the families that the account's backends are known to offer.
+/// Classifies the lines that are not excluded. `catalog` has the families that the account's backends are known to
+/// offer.
 pub(super) fn recognize(lines: &[InvoiceLine], recorded: &Recorded, catalog: &BTreeSet<String>) -> Charges {
     let mut charges = Charges::default();
     let mut ledger = LedgerModels::new(recorded);
@@ -111,32 +120,17 @@ pub(super) fn recognize(lines: &[InvoiceLine], recorded: &Recorded, catalog: &BT
         }
     }
 
-    // A related model joins a line only if no other line of that token type is its own.
-    let has_own_line: HashSet<(&str, Item)> = usage
-        .iter()
-        .flat_map(|(line, found)| found.closest.iter().map(|model| (*model, line.item)))
-        .collect();
-    for (line, found) in &mut usage {
-        found.related.retain(|model| !has_own_line.contains(&(*model, line.item)));
-        found.closest.append(&mut found.related);
-    }
+    include_related_models(&mut usage);
 
-    // The ledger may have a model under a name that no bill uses, such as that of a deployment. Any of the catalog's
-    // models could be that one, so none of them is certain to have bypassed the gateway.
-    let billed: BTreeSet<&str> = usage.iter().flat_map(|(_, found)| found.closest.iter().copied()).collect();
     let catalog_finder = Finder::new(catalog.iter().map(String::as_str));
-    let is_in_catalog = |model: &str| !catalog_finder.find(model, &[model.to_owned()]).closest.is_empty();
-    let paid =
-        recorded.usage.iter().filter(|(_, usage)| usage.value() > 0).map(|((_, model), _)| model.as_str());
-    let paid: BTreeSet<&str> = paid.filter(|model| *model != SEARCH).collect();
-    let are_names_known = paid.difference(&billed).all(|model| is_in_catalog(model));
-
+    let are_names_known = are_unbilled_models_in_catalog(&usage, recorded, &catalog_finder);
     let mut in_catalog = HashMap::new();
     for (line, found) in usage {
         if !found.closest.is_empty() {
             charges.usage.extend(share(line, &found.closest, recorded));
             continue;
         }
+        // The ledger lacks this line's model. If the model can be named all the same, the line is still usage.
         let stands_for = &line.hints.stands_for;
         let model = if !stands_for.is_empty() {
             (line.is_mapped || are_names_known).then(|| family(stands_for))
@@ -154,6 +148,36 @@ pub(super) fn recognize(lines: &[InvoiceLine], recorded: &Recorded, catalog: &BT
         }
     }
     charges
+}
+
+/// Lets each line also cover the models that are only related to its name, unless another line of the same token type
+/// is the closest match for them.
+fn include_related_models(usage: &mut [(&InvoiceLine, Found<'_>)]) {
+    let has_own_line: HashSet<(&str, Item)> = usage
+        .iter()
+        .flat_map(|(line, found)| found.closest.iter().map(|model| (*model, line.item)))
+        .collect();
+    for (line, found) in usage {
+        found.related.retain(|model| !has_own_line.contains(&(*model, line.item)));
+        found.closest.append(&mut found.related);
+    }
+}
+
+/// Whether the catalog knows every model that has a cost in the ledger but no line on the bill.
+///
+/// If not, the ledger has a model under a name that no bill uses, such as that of a deployment. Any unmatched line
+/// could be for that model, so none is certain to have bypassed the gateway.
+fn are_unbilled_models_in_catalog(
+    usage: &[(&InvoiceLine, Found<'_>)],
+    recorded: &Recorded,
+    catalog: &Finder<'_>,
+) -> bool {
+    let billed: BTreeSet<&str> = usage.iter().flat_map(|(_, found)| found.closest.iter().copied()).collect();
+    let paid =
+        recorded.usage.iter().filter(|(_, usage)| usage.value() > 0).map(|((_, model), _)| model.as_str());
+    let paid: BTreeSet<&str> = paid.filter(|model| *model != SEARCH).collect();
+    let is_in_catalog = |model: &str| !catalog.find(model, &[model.to_owned()]).closest.is_empty();
+    paid.difference(&billed).all(|model| is_in_catalog(model))
 }
 
 /// Divides a line among the models that it is for, by their usage in the ledger.

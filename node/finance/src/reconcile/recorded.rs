@@ -1,4 +1,8 @@
-//! The ledger's side of a comparison.
+//! Reads the ledger's side of a comparison with an invoice: usage and cost by day, model and team.
+//!
+//! Models are grouped by *family*, the name without a date or a version. The *value* of usage is its recorded cost, or
+//! an estimate if it had no real price. It is the weight by which a charge is divided. An *identity* names the
+//! credential with which a request was sent to the provider.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -62,9 +66,9 @@ pub(super) struct TeamMetered {
     pub(super) usage: TeamUsage,
     /// The tokens that a bill would list.
     pub(super) tokens: PerType<u64>,
-    /// Their cost in nano-dollars: the recorded one, or else that at the price which the model has now.
+    /// Their recorded cost in nano-dollars. Tokens that had no price are valued at the model's current price.
     pub(super) value: u64,
-    /// The same for the tokens that were paid in advance.
+    /// The value of the tokens that ran on provisioned throughput, which is paid in advance.
     pub(super) prepaid_value: u64,
 }
 
@@ -145,7 +149,7 @@ impl Recorded {
             let is_prepaid = source == PriceSource::Provisioned.name();
             let lacks_price = usage.unpriced_requests > 0 || source == PriceSource::Fallback.name();
             let value = if lacks_price || is_prepaid {
-                late_value(names.price(snapshot, today()).as_deref(), &row)
+                estimate_value(names.price(snapshot, today()).as_deref(), &row)
             } else {
                 row.cost_nano_usd
             };
@@ -221,7 +225,7 @@ pub(super) fn cost_at(prices: PerType<PerMillion>, tokens: PerType<u64>) -> i64 
 }
 
 /// Values a row that was recorded without its real price. `price` is the one that its model has now.
-fn late_value(price: Option<&Price>, row: &Row) -> u64 {
+fn estimate_value(price: Option<&Price>, row: &Row) -> u64 {
     let prices = match price {
         Some(_) => base_prices(price),
         None if row.cost_nano_usd > 0 => return row.cost_nano_usd,

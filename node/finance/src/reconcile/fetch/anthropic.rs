@@ -1,5 +1,6 @@
-//! Anthropic's Analytics API. The fields are those of `anthropic.types.beta.organization.analytics` in its Python SDK,
-//! version 2.25.
+//! Builds an invoice from the cost and usage reports of Anthropic's Analytics API.
+//!
+//! The fields are those of `anthropic.types.beta.organization.analytics` in its Python SDK, version 2.25.
 
 use std::ops::Range;
 use std::time::Duration;

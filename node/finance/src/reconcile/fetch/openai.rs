@@ -1,4 +1,6 @@
-//! OpenAI's Admin API. The fields are those of `openai.types.admin.organization` in its Python SDK, version 3.76.
+//! Builds an invoice from the cost and usage reports of OpenAI's Admin API.
+//!
+//! The fields are those of `openai.types.admin.organization` in its Python SDK, version 3.76.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -188,37 +190,33 @@ impl Cost {
         dollars.and_then(nano_usd).map(Some).ok_or_else(|| format!("the cost report has the amount {value}"))
     }
 
-    /// Converts a cost to an invoice line. Its name stands in for the optional fields `model` and `token_type`.
+    /// Converts a cost to an invoice line. If the row lacks `model` or `token_type`, they are read from its name, the
+    /// `line_item`.
     fn line(self, day: Day, nano_usd: i64) -> InvoiceLine {
         let line_item = self.line_item.as_deref().unwrap_or("(no line item)");
         let LineItem { subject, detail } = LineItem::parse(line_item);
-        let all = words(line_item);
+        let name_words = words(line_item);
         let unit = self.quantity_unit.as_deref().unwrap_or("tokens");
         // A name without a detail can be a model, such as `text-embedding-3-small`, or a fee.
         let is_certain = self.model.is_some() || detail.is_some();
         let is_in_tokens = self.quantity_unit.as_ref().is_some_and(|unit| unit.ends_with("tokens"));
-        let is_model = is_certain || is_in_tokens || has_any(&all, UNTYPED_MODELS);
+        let is_model = is_certain || is_in_tokens || has_any(&name_words, UNTYPED_MODELS);
         let model = self.model.as_deref().map_or(subject, |model| LineItem::parse(model).subject);
 
-        let item = if has_any(&all, &["search"]) && has_any(&all, &["calls"]) {
+        let item = if has_any(&name_words, &["search"]) && has_any(&name_words, &["calls"]) {
             Item::Search
-        } else if has_any(&all, FEES) || !is_model {
+        } else if has_any(&name_words, FEES) || !is_model {
             Item::Fee
         } else if unit.ends_with("tokens") {
-            let stated = [self.token_type.as_deref(), detail].into_iter().flatten();
-            let token_type = stated.into_iter().find_map(|text| Item::token_type_in(&words(text)));
-            token_type.unwrap_or(if has_any(&words(model), &["embed"]) {
-                Item::Input
-            } else {
-                Item::OtherUsage
-            })
+            self.token_item(model, detail)
         } else {
             Item::OtherUsage
         };
 
         let is_fee = item == Item::Fee;
-        let is_spelled_loosely = is_model && (is_fee || self.model.is_none());
-        let spellings = if is_spelled_loosely { vec![model.to_owned()] } else { Vec::new() };
+        // Unless the invoice line gets the exact name of the model, `recognize` needs a spelling to search for.
+        let needs_spelling = is_model && (is_fee || self.model.is_none());
+        let spellings = if needs_spelling { vec![model.to_owned()] } else { Vec::new() };
         let tokens_per_unit = if unit == "1000_tokens" { 1e3 } else { 1.0 };
         let tokens = whole(self.quantity.unwrap_or(0.0) * tokens_per_unit);
         InvoiceLine {
@@ -232,6 +230,16 @@ impl Cost {
             hints: ModelHints { spellings, ..ModelHints::default() },
             ..InvoiceLine::default()
         }
+    }
+
+    /// The token type that the row or the `detail` of its name states. An embedding model has only input.
+    fn token_item(&self, model: &str, detail: Option<&str>) -> Item {
+        for text in [self.token_type.as_deref(), detail].into_iter().flatten() {
+            if let Some(item) = Item::token_type_in(&words(text)) {
+                return item;
+            }
+        }
+        if has_any(&words(model), &["embed"]) { Item::Input } else { Item::OtherUsage }
     }
 }
 
