@@ -210,15 +210,16 @@ impl Cluster {
     /// Waits until all running nodes agree on a running leader, and returns its index.
     pub async fn leader(&self) -> usize {
         until("a leader", async || {
-            // For each node: the leader that it reports, and its own ID.
-            let mut leaders = Vec::new();
+            let mut reported_leaders = Vec::new();
+            let mut running_ids = Vec::new();
             for node in self.running() {
                 let cluster = node.admin_json("/v1/status").await["cluster"].take();
-                leaders.push((cluster["leader"].as_u64()?, cluster["node"].as_u64()?));
+                reported_leaders.push(cluster["leader"].as_u64()?);
+                running_ids.push(cluster["node"].as_u64()?);
             }
-            let leader = leaders[0].0;
-            let agreed = leaders.iter().all(|(reported, _)| *reported == leader);
-            let is_running = leaders.iter().any(|(_, id)| *id == leader);
+            let leader = reported_leaders[0];
+            let agreed = reported_leaders.iter().all(|reported| *reported == leader);
+            let is_running = running_ids.contains(&leader);
             if !(agreed && is_running) {
                 return None;
             }

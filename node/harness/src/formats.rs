@@ -101,7 +101,7 @@ impl Format {
         TestRequest::post(path, format!(r#"{{"model":"{model}",{stream}{fields}}}"#))
     }
 
-    /// A response that is not streamed.
+    /// A response that is not streamed. In the templates, `$` stands for the payload and `USAGE` for the usage field.
     #[rustfmt::skip]
     pub fn response(self, payload: &str) -> String {
         self.fill(payload, match self {

@@ -78,30 +78,35 @@ impl Programs {
     /// Finds or installs the programs. An error names the missing one and is a reason to skip the test. Panics if a
     /// variable has a wrong path.
     fn find() -> Result<Self, String> {
-        let directory =
-            std::env::var_os(ASSETS_VARIABLE).filter(|directory| !directory.is_empty()).map(PathBuf::from);
-        // A program is taken from its own variable, or else from the assets directory, `PATH` or conda-forge.
-        let find = |(program, variable): (&str, &str)| {
-            let named = std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from);
-            let named = named.map(|path| (variable, path));
-            if let Some((variable, path)) =
-                named.or_else(|| Some((ASSETS_VARIABLE, directory.as_ref()?.join(program))))
-            {
-                let is_program =
-                    path.is_file() && rustix::fs::access(&path, rustix::fs::Access::EXEC_OK).is_ok();
-                assert!(is_program, "{variable}: {} is not an executable file", path.display());
-                return Ok(path);
-            }
-            on_path(program).or_else(|missing| {
-                let installed = from_conda_forge("kubernetes", &PACKAGES);
-                installed
-                    .map(|directory| directory.join(program))
-                    .map_err(|error| format!("{missing}; {error}"))
-            })
-        };
-        let [server, etcd, kubectl] = PROGRAM_VARIABLES.map(find);
+        let [server, etcd, kubectl] =
+            PROGRAM_VARIABLES.map(|(program, variable)| find_program(program, variable));
         Ok(Self { server: server?, etcd: etcd?, kubectl: kubectl? })
     }
+}
+
+/// Takes a program from its own variable, or else from the assets directory, `PATH` or conda-forge.
+fn find_program(program: &str, variable: &str) -> Result<PathBuf, String> {
+    if let Some(path) = path_in(variable) {
+        return Ok(expect_executable(path, variable));
+    }
+    if let Some(directory) = path_in(ASSETS_VARIABLE) {
+        return Ok(expect_executable(directory.join(program), ASSETS_VARIABLE));
+    }
+    on_path(program).or_else(|missing| {
+        let installed = from_conda_forge("kubernetes", &PACKAGES);
+        installed.map(|directory| directory.join(program)).map_err(|error| format!("{missing}; {error}"))
+    })
+}
+
+/// The path in an environment variable, unless the variable is unset or empty.
+fn path_in(variable: &str) -> Option<PathBuf> {
+    std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+fn expect_executable(path: PathBuf, variable: &str) -> PathBuf {
+    let is_program = path.is_file() && rustix::fs::access(&path, rustix::fs::Access::EXEC_OK).is_ok();
+    assert!(is_program, "{variable}: {} is not an executable file", path.display());
+    path
 }
 
 impl Kubernetes {

@@ -27,7 +27,9 @@ impl Packages {
     pub fn prepare(packages: &[&str]) -> Result<Self, String> {
         let mut key = packages.join(" ");
         // With `@latest`, the cache key includes `newest()`, so that a new value installs the packages again.
-        key.extend(newest().filter(|_| key.contains("@latest")));
+        if key.contains("@latest") {
+            key.extend(newest());
+        }
         let directory = ensure_installed(&cache_path("test-packages", "npm", &key)?, |directory| {
             let mut install = Command::new("npm");
             install.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(directory).args(packages);

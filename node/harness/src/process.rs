@@ -12,6 +12,29 @@ use super::until;
 /// connections from it.
 pub const MAX_OPEN_FILES: &str = "TOLLGATE_TEST_MAX_OPEN_FILES";
 
+/// Inherited variables that start with one of these would configure `tollgate`.
+const REMOVED_PREFIXES: &[&str] = &[
+    "OPENAI_",
+    "AZURE_",
+    "ANTHROPIC_",
+    "TOLLGATE_",
+    "RUST_LOG",
+    "KUBE",
+    "OTEL_",
+    "AWS_",
+    "GOOGLE_",
+    "GCE_",
+    "CLOUDSDK_",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "ALL_PROXY",
+    "all_proxy",
+    "NO_PROXY",
+    "no_proxy",
+];
+
 /// A running `tollgate`, which is killed when dropped.
 pub struct Process {
     child: Child,
@@ -32,28 +55,7 @@ impl Process {
         let mut command = command(binary, variables);
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
-            let prefixes = [
-                "OPENAI_",
-                "AZURE_",
-                "ANTHROPIC_",
-                "TOLLGATE_",
-                "RUST_LOG",
-                "KUBE",
-                "OTEL_",
-                "AWS_",
-                "GOOGLE_",
-                "GCE_",
-                "CLOUDSDK_",
-                "HTTP_PROXY",
-                "HTTPS_PROXY",
-                "http_proxy",
-                "https_proxy",
-                "ALL_PROXY",
-                "all_proxy",
-                "NO_PROXY",
-                "no_proxy",
-            ];
-            if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
+            if REMOVED_PREFIXES.iter().any(|prefix| text.starts_with(prefix)) {
                 command.env_remove(&name);
             }
         }

@@ -69,6 +69,7 @@ impl Prometheus {
     /// Waits until the alert has been neither pending nor firing during several successful scrapes.
     pub async fn wait_until_silent(&self, alert: &str) {
         assert!(RULES.contains(&format!("- alert: {alert}\n")), "there is no alert {alert}");
+        // Scrapes are 1 s apart. A target must be up now, and have been up for four of them in the last 5 s.
         let is_scraped = "max(sum_over_time(up[5s]) and up == 1) >= 4";
         let is_active = format!(r#"count_over_time(ALERTS{{alertname="{alert}"}}[3s])"#);
         self.wait_for(&format!("{is_scraped} unless on () {is_active}")).await;

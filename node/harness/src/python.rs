@@ -54,7 +54,9 @@ impl Venv {
         let mut requirements =
             fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         // Without pinned versions, the cache key includes `newest()`, so that a new value installs them again.
-        requirements.extend(newest().filter(|_| !requirements.contains("==")));
+        if !requirements.contains("==") {
+            requirements.extend(newest());
+        }
         let uv = ensure_installed(&cache_path(VENVS, "uv", UV)?, |directory| {
             run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
             run(Command::new(python(directory)).args(["-m", "pip", "install", UV]))

@@ -22,7 +22,7 @@ pub async fn bed(models: &[(&str, &str)], more: &str) -> TestBed {
     let tokens = TokenEndpoint::start(3_600).await;
     let address = mock_provider.address();
     // `KeyKind::OpenAi` is the generic `APIKey` policy, which other providers use too.
-    let keyed = |name, schema, of| backend(name, schema, &address) + &key(name, of, "key-of-the-backend");
+    let keyed = |name, schema, kind| backend(name, schema, &address) + &key(name, kind, "key-of-the-backend");
     let rules = models.iter().map(|(model, backends)| {
         let names = backends.split(' ').enumerate();
         let backends: Vec<_> =

@@ -1,4 +1,5 @@
-//! Makes the flushes of running nodes slow, with a preloaded library.
+//! Makes the disk flushes of running nodes slow. The nodes preload `slow_disk.c`, which reads the delay from a file
+//! that is named after the process ID.
 
 use std::fs;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A link of limited bandwidth to a node's cluster port. The node advertises the link's address.
+//! A proxy that limits the bandwidth to a node's cluster port. A test makes the node advertise the proxy's address, so
+//! that its peers connect through it.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -63,7 +64,8 @@ async fn forward_connection(mut peer: TcpStream, node: SocketAddr, bytes_per_sec
     }
 }
 
-/// The node's replies are dropped. It learns the same from the exchanges that it starts, which bypass the link.
+/// Forwards gossip datagrams to the node, and drops its replies. Gossip still works, because the exchanges that the
+/// node itself starts bypass the link.
 async fn forward_gossip(socket: UdpSocket, node: SocketAddr) {
     let mut datagram = vec![0; MAX_DATAGRAM_BYTES];
     while let Ok((count, sender)) = socket.recv_from(&mut datagram).await {
