@@ -26,7 +26,11 @@ impl Consumer {
         }
     }
 
-    /// What stored objects and MCP sessions belong to. Unlike the name, it is not passed on to a later Consumer.
+    /// The owner of this consumer's stored objects and MCP sessions, as `name#identity`. The identity number keeps a
+    /// later Consumer with the same name from inheriting them.
+    ///
+    /// The owner is only the name if there is no such number, or if the Consumer is a person's own, which their keys
+    /// and tokens share.
     pub fn owner(&self) -> Cow<'_, str> {
         match self.authenticated() {
             Some(known) if known.identity != 0 && !person::is_own_consumer(known) => {

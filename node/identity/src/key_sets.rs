@@ -33,8 +33,7 @@ pub struct KeySetCache {
 #[derive(Default)]
 struct Slot {
     state: Mutex<State>,
-    /// Held by a caller that waits for a fetch, so that concurrent callers share it. A background refresh does not hold
-    /// it.
+    /// Held for the duration of a fetch, so that concurrent callers wait for it instead of starting their own.
     fetching: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -162,16 +161,8 @@ impl Slot {
         {
             let mut state = self.state();
             if state.set.is_some() && freshness == Freshness::Cached {
-                if state.is_due(freshness)
-                    && let Ok(fetch_guard) = Arc::clone(&self.fetching).try_lock_owned()
-                {
-                    state.attempted_at = Some(Instant::now());
-                    let slot = Arc::clone(self);
-                    let jwks = jwks.clone();
-                    tokio::spawn(async move {
-                        slot.fetch(&jwks).await;
-                        drop(fetch_guard);
-                    });
+                if state.is_due(freshness) {
+                    self.fetch_in_background(&mut state, jwks);
                 }
                 return; // A stale set serves in the meantime.
             }
@@ -186,6 +177,18 @@ impl Slot {
             state.attempted_at = Some(Instant::now());
         }
         self.fetch(jwks).await;
+    }
+
+    /// Starts a fetch in a new task, unless one is running.
+    fn fetch_in_background(self: &Arc<Self>, state: &mut State, jwks: &Jwks) {
+        let Ok(fetch_guard) = Arc::clone(&self.fetching).try_lock_owned() else { return };
+        state.attempted_at = Some(Instant::now());
+        let slot = Arc::clone(self);
+        let jwks = jwks.clone();
+        tokio::spawn(async move {
+            slot.fetch(&jwks).await;
+            drop(fetch_guard);
+        });
     }
 
     async fn fetch(&self, jwks: &Jwks) {

@@ -1,4 +1,7 @@
-//! The consumer of a person who has signed in, and the resource names that stand for people and teams.
+//! Decides which consumer a person who has signed in acts as, and derives resource names for people and teams.
+//!
+//! A `SignIn` resource configures the identity provider, and its rules give each person a role and a team. A person's
+//! *own* Consumer holds their personal keys, and is named after their e-mail address.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +83,7 @@ pub fn consumer(
 /// The name of a user's Consumer, such as `alice-at-example.com`. Different users get different names.
 pub fn consumer_name(user: &str) -> String {
     let name = user.replacen('@', "-at-", 1);
-    // The readable name is used only if the place of the `@` can be told from it. Otherwise a hash makes it unique.
+    // `a-at-b@c` and `a@b-at-c` would both become `a-at-b-at-c`, so such names get a hash that makes them unique.
     let is_unambiguous =
         user.contains('@') && name.matches("-at").count() == 1 && name.matches("at-").count() == 1;
     if is_unambiguous && name.split('.').all(is_label) { name } else { with_hash(&name, user) }
@@ -105,7 +108,7 @@ pub fn label(team: &str) -> String {
     with_hash(team, team).split('-').filter(|word| !["", "at"].contains(word)).collect::<Vec<_>>().join("-")
 }
 
-/// Whether a Consumer's name may be that of an e-mail address.
+/// Whether a Consumer's name looks as if `consumer_name` derived it from an e-mail address.
 pub fn is_personal(name: &str) -> bool {
     name.contains("-at-")
 }
