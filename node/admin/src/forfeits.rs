@@ -1,4 +1,7 @@
-//! Gives budgets back what lost nodes have forfeited.
+//! Returns forfeits to their budgets, at an operator's request.
+//!
+//! The leases of a lost node count as spent, because the node may have spent them. This endpoint makes those amounts
+//! available again, for one budget or for all, and reports how much each budget got back.
 
 use tollgate_admin_types::budgets::{ReturnForfeitsRequest, ReturnedForfeit, ReturnedForfeits};
 use tollgate_admin_types::error::ApiError;
@@ -35,14 +38,14 @@ pub(super) async fn give_back(
             let config = admin.gateway.config.latest();
             let caller =
                 Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
-            Some(
-                replica
-                    .with_state(|state| adjustments::find(state.quota(), caller, name).map(|(id, _)| id))?,
-            )
+            let id = replica
+                .with_state(|state| adjustments::find(state.quota(), caller, name).map(|(id, _)| id))?;
+            Some(id)
         }
         None => None,
     };
 
+    // The amounts are read first, for the response and the audit record.
     let now = replica.with_state(|state| clock::stamp().max(state.quota().now()));
     let mut returned = Vec::new();
     let mut details = Vec::new();

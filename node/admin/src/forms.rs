@@ -45,6 +45,7 @@ pub(super) async fn submit(
     let options = only(query, "dry-run", parse_dry_run).map_err(ApiError::bad_request)?;
     let options = options.unwrap_or(ChangeOptions::DEFAULT);
 
+    // `plan` may run several times, and leaves the YAML of its last run here.
     let manifest = Mutex::new(String::new());
     let plan = |resources: &ResourceMap, snapshot: &Snapshot| {
         let Written { apply, delete } = form(resources, snapshot)?;
@@ -91,8 +92,10 @@ pub(super) fn source_name(stored: &StoredResource) -> String {
 /// Fails if the resource exists and a form may not change it.
 pub(super) fn check_editable(resources: &ResourceMap, key: &ResourceKey) -> Result<(), ApiError> {
     let Some(stored) = resources.get(key) else { return Ok(()) };
+    if is_editable(stored) {
+        return Ok(());
+    }
     let owner = match &stored.entry.source {
-        _ if is_editable(stored) => return Ok(()),
         Source::Files if stored.entry.written.file != ENVIRONMENT_FILE => {
             format!("the file {}", stored.entry.written.file)
         }
@@ -156,24 +159,30 @@ fn source_of(mut object: Value, resources: &ResourceMap) -> Result<ResourceSourc
     }
     let stored = keys.iter().find_map(|key| resources.get(key)).map(|stored| &stored.entry.written);
 
-    let mut kept = BTreeSet::new();
-    let substitutes =
-        |source: &&ResourceSource| source.has_variables() || source.constant_document().is_some();
-    if let Some(mut before) = stored.filter(substitutes).and_then(ResourceSource::to_raw_json) {
-        visit_strings("", &mut before, &mut |field, text| {
-            kept.insert((field.to_owned(), text.clone()));
-        });
-    }
-    visit_strings("", &mut object, &mut |field, text| {
-        if text.contains('$') && !kept.contains(&(field.to_owned(), text.clone())) {
-            *text = escape(text);
-        }
-    });
+    escape_new_strings(&mut object, stored);
 
     let variables: BTreeMap<_, _> = stored.into_iter().flat_map(ResourceSource::variables).collect();
     let variable = |name: &str| variables.get(&name.to_owned()).map(|value| (*value).clone());
     let (loaded, problems) = tollgate_crds::parse(FILE, &format!("{object:#}\n"), &variable);
     loaded.first().map(|one| one.source().clone()).ok_or_else(|| rejected(&problems))
+}
+
+/// Escapes the strings that the form has added or changed, so that they stay literal. A string that `stored` already
+/// has in a field of the same name is left alone, so that its variables and escapes keep their meaning.
+fn escape_new_strings(object: &mut Value, stored: Option<&ResourceSource>) {
+    let mut stored_strings = BTreeSet::new();
+    let uses_substitution =
+        |source: &&ResourceSource| source.has_variables() || source.constant_document().is_some();
+    if let Some(mut before) = stored.filter(uses_substitution).and_then(ResourceSource::to_raw_json) {
+        visit_strings("", &mut before, &mut |field, text| {
+            stored_strings.insert((field.to_owned(), text.clone()));
+        });
+    }
+    visit_strings("", object, &mut |field, text| {
+        if text.contains('$') && !stored_strings.contains(&(field.to_owned(), text.clone())) {
+            *text = escape(text);
+        }
+    });
 }
 
 /// Escapes text, so that the substitution of variables gives it back. A lone `$`, as in `$100`, needs no escape.
@@ -193,7 +202,7 @@ fn visit_strings(field: &str, value: &mut Value, visit: &mut dyn FnMut(&str, &mu
     }
 }
 
-/// The resources as the YAML of a configuration file.
+/// The resources as the YAML of a configuration file. Secrets appear as variables, such as `${OPENAI_API_KEY}`.
 fn manifest_of(sources: &[ResourceSource]) -> String {
     let mut variables = BTreeSet::new();
     let mut documents = Vec::new();

@@ -57,7 +57,7 @@ pub async fn run(
 fn describe(
     guardrail: &Guardrail,
     text: &str,
-    Trial { findings, results, text: new }: Trial,
+    Trial { findings, results, text: outcome }: Trial,
 ) -> GuardrailReport {
     let is_located = |name: &Arc<str>| findings.iter().any(|(rule, _)| rule.name == *name);
     let notes = results
@@ -82,7 +82,7 @@ fn describe(
         name: guardrail.name.to_string(),
         findings: findings.collect(),
         notes,
-        refused: new.as_ref().err().map(ToString::to_string),
-        masked: new.ok().filter(|new| new != text),
+        refused: outcome.as_ref().err().map(ToString::to_string),
+        masked: outcome.ok().filter(|masked| masked != text),
     }
 }

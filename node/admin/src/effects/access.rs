@@ -1,4 +1,7 @@
-//! Finds the keys, models and routes that callers would lose.
+//! Predicts which keys, models and routes callers would lose through a configuration change.
+//!
+//! Each affected Consumer is compared between the old and the new configuration. A loss is a phrase such as "the model
+//! gpt-4o", which completes the summary's sentence "The caller X would lose ...".
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,25 +23,31 @@ pub(super) fn losses(edits: &Edits, configs: Configs<'_>) -> Vec<LostAccess> {
         found.push(LostAccess { caller: ANONYMOUS.to_owned(), loses });
     }
 
-    let keys = || edits.changes.iter().map(|change| &change.key);
+    let changed_resources = || edits.changes.iter().map(|change| &change.key);
     // Any Consumer may have a key in a Secret, or belong to a Team.
-    let affected: Vec<&Arc<Consumer>> = if keys().any(|key| key.kind == "Secret" || key.kind == "Team") {
+    let may_affect_all = changed_resources().any(|key| key.kind == "Secret" || key.kind == "Team");
+    let affected: Vec<&Arc<Consumer>> = if may_affect_all {
         old.all().collect()
     } else {
-        let consumers = keys().filter(|key| key.kind == "Consumer");
+        let consumers = changed_resources().filter(|key| key.kind == "Consumer");
         consumers.filter_map(|key| old.by_name(&format!("{}/{}", key.namespace, key.name))).collect()
     };
     let known_models = models::declared(configs.new);
     for consumer in affected {
-        let losses = of_consumer(consumer, configs, &known_models);
-        found
-            .extend(losses.into_iter().map(|loses| LostAccess { caller: consumer.full_name.clone(), loses }));
+        for loses in consumer_losses(consumer, configs, &known_models) {
+            found.push(LostAccess { caller: consumer.full_name.clone(), loses });
+        }
     }
     found.sort_by(|one, other| one.caller.cmp(&other.caller));
     found
 }
 
-fn of_consumer(consumer: &Consumer, configs: Configs<'_>, known_models: &BTreeSet<String>) -> Vec<String> {
+/// What one Consumer would lose: first through each of its unexpired keys, then through its own allowlists.
+fn consumer_losses(
+    consumer: &Consumer,
+    configs: Configs<'_>,
+    known_models: &BTreeSet<String>,
+) -> Vec<String> {
     let old = &configs.old.snapshot.consumers;
     let new = &configs.new.snapshot.consumers;
     let now_s = clock::unix_ms() / 1_000;
@@ -90,7 +99,7 @@ fn narrowing(
         }
     }
     for rule in configs.new.snapshot.routes.rules() {
-        // The model is checked last, so that result means that the rule itself is allowed.
+        // `check` tests the model last, so `Forbidden::Model` means that the list allows the rule itself.
         let allows = |list: &&Allowlist| matches!(list.check(rule, ""), Ok(()) | Err(Forbidden::Model));
         if before.iter().all(allows) && !after.iter().all(allows) {
             lost.insert(format!("the route {}", rule.route));

@@ -1,4 +1,7 @@
-//! What a change to Budgets would do to their buckets in the current window.
+//! Predicts what a change to Budgets would do to their buckets in the current window.
+//!
+//! A bucket's *capacity* is its configured size. Its *allowance* (`allowed`) is the capacity plus any adjustments.
+//! Editing a Budget changes the capacity but not what has been spent, so a lower limit can exhaust a bucket at once.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,7 +19,7 @@ use tollgate_ratelimit::overrides::BucketLimit;
 use super::Configs;
 use crate::Admin;
 
-/// A larger change is an import, of which only the budgets that would be exhausted are of interest.
+/// A change to more Budgets than this is treated as a bulk import: only those that would be exhausted are reported.
 const MAX_BUDGETS: usize = 10;
 const MAX_LISTED_BUCKETS: usize = 10;
 
@@ -24,15 +27,17 @@ const MAX_LISTED_BUCKETS: usize = 10;
 pub(super) struct Changed(BTreeMap<String, ChangedBudget>);
 
 struct ChangedBudget {
+    /// `None` if the change creates the Budget.
     old: Option<Arc<CompiledBudget>>,
     new: Arc<CompiledBudget>,
     /// The buckets that are in use.
     used: BTreeMap<Key, BucketUsage>,
+    /// Erased callers, whose names must not appear in the descriptions of buckets.
     erased: Arc<ErasedNames>,
 }
 
 impl Changed {
-    /// Blocks while it reads the buckets.
+    /// Collects the Budgets that `edits` create or edit, with their current usage. Blocks while it reads the buckets.
     pub(super) fn find(admin: &Admin, edits: &Edits, configs: Configs<'_>) -> Self {
         let erased = Arc::new(ErasedNames::read(&admin.gateway.history.cluster));
         let mut all = BTreeMap::new();
@@ -62,12 +67,10 @@ impl Changed {
 
     /// What a bucket would have left now under `budget`, which is the old or the new version of a changed Budget.
     pub(super) fn left(&self, budget: &CompiledBudget, key: &Key) -> u64 {
-        let changed = self.0.get(&budget.budget.name);
-        let Some((changed, usage)) = changed.and_then(|changed| Some((changed, changed.used.get(key)?)))
-        else {
-            return capacity(budget, key);
-        };
-        let effect = bucket_effect(usage, changed.old.as_deref().unwrap_or(budget), budget, &changed.erased);
+        let Some(changed) = self.0.get(&budget.budget.name) else { return capacity(budget, key) };
+        let Some(usage) = changed.used.get(key) else { return capacity(budget, key) };
+        let active_version = changed.old.as_deref().unwrap_or(budget);
+        let effect = bucket_effect(usage, active_version, budget, &changed.erased);
         effect.allowed.saturating_sub(effect.spent)
     }
 
@@ -100,23 +103,29 @@ impl ChangedBudget {
     }
 }
 
-/// Says that a budget would refuse requests at once, if it would.
+/// A warning if the changed budget would refuse requests at once. It names the exhausted buckets.
 pub(super) fn describe_exhaustion(effect: &BudgetEffect) -> Option<String> {
-    if effect.is_shadow || (effect.exhausted == 0 && effect.limit > 0) {
+    let is_exhausted = effect.exhausted > 0 || effect.limit == 0;
+    if effect.is_shadow || !is_exhausted {
         return None;
     }
+    // `fullest` starts with the exhausted buckets, but may be too short to hold them all.
     let exhausted = effect.fullest.iter().take(effect.exhausted);
     let names: Vec<&str> =
         exhausted.map(|bucket| bucket.r#for.as_str()).filter(|name| !name.is_empty()).collect();
-    let buckets = match effect.exhausted.saturating_sub(names.len()) {
-        _ if names.is_empty() => String::new(),
-        0 => format!(" for {}", names.join("; ")),
-        more => format!(" for {} and {more} more", names.join("; ")),
+    let more = effect.exhausted.saturating_sub(names.len());
+    let buckets = if names.is_empty() {
+        String::new()
+    } else if more == 0 {
+        format!(" for {}", names.join("; "))
+    } else {
+        format!(" for {} and {more} more", names.join("; "))
     };
     Some(format!("The budget {} would be exhausted at once{buckets}.", effect.budget))
 }
 
-/// A bucket keeps its adjustments, so its allowance changes by as much as its capacity.
+/// A bucket's allowance before and after `new` replaces `old`. The bucket keeps its adjustments: with a limit of 100
+/// and an adjustment of +20, lowering the limit to 70 takes the allowance from 120 to 90.
 fn bucket_effect(
     usage: &BucketUsage,
     old: &CompiledBudget,

@@ -43,17 +43,19 @@ pub(super) fn declared(config: &ActiveConfig) -> BTreeSet<String> {
         }
     }
 
-    // Compiled rules do not keep their patterns as text.
+    // Compiled rules do not keep their patterns as text, so the patterns are read from the stored routes.
     for (_, stored) in of_kind(&config.view.resources, "AIGatewayRoute") {
         let Some(route) = stored.good.as_ref().or(stored.written.as_ref()) else { continue };
         if !with_patterns.contains(&route.name) {
             continue;
         }
-        let short_forms: Vec<&str> = route.model_names().filter(|name| name.contains('*')).collect();
-        if short_forms.is_empty() {
+        // A route has either wildcard model names, such as `gpt-*`, or rules that match on the model header.
+        let wildcards: Vec<&str> = route.model_names().filter(|name| name.contains('*')).collect();
+        if wildcards.is_empty() {
             names.extend(items(&route.json()["spec"]["rules"]).flat_map(patterns));
+        } else {
+            names.extend(wildcards.into_iter().map(str::to_owned));
         }
-        names.extend(short_forms.into_iter().map(str::to_owned));
     }
     names
 }

@@ -4,6 +4,7 @@
 //! no headers, so a request counts only if the run under the old configuration takes the route that it really took.
 
 use std::cmp::Reverse;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ const PERIOD_MS: u64 = 3_600_000;
 /// Only this many of the newest requests are judged.
 const MAX_REQUESTS: usize = 10_000;
 
-/// What decides a request's route and access.
+/// The fields that decide a request's route and access. Requests of the same shape share their dry runs.
 #[derive(PartialEq, Eq, Hash)]
 struct Shape<'a> {
     consumer: &'a str,
@@ -42,7 +43,16 @@ struct Runs {
     new: DryRun,
 }
 
-/// Blocks while it searches the request logs of all nodes.
+/// The requests that one line of the report counts.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RefusalGroup<'a> {
+    team: &'a str,
+    /// Empty if there is a team, so that a team's consumers are counted together.
+    consumer: &'a str,
+    verdict: Verdict,
+}
+
+/// Replays the requests, oldest first. Blocks while it searches the request logs of all nodes.
 pub(super) async fn last_hour(admin: &Admin, configs: Configs<'_>, changed: &Changed) -> Replay {
     let mut replay = Replay::default();
     let served = served_requests(admin, &mut replay.gaps);
@@ -58,8 +68,8 @@ pub(super) async fn last_hour(admin: &Admin, configs: Configs<'_>, changed: &Cha
             client: request.client,
         };
         let Runs { old, new } = match runs.entry(shape) {
-            std::collections::hash_map::Entry::Occupied(known) => known.into_mut(),
-            std::collections::hash_map::Entry::Vacant(slot) => slot.insert(Runs {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(slot) => slot.insert(Runs {
                 old: dry_run(admin, request, configs.old, configs).await,
                 new: dry_run(admin, request, configs.new, configs).await,
             }),
@@ -71,28 +81,33 @@ pub(super) async fn last_hour(admin: &Admin, configs: Configs<'_>, changed: &Cha
         }
 
         replay.judged += 1;
-        // What the budgets would refuse without the change is not its effect.
-        let was_paid = judge(old, request, &mut old_spending).is_ok();
-        if let Err(verdict) = judge(new, request, &mut new_spending)
-            && (was_paid || new.refusal().is_some())
-        {
+        let old_outcome = judge(old, request, &mut old_spending);
+        let Err(verdict) = judge(new, request, &mut new_spending) else { continue };
+        // If the budgets would refuse the request under both configurations, the change is not the cause.
+        let is_caused_by_change = old_outcome.is_ok() || new.refusal().is_some();
+        if is_caused_by_change {
             let consumer = if request.team.is_empty() { &*request.consumer } else { "" };
-            *refused.entry((&*request.team, consumer, verdict)).or_default() += 1;
+            *refused.entry(RefusalGroup { team: &request.team, consumer, verdict }).or_default() += 1;
         }
     }
+    replay.refusals = largest_first(refused);
+    replay
+}
 
-    let name = |text: &str| if text.is_empty() { None } else { Some(text.to_owned()) };
-    for ((team, consumer, Verdict { status, reason }), requests) in refused {
-        replay.refusals.push(PredictedRefusal {
-            team: name(team),
-            consumer: name(consumer),
+fn largest_first(counts: BTreeMap<RefusalGroup<'_>, usize>) -> Vec<PredictedRefusal> {
+    let non_empty = |text: &str| if text.is_empty() { None } else { Some(text.to_owned()) };
+    let mut refusals = Vec::new();
+    for (group, requests) in counts {
+        refusals.push(PredictedRefusal {
+            team: non_empty(group.team),
+            consumer: non_empty(group.consumer),
             requests,
-            status,
-            reason,
+            status: group.verdict.status,
+            reason: group.verdict.reason,
         });
     }
-    replay.refusals.sort_by_key(|refusal| Reverse(refusal.requests));
-    replay
+    refusals.sort_by_key(|refusal| Reverse(refusal.requests));
+    refusals
 }
 
 /// The successful requests for models, newest first. Adds the reasons why some may be missing to `gaps`.
@@ -131,7 +146,8 @@ async fn dry_run(
     DryRun::without_limits(&admin.gateway, config, &sample, named.as_ref()).await
 }
 
-/// The request's caller in `table`. A key is followed by its hash in `old`, because its name may get another value.
+/// The request's caller in `table`. The log has only the key's name, and the change may give that name another secret.
+/// So the key is looked up by the hash that it has in `old`.
 fn find_caller(request: &Request<'_>, old: &ConsumerTable, table: &ConsumerTable) -> Option<Named> {
     if request.key.is_empty() {
         return table.by_name(&request.consumer).cloned().map(Named::Consumer);
@@ -140,14 +156,16 @@ fn find_caller(request: &Request<'_>, old: &ConsumerTable, table: &ConsumerTable
     table.by_hash(&hash).cloned().map(Named::Key)
 }
 
+/// Fails if the dry run refused the request. Otherwise charges it to the budgets in `spending`, which may refuse it.
 fn judge(run: &DryRun, request: &Request<'_>, spending: &mut Spending<'_>) -> Result<(), Verdict> {
     if let Some(refusal) = run.refusal() {
         return Err(Verdict { status: refusal.status().as_u16(), reason: describe(refusal) });
     }
     let (Some(rule), Some((consumer, api_key))) = (&run.rule, &run.caller) else { return Ok(()) };
+    // The request is charged at the backend that served it, or else at the rule's preferred backend.
     let used = rule.candidates.iter().find(|candidate| candidate.backend.name.to_string() == request.backend);
-    let first = || rule.candidates.iter().filter(|one| one.weight > 0).min_by_key(|one| one.priority);
-    let Some(candidate) = used.or_else(first) else { return Ok(()) };
+    let preferred = || rule.candidates.iter().filter(|one| one.weight > 0).min_by_key(|one| one.priority);
+    let Some(candidate) = used.or_else(preferred) else { return Ok(()) };
 
     // The log's end user and session stand in for those in the request's body and headers.
     let consumer = consumer.authenticated().map(|consumer| {

@@ -1,4 +1,7 @@
-//! Charges logged requests to the changed budgets of a configuration, as if they were sent again from now on.
+//! Simulates the changed budgets of one configuration for [`super::replay`].
+//!
+//! Logged requests are charged to in-memory balances, as if the same traffic were sent again from now on. The real
+//! buckets are only read.
 
 use std::collections::HashMap;
 
@@ -62,6 +65,7 @@ impl<'a> Spending<'a> {
         buckets.retain(|(budget, _)| {
             self.changed.contains(budget) && budget.budget.on_exhausted == OnExhausted::Refuse
         });
+        // The new balances are stored only if every budget can pay.
         let mut charged = Vec::new();
         for (budget, key) in buckets {
             let amount = amount(&budget.budget.unit, request);
@@ -101,26 +105,27 @@ impl<'a> Spending<'a> {
     fn balance(&self, budget: &CompiledBudget, key: &Key, at_ms: u64) -> Balance {
         let full = capacity(budget, key);
         let earlier = self.balances.get(&(budget.budget.name.clone(), key.clone())).copied();
-        match (&budget.budget.window, earlier) {
-            (Window::Rolling(rolling), Some(earlier)) => {
-                let limit = budget.overrides.get(key).map_or(budget.budget.limit, |own| own.limit);
-                let elapsed_ms = u128::from(at_ms.saturating_sub(earlier.at_ms));
-                let refill = elapsed_ms * u128::from(limit) / u128::from(rolling.period_ms.max(1));
-                // Time passes only with a refill, so that frequent requests do not round every refill down to nothing.
-                match u64::try_from(refill).unwrap_or(u64::MAX) {
-                    0 => earlier,
-                    refill => Balance { left: earlier.left.saturating_add(refill).min(full), at_ms },
-                }
-            }
-            (window, Some(earlier)) => match short_period_ms(window) {
-                Some(period_ms) if at_ms / period_ms != earlier.at_ms / period_ms => {
-                    Balance { left: full, at_ms }
-                }
-                Some(_) | None => earlier,
-            },
-            (window, None) if short_period_ms(window).is_some() => Balance { left: full, at_ms },
-            (_, None) => Balance { left: self.changed.left(budget, key), at_ms },
+        let reset_period_ms = short_period_ms(&budget.budget.window);
+        let Some(earlier) = earlier else {
+            let left = if reset_period_ms.is_some() { full } else { self.changed.left(budget, key) };
+            return Balance { left, at_ms };
+        };
+
+        if let Window::Rolling(rolling) = &budget.budget.window {
+            let limit = budget.overrides.get(key).map_or(budget.budget.limit, |own| own.limit);
+            let elapsed_ms = u128::from(at_ms.saturating_sub(earlier.at_ms));
+            let refill = elapsed_ms * u128::from(limit) / u128::from(rolling.period_ms.max(1));
+            // The balance keeps its old time until there is something to refill. Otherwise frequent requests would
+            // round every refill down to nothing.
+            return match u64::try_from(refill).unwrap_or(u64::MAX) {
+                0 => earlier,
+                refill => Balance { left: earlier.left.saturating_add(refill).min(full), at_ms },
+            };
         }
+
+        let is_new_window =
+            reset_period_ms.is_some_and(|period_ms| at_ms / period_ms != earlier.at_ms / period_ms);
+        if is_new_window { Balance { left: full, at_ms } } else { earlier }
     }
 }
 
