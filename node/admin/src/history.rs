@@ -110,7 +110,8 @@ pub(super) async fn rollback(
         (Some(number), None) => Target::After(number),
         (None, Some(number)) => Target::Only(number),
         (None, None) => {
-            // A retry after a conflict must not undo the revision that has caused the conflict.
+            // Undo the newest revision. Its number is fixed here, so that a retry after a conflict does not undo the
+            // newer revision that caused the conflict.
             let history = latest_history(&admin).await?;
             let newest = history.newest_first().next().map(|past| past.number);
             Target::Only(
@@ -123,7 +124,7 @@ pub(super) async fn rollback(
     change::change(&admin, &ChangeRequest::Rollback(target), options, &operator).await
 }
 
-/// The history with all earlier changes or, without a leader, as far as this node has it.
+/// Catches up with the leader, and returns the history. Without a leader, returns this node's possibly stale copy.
 async fn latest_history(admin: &Admin) -> Result<History, ApiError> {
     if !admin.store.is_partitioned() {
         let _readable_anyway = admin.store.catch_up(CHANGE_TIMEOUT).await;

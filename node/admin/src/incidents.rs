@@ -125,7 +125,8 @@ fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, Ap
     };
 
     let mut result = SearchResult::default();
-    // Two nodes have the same file while it is handed over, or if the confirmation of that was lost.
+    // A node can hand its log files over to another node. Both have them during the handover, or if its confirmation
+    // was lost, so duplicates are dropped.
     let mut seen = BTreeSet::new();
     for PeerResponse { node, name, response } in others.into_all().into_iter().chain([local]) {
         let SearchResults { incidents, incomplete } = response

@@ -1,4 +1,7 @@
 //! Finds the regions whose recent usage is missing from this node's copy of the quota state.
+//!
+//! Usage reaches the quota state in reports from regional groups, and from nodes outside any group. If one of them has
+//! gone silent, the totals that the admin API shows may be too low, so its responses name the region.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +17,9 @@ use tollgate_runtime::clock::format_time;
 
 use super::regions::describe_region;
 
-/// A regional group reports every second. This leaves time for an election.
+/// A regional group is overdue after this time. It reports every second, and the rest leaves time for an election.
 const GROUP_SILENT_MS: u64 = 5_000;
-/// An idle node sends a heartbeat every third of the lease validity.
+/// A node is overdue after this time. Even an idle node sends a heartbeat every third of the lease validity.
 const NODE_SILENT_MS: u64 = VALIDITY_MS / 2;
 
 /// The registered nodes by ID.
@@ -27,8 +30,8 @@ pub(super) fn in_current_state(member: &Member) -> Vec<MissingRegion> {
     with_quota_state(member, not_reporting)
 }
 
-/// Returns the missing regions of a replica that may be cut off. Then all regions are missing, including this node's,
-/// because usage reaches a replica only through the leader.
+/// Returns the missing regions of a replica that may be stale. If the replica is cut off from the leader, all regions
+/// are missing, including this node's, because usage reaches a replica only through the leader.
 pub(super) fn in_replica(member: &Member) -> Vec<MissingRegion> {
     // Heartbeats advance the quota state's time, so a long lag also reveals a partition that gossip does not see.
     let max_lag_ms = if member.partition_reason().is_some() { GROUP_SILENT_MS } else { FENCED_AFTER_MS };

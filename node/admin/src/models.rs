@@ -1,7 +1,7 @@
-//! The models that a caller may use, the address at which to call them, and a call to try one.
+//! Lists the models that a caller may use, and sends a trial prompt to one, for the web console.
 //!
-//! Both use a credential for the client port: the key in `x-tollgate-key`, or else one for the person who has signed
-//! in. A role in the admin API gives no access to a model.
+//! Both endpoints act as an ordinary client of the gateway, because a role in the admin API gives no access to a model.
+//! Their credential is the API key in `x-tollgate-key`, or else a short-lived token for the person who has signed in.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -154,7 +154,7 @@ fn model_key(request: &AdminRequest, snapshot: &Snapshot) -> Option<String> {
     Some(cipher.encrypt(TokenKind::Model, person, clock::unix_ms() + MODEL_TOKEN_LIFETIME_MS))
 }
 
-/// The models of the address, whoever may use them.
+/// All models that the call's listener and host serve, regardless of who may use them.
 fn all_models(call: &ConsoleCall) -> Vec<ListedModel> {
     let snapshot = &call.config.snapshot;
     let host = &call.sample.host;
@@ -163,12 +163,8 @@ fn all_models(call: &ConsoleCall) -> Vec<ListedModel> {
     let mut seen: BTreeSet<String> = models.iter().map(|model| model.id.clone()).collect();
 
     // A rule with a wildcard adds the known models that it would serve.
-    for rule in snapshot
-        .routes
-        .rules_of_host(listener, host, None)
-        .iter()
-        .filter(|rule| snapshot.routes.is_listed(rule))
-    {
+    let rules = snapshot.routes.rules_of_host(listener, host, None);
+    for rule in rules.iter().filter(|rule| snapshot.routes.is_listed(rule)) {
         let is_served = |id: &str| rule_of(call, id).is_some_and(|found| found.index == rule.index);
         for id in snapshot.wildcard_models(rule, is_served) {
             if seen.insert(id.clone()) {
@@ -205,12 +201,15 @@ fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Mo
         backend_health::summary(&call.config, backend, Some(&candidate.model(&id)), call.gateway.elapsed_ms())
     };
     let summaries: Vec<Summary> = candidates.iter().map(summary_of).collect();
-    let whole =
+    let combined =
         if candidates.is_empty() { Summary::UNUSABLE } else { Summary::of_parts(summaries.iter().copied()) };
-    let health = match whole.state {
-        _ if !summaries.iter().any(backend_health::is_usable) => "unavailable",
-        State::Degraded | State::Down => "degraded",
-        State::Unknown | State::Healthy => "available",
+    let health = if summaries.iter().any(backend_health::is_usable) {
+        match combined.state {
+            State::Degraded | State::Down => "degraded",
+            State::Unknown | State::Healthy => "available",
+        }
+    } else {
+        "unavailable"
     };
 
     Model {
@@ -223,7 +222,7 @@ fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Mo
             output: prices.output,
         }),
         health: health.to_owned(),
-        condition: backend_health::health(&whole),
+        condition: backend_health::health(&combined),
         id,
     }
 }

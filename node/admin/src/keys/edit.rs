@@ -81,18 +81,18 @@ pub(super) fn apply(
 
     // `target.existing` is `None` for a stored Consumer that is not in the compiled snapshot, and only an admin may
     // edit such a Consumer. Adding a key creates a missing Consumer.
-    let mut manifest = match (manifest, stored) {
-        (Some(manifest), _) if editor.is_admin() || editor.target.existing.is_some() => manifest,
-        (_, Some(_)) => return Err(ApiError::unprocessable("the stored Consumer is invalid")),
-        (_, None) if request.add.is_some() && request.end.is_none() => editor.new_consumer()?,
-        (_, None) => {
-            return Err(ApiError::unprocessable(format!("there is no Consumer {}", editor.target.name)));
-        }
+    let may_edit = editor.is_admin() || editor.target.existing.is_some();
+    let may_create = request.add.is_some() && request.end.is_none();
+    let mut manifest = match manifest {
+        Some(manifest) if may_edit => manifest,
+        _ if stored.is_some() => return Err(ApiError::unprocessable("the stored Consumer is invalid")),
+        _ if may_create => editor.new_consumer()?,
+        _ => return Err(ApiError::unprocessable(format!("there is no Consumer {}", editor.target.name))),
     };
 
     let added = match &request.add {
         Some(key) => {
-            editor.check_team(&mut manifest)?;
+            editor.check_or_move_team(&mut manifest)?;
             Some(editor.add(&mut manifest, key.clone(), request, used_names)?)
         }
         None => None,
@@ -152,10 +152,10 @@ impl Editor<'_> {
     /// can then add keys, and if owners delete their own key, unless somebody else had ended it.
     fn deletion_record(&self, manifest: &ConsumerManifest, name: &str) -> Option<ResourceSource> {
         let is_ended = manifest.origins.get(name).is_some_and(|origin| origin.is_ended);
-        if !manifest.created.contains(name)
-            || !has_self_service(self.snapshot)
-            || (self.owns(manifest, name) && !is_ended)
-        {
+        let is_created = manifest.created.contains(name);
+        let is_voluntary = self.owns(manifest, name) && !is_ended;
+        let needs_record = is_created && has_self_service(self.snapshot) && !is_voluntary;
+        if !needs_record {
             return None;
         }
         let key = format!("{}/{name}", self.target.name);
@@ -218,7 +218,7 @@ impl Editor<'_> {
 
     /// Fails if the Consumer belongs to another team than the one that the new key is meant for. If it is the caller's
     /// own Consumer and has no keys, it is moved to that team instead.
-    fn check_team(&self, manifest: &mut ConsumerManifest) -> Result<(), ApiError> {
+    fn check_or_move_team(&self, manifest: &mut ConsumerManifest) -> Result<(), ApiError> {
         let Target { name, existing: Some(existing), team: Some(team), .. } = &self.target else {
             return Ok(());
         };
@@ -334,15 +334,15 @@ impl Editor<'_> {
         KeyExpiry { name, not_after }: &KeyExpiry,
     ) -> Result<(), ApiError> {
         let at = self.position(manifest, name)?;
-        let time = |text: &str| text.parse::<Timestamp>().ok();
-        let requested = time(not_after);
+        let parse_time = |text: &str| text.parse::<Timestamp>().ok();
+        let requested = parse_time(not_after);
         if !self.is_admin() && requested.is_none() {
             return Err(ApiError::bad_request("end.notAfter: expected an RFC 3339 time"));
         }
 
         // Only admins can extend a key. For others, a time after the current expiry is silently ignored.
         let current = &mut manifest.keys[at]["notAfter"];
-        if self.is_admin() || current.as_str().is_none_or(|current| requested < time(current)) {
+        if self.is_admin() || current.as_str().is_none_or(|current| requested < parse_time(current)) {
             *current = json!(not_after);
             // Remember that somebody other than the owner has ended the key. `deletion_record` reads this.
             if manifest.created.contains(name)

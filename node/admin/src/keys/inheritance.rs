@@ -1,10 +1,11 @@
-//! Limits a new key to what admins have allowed its creator.
+//! Limits a new key to what admins have allowed its creator, so that nobody gains access by creating a key.
 //!
-//! If the creator's own Consumer has a `limitedTo`, that applies. Otherwise the key must be within the limits of one of
-//! the other Consumers of that user. Combining the limits of several could allow what none of them does.
+//! Restrictions are written as `limitedTo` on a key, a Consumer or a Team. The creator's *own* Consumer is the one that
+//! their model requests are booked to. If it has a `limitedTo`, that applies. Otherwise the key must be within the
+//! limits of one of the user's *other* Consumers. Combining the limits of several could allow what none of them does.
 //!
-//! A key has no labels, and each key would get a `requestsAtOnce` of its own. These two therefore pass to the creator's
-//! own Consumer.
+//! Two things are copied from the other Consumers to the own Consumer instead of only to the key: labels, because a key
+//! has none, and `requestsAtOnce`, because each new key would otherwise add to the user's concurrency.
 
 use serde_json::{Map, Value};
 use tollgate_admin_types::error::ApiError;
@@ -17,6 +18,9 @@ use super::target::Target;
 use crate::forms;
 
 const AT_ONCE: &str = "requestsAtOnce";
+
+/// The limits that apply together to a call with one existing credential: its key's, its Consumer's and its Team's.
+type Layers<'a> = Vec<Limits<'a>>;
 
 /// The fields of a `limitedTo` that restrict something. There is at least one.
 struct Limits<'a> {
@@ -50,7 +54,7 @@ impl<'a> Limits<'a> {
 
 impl<'a> Creator<'a> {
     /// Gives `key`, a new key of `target`, the limits that it lacks. Fails if it asks for more than the creator has.
-    /// `manifest` is that of `target`.
+    /// `manifest` is the manifest of `target`, and changes only if `target` is the creator's own Consumer.
     pub(super) fn restrict(
         &self,
         key: &mut Value,
@@ -59,12 +63,13 @@ impl<'a> Creator<'a> {
     ) -> Result<(), ApiError> {
         let namespace = &target.name.namespace;
         let is_own = self.own.as_ref() == Some(&target.name);
-        if let Some(limits) = self.own.as_ref().and_then(|own| Limits::of_spec(self.active("Consumer", own)?))
-        {
+        let own_consumer = self.own.as_ref().and_then(|own| self.active("Consumer", own));
+        if let Some(limits) = own_consumer.and_then(Limits::of_spec) {
+            // A key of the own Consumer is already bound by that Consumer's limits.
             if !is_own {
                 apply(&limits, key, namespace)?;
             }
-            // A concurrency limit alone may be an inherited one.
+            // A lone `requestsAtOnce` may have been copied here for an earlier key, so the other Consumers still count.
             if limits.fields.keys().any(|field| field != AT_ONCE) {
                 return Ok(());
             }
@@ -73,9 +78,10 @@ impl<'a> Creator<'a> {
         let team =
             target.team.as_ref().or(target.existing.as_ref().and_then(|existing| existing.team.as_ref()));
         let mut others: Vec<_> = self.snapshot.consumers.all().filter(|other| self.is_other(other)).collect();
+        // The Consumers in the new key's team are tried first.
         others.sort_by_key(|other| other.team.as_ref() != team);
-        let ways = others.iter().flat_map(|other| self.restrictions(other, team.is_none()));
-        let at_once = fit_into_first(ways, key, namespace)?;
+        let alternatives = others.iter().flat_map(|other| self.restrictions(other, team.is_none()));
+        let at_once = fit_into_first(alternatives, key, namespace)?;
 
         if is_own {
             let spec = &mut manifest.object["spec"];
@@ -84,17 +90,14 @@ impl<'a> Creator<'a> {
             {
                 spec["limitedTo"][AT_ONCE] = max;
             }
-            for (name, value) in others.iter().flat_map(|other| other.own_labels()) {
-                // A `$` would start a variable.
-                if spec.get("labels").and_then(|labels| labels.get(&name)).is_none() && !value.contains('$') {
-                    spec["labels"][name] = value.into();
-                }
+            for other in others {
+                inherit_labels(spec, other);
             }
         }
         Ok(())
     }
 
-    /// Whether this is a Consumer of the creator's user besides their own. A tenant has no say in their limits.
+    /// Whether this is a Consumer of the creator's user besides their own. A tenant's Consumer does not count.
     fn is_other(&self, consumer: &Consumer) -> bool {
         let users = consumer.user.as_deref().zip(self.user);
         users.is_some_and(|(user, creator)| user.eq_ignore_ascii_case(creator))
@@ -102,9 +105,10 @@ impl<'a> Creator<'a> {
             && !consumer.is_tenant
     }
 
-    /// The restricted ways to call as `consumer`. Each has the limits of a key, of the Consumer and of its Team. The
-    /// limits of keys count if every key has some. Those of the Team count if the new key has no team of its own.
-    fn restrictions(&self, consumer: &Consumer, includes_team: bool) -> Vec<Vec<Limits<'a>>> {
+    /// The alternative sets of limits under which the user can call as `consumer`. There is one for each key if all its
+    /// keys are restricted, and otherwise at most one, without a key's limits. `includes_team` adds the limits of the
+    /// Consumer's Team, and is set if the new key has no team of its own.
+    fn restrictions(&self, consumer: &Consumer, includes_team: bool) -> Vec<Layers<'a>> {
         let Some(loaded) = self.active("Consumer", &consumer.name) else { return Vec::new() };
         let team = consumer.bound_by.as_ref().filter(|_| includes_team);
         let team = team.and_then(|team| self.active("Team", &team.resource));
@@ -112,15 +116,17 @@ impl<'a> Creator<'a> {
 
         let object = loaded.to_json();
         let keys = object["spec"]["apiKeys"].as_array().into_iter().flatten();
-        let of_keys: Option<Vec<_>> = keys.map(|key| Limits::of(key, loaded)).collect();
-        let mut ways: Vec<Vec<_>> = match of_keys {
-            Some(of_keys) if !of_keys.is_empty() => {
-                of_keys.into_iter().map(|of_key| [of_key].into_iter().chain(shared()).collect()).collect()
-            }
-            Some(_) | None => vec![shared().collect()],
-        };
-        ways.retain(|layers| !layers.is_empty());
-        ways
+        // `None` if any key is unrestricted.
+        let key_limits: Option<Vec<_>> = keys.map(|key| Limits::of(key, loaded)).collect();
+        let mut alternatives: Vec<Layers<'a>> = Vec::new();
+        for limits in key_limits.unwrap_or_default() {
+            alternatives.push(std::iter::once(limits).chain(shared()).collect());
+        }
+        if alternatives.is_empty() {
+            alternatives.push(shared().collect());
+        }
+        alternatives.retain(|layers| !layers.is_empty());
+        alternatives
     }
 
     /// The last valid version of a resource, which stays active while the latest is invalid.
@@ -130,15 +136,26 @@ impl<'a> Creator<'a> {
     }
 }
 
-/// Applies the limits of the first of `ways` that allows what `key` asks for, and returns its `requestsAtOnce`. Without
-/// any way, the key stays as it is.
+/// Copies the labels of `from` that a Consumer's `spec` does not have yet.
+fn inherit_labels(spec: &mut Value, from: &Consumer) {
+    for (name, value) in from.own_labels() {
+        let is_missing = spec.get("labels").and_then(|labels| labels.get(&name)).is_none();
+        // A `$` would start a variable.
+        if is_missing && !value.contains('$') {
+            spec["labels"][name] = value.into();
+        }
+    }
+}
+
+/// Applies the first alternative that allows what `key` asks for, and returns its `requestsAtOnce`. If none allows it,
+/// returns the first one's error. Without any alternative, the key stays as it is.
 fn fit_into_first<'a>(
-    ways: impl Iterator<Item = Vec<Limits<'a>>>,
+    alternatives: impl Iterator<Item = Layers<'a>>,
     key: &mut Value,
     namespace: &str,
 ) -> Result<Option<Value>, ApiError> {
     let mut first_error = None;
-    for layers in ways {
+    for layers in alternatives {
         let mut restricted = key.clone();
         match layers.iter().try_for_each(|limits| apply(limits, &mut restricted, namespace)) {
             Ok(()) => {

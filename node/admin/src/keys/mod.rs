@@ -1,4 +1,7 @@
 //! Lists and edits the API keys of Consumers. An edit changes the source of the Consumer resource.
+//!
+//! Edits are committed through the cluster's leader. If the leader is unreachable, removing a key falls back to a
+//! *local revocation*, which disables the key on the reachable nodes until [`crate::local_revocations`] can commit it.
 
 mod edit;
 mod inheritance;
@@ -151,7 +154,8 @@ fn generate_key(request: &mut KeyChange) -> Option<String> {
     Some(key)
 }
 
-/// The names under which the ledger has usage of the Consumer's keys, if the new key needs a name. Blocks.
+/// The Consumer's key names that appear in the ledger, which a generated name must avoid. Empty unless the request adds
+/// a key without a name. Blocks.
 fn used_names(
     request: &KeyChange,
     admin: &Admin,

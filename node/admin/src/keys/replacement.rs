@@ -1,10 +1,13 @@
 //! Checks that a team admin or member only replaces a key of a Consumer that an admin has created.
+//!
+//! An additional key would escape the restrictions that the admin put on the existing ones. So a new key must name a
+//! valid key that it replaces, and that old key must end soon.
 
 use jiff::{SignedDuration, Timestamp};
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::keys::KeyChange;
 use tollgate_config::created_keys::ConsumerManifest;
-use tollgate_crds::{CompiledBudget, ResourceName, Snapshot};
+use tollgate_crds::{CompiledBudget, KeyRecord, ResourceName, Snapshot};
 use tollgate_ratelimit::selector::Dimension;
 use tollgate_runtime::clock;
 
@@ -33,15 +36,8 @@ impl Replacement<'_> {
             return refuse("you can only delete its keys, or replace those that are still valid");
         };
 
-        // The same request must either remove the old key, or make it expire within `MAX_GRACE`.
-        let end = request
-            .end
-            .as_ref()
-            .filter(|end| end.name == old)
-            .and_then(|end| end.not_after.parse::<Timestamp>().ok());
-        if request.remove.as_deref() != Some(old)
-            && end.is_none_or(|end| end.duration_since(clock::now()) > MAX_GRACE)
-        {
+        let is_removed = request.remove.as_deref() == Some(old);
+        if !is_removed && !ends_within_grace(request, old) {
             return refuse("the key that you replace must end within 7 days");
         }
 
@@ -61,26 +57,19 @@ impl Replacement<'_> {
         {
             return refuse(&format!("ask them to replace {old}: {} has an override for it", budget.resource));
         }
-        Ok(self.end_of(old).flatten())
+        Ok(self.enabled_key(old).and_then(expiry))
     }
 
-    /// The expiry of a key. The outer `None` means that there is no such key, or that it is revoked.
-    #[expect(clippy::option_option, reason = "a key need not exist, and need not expire")]
-    fn end_of(&self, name: &str) -> Option<Option<Timestamp>> {
+    /// The Consumer's key with this name, unless it is revoked.
+    fn enabled_key(&self, name: &str) -> Option<&KeyRecord> {
         let consumers = &self.snapshot.consumers;
-        let hash = consumers
-            .hash_of(&format!("{}/{name}", self.consumer))
-            .filter(|hash| consumers.is_enabled(hash))?;
-        Some(
-            consumers
-                .by_hash(&hash)?
-                .not_after_s
-                .and_then(|end_s| Timestamp::from_second(end_s.cast_signed()).ok()),
-        )
+        let hash = consumers.hash_of(&format!("{}/{name}", self.consumer))?;
+        if consumers.is_enabled(&hash) { consumers.by_hash(&hash) } else { None }
     }
 
+    /// Whether the key exists, and is neither revoked nor expired.
     fn is_valid(&self, name: &str) -> bool {
-        self.end_of(name).is_some_and(|end| end.is_none_or(|end| end > clock::now()))
+        self.enabled_key(name).is_some_and(|key| expiry(key).is_none_or(|end| end > clock::now()))
     }
 
     /// Whether the budget has an override for the key, which a key with another name would escape.
@@ -91,11 +80,18 @@ impl Replacement<'_> {
             let mut rests = bucket.split(&key).skip(1);
             rests.any(|rest| !rest.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '-'))
         };
-        budget.budget.per.contains(&Dimension::ApiKey)
-            && budget
-                .overrides
-                .keys()
-                .chain(budget.temporary_overrides.keys())
-                .any(|bucket| names_key(&bucket.0))
+        let mut buckets = budget.overrides.keys().chain(budget.temporary_overrides.keys());
+        budget.budget.per.contains(&Dimension::ApiKey) && buckets.any(|bucket| names_key(&bucket.0))
     }
+}
+
+/// Whether the request makes the key `name` expire within `MAX_GRACE`.
+fn ends_within_grace(request: &KeyChange, name: &str) -> bool {
+    let Some(end) = &request.end else { return false };
+    let Ok(not_after) = end.not_after.parse::<Timestamp>() else { return false };
+    end.name == name && not_after.duration_since(clock::now()) <= MAX_GRACE
+}
+
+fn expiry(key: &KeyRecord) -> Option<Timestamp> {
+    Timestamp::from_second(key.not_after_s?.cast_signed()).ok()
 }

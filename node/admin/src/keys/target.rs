@@ -95,38 +95,31 @@ impl Target {
         let is_visible = |one: &&Arc<Consumer>| {
             principal.sees(one.team.as_deref(), one.user.as_deref()) || principal.is_user(one.user.as_deref())
         };
-        let target = match (self.existing.as_ref().filter(is_visible), &team) {
-            // Another Consumer of the caller's own user.
-            (Some(existing), _) if principal.is_user(existing.user.as_deref()) => {
-                return Ok(Self { organization, team, user, ..self });
+        let visible = self.existing.as_ref().filter(is_visible);
+        // Another Consumer of the caller's own user.
+        if visible.is_some_and(|existing| principal.is_user(existing.user.as_deref())) {
+            return Ok(Self { organization, team, user, ..self });
+        }
+
+        let names_service = self.user.is_none() && !request.consumer.contains('/');
+        let target = if visible.is_some() {
+            self
+        } else if let Some(own_team) = &team
+            && role == Role::TeamAdmin
+            && names_service
+        {
+            let target = Self::named(service_name(own_team, &self.name.name)?, snapshot);
+            if target.existing.as_ref().is_some_and(|existing| !is_visible(&existing)) {
+                return Err(ApiError::forbidden(format!("the name {} is taken", target.name)));
             }
-            // A Consumer in the caller's scope.
-            (Some(_), _) => self,
-            // A team admin names a Consumer for a service, without a namespace or a user. The name gets the team as a
-            // prefix, which keeps teams from taking each other's names.
-            (None, Some(own_team))
-                if role == Role::TeamAdmin && self.user.is_none() && !request.consumer.contains('/') =>
-            {
-                let prefix = format!("{}.", person::label(own_team));
-                let name =
-                    format!("{prefix}{}", self.name.name.strip_prefix(&prefix).unwrap_or(&self.name.name));
-                if person::is_personal(&name) {
-                    return Err(ApiError::bad_request("consumer: names with `-at-` are reserved for people"));
-                }
-                let target = Self::named(ResourceName::new(person::NAMESPACE, name), snapshot);
-                if target.existing.as_ref().is_some_and(|existing| !is_visible(&existing)) {
-                    return Err(ApiError::forbidden(format!("the name {} is taken", target.name)));
-                }
-                Self { organization, team, ..target }
-            }
-            (None, _) => {
-                let scope = if role == Role::Member {
-                    "your own keys"
-                } else {
-                    "your own keys and your team's. People create their own keys"
-                };
-                return Err(ApiError::forbidden(format!("you can manage only {scope}")));
-            }
+            Self { organization, team, ..target }
+        } else {
+            let scope = if role == Role::Member {
+                "your own keys"
+            } else {
+                "your own keys and your team's. People create their own keys"
+            };
+            return Err(ApiError::forbidden(format!("you can manage only {scope}")));
         };
 
         if request.add.is_some() && target.existing.as_ref().is_some_and(|existing| existing.user.is_some()) {
@@ -134,6 +127,17 @@ impl Target {
         }
         Ok(target)
     }
+}
+
+/// The name of a team's Consumer for a service, such as `search.ci` for `ci` in the team `search`. The prefix keeps
+/// teams from taking each other's names.
+fn service_name(team: &str, requested: &str) -> Result<ResourceName, ApiError> {
+    let prefix = format!("{}.", person::label(team));
+    let name = format!("{prefix}{}", requested.strip_prefix(&prefix).unwrap_or(requested));
+    if person::is_personal(&name) {
+        return Err(ApiError::bad_request("consumer: names with `-at-` are reserved for people"));
+    }
+    Ok(ResourceName::new(person::NAMESPACE, name))
 }
 
 /// The name of the Consumer that the caller's own model requests are booked to: the one whose `jwt` names them, or else
