@@ -1,5 +1,6 @@
 //! The agent sessions that have spent the most on this node in the current hour, and the spend alerts that were sent in
-//! that hour.
+//! that hour. The leader sends a spend alert when a team, user or consumer spends far more than usual, and asks every
+//! node for these sessions to list them in the alert.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

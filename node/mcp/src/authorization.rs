@@ -26,20 +26,23 @@ fn is_allowed_by_default(method: &str) -> bool {
 impl McpContext {
     /// The indexes of the servers that the route's backend selector and the client's `limitedTo` allow.
     pub(super) fn selected_servers(&self) -> impl Iterator<Item = usize> {
-        (0..self.route.servers.len()).filter(|index| {
-            let server = &self.route.servers[*index].name;
-            // The selector is asked whether the client may initialize this server. A rule's first candidate is the
-            // server's backend.
-            let operation = McpOperation { method: "initialize", server, tool: None, params: &Value::Null };
-            let selector = self.route.selector.as_ref();
-            self.caller.may_use(&self.route.rules[*index].candidates[0])
-                && selector
-                    .is_none_or(|selector| selector.verdict(&self.mcp_caller(), &operation) == Verdict::Allow)
-        })
+        (0..self.route.servers.len()).filter(|index| self.is_selected(*index))
     }
 
-    /// Returns the index of each server that may own `subject`, and that server's name for it. Only unprefixed names
-    /// can have several.
+    fn is_selected(&self, index: usize) -> bool {
+        // Each server has a route rule, whose first candidate is the server's backend.
+        if !self.caller.may_use(&self.route.rules[index].candidates[0]) {
+            return false;
+        }
+        let Some(selector) = &self.route.selector else { return true };
+        // The selector is asked whether the client may initialize this server.
+        let server = &self.route.servers[index].name;
+        let operation = McpOperation { method: "initialize", server, tool: None, params: &Value::Null };
+        selector.verdict(&self.mcp_caller(), &operation) == Verdict::Allow
+    }
+
+    /// Returns the index of each server that may own `subject`, and that server's name for it. Only an unprefixed
+    /// name can have several owners.
     pub(super) fn owners(&self, subject: &Subject) -> Vec<(usize, Subject)> {
         let matches = self
             .selected_servers()
@@ -143,18 +146,20 @@ impl McpContext {
     /// the client could use it with some parameters.
     pub(super) fn is_visible(&self, index: usize, list: &str, name: &str) -> bool {
         let server = &self.route.servers[index];
-        let (method, is_selected) = match list {
+        // `method` is the request that uses such an entry.
+        let (method, is_exposed) = match list {
             "tools/list" => ("tools/call", server.tools.allows(name)),
             "prompts/list" => ("prompts/get", server.prompts.allows(name)),
             _ => ("resources/read", true),
         };
-        if !is_selected {
+        if !is_exposed {
             return false;
         }
         let tool = (list == "tools/list").then_some(name);
 
-        // Among servers without a prefix, only the owner of a tool or prompt name shows it.
-        if method != "resources/read" && !server.is_prefixed && self.namings.len() > 1 {
+        // Several servers without a prefix may have a tool or prompt of the same name. Only its owners show it.
+        let may_collide = method != "resources/read" && !server.is_prefixed && self.namings.len() > 1;
+        if may_collide {
             let subject = if tool.is_some() {
                 Subject::Tool(name.to_owned())
             } else {

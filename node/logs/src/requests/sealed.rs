@@ -1,4 +1,5 @@
-//! A sealed file of the request log: sorted rows, with an index for each column. From start to end, it has:
+//! A sealed file is a finished, compressed file of the request log. It has *rows* (encoded requests) sorted by time,
+//! and an index for each searchable column. From start to end, it has:
 //!
 //! ```text
 //! IDs        two hashes per row: of the gateway's and of the provider's request ID
@@ -40,7 +41,7 @@ pub(super) struct Name {
     pub(super) inherited: Option<Inherited>,
 }
 
-/// What a file from another node keeps of that node.
+/// For a file inherited from a node that has left: that node, and its retention setting.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Inherited {
     pub(super) origin: Origin,
@@ -102,6 +103,7 @@ pub(super) struct SealedFile {
 }
 
 impl Name {
+    /// Parses `FIRST_MS-LAST_MS-NUMBER.segment`. An inherited file has `-RETENTION_MS@ID@NAME` before the extension.
     pub(super) fn parse(file: &str) -> Option<Self> {
         let (start, origin) = Origin::split(file.strip_suffix(EXTENSION)?.strip_suffix('.')?)?;
         let mut numbers = start.split('-').map(str::parse::<u64>);
@@ -234,7 +236,7 @@ impl SealedFile {
         Ok(Self { footer: postcard::from_bytes(&footer).map_err(damaged)?, file })
     }
 
-    /// Offers the rows that may match, newest first.
+    /// Passes the rows that may match the page's search to `page`, starting with the newest block.
     pub(super) fn search(&self, page: &mut Page<'_>) -> io::Result<()> {
         let search = page.search;
         // One flag per row. The ID hashes, and then each filtered column, clear the flags of rows that cannot match.

@@ -1,4 +1,5 @@
-//! The criteria of a search, and the page that collects its results.
+//! The criteria of a search in the request log, and the [`Page`] that collects its results. The log passes the rows of
+//! each file to the page, which keeps the newest matches.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -129,16 +130,17 @@ impl<'s> Page<'s> {
     /// Adds a row if it matches.
     pub(super) fn offer(&mut self, row: &[u8]) -> io::Result<()> {
         let keys = Keys::read(row)?;
-        if self.wants(keys.time_ms, keys.time_ms) && self.search.matches(&keys) {
-            let request = Request::read(row)?;
-            if !self.search.meets_minimums(&request) {
-                return Ok(());
-            }
-            let found = (request, self.source.origin.clone());
-            self.requests.insert((keys.time_ms, keys.request_id.to_owned()), found);
-            if self.requests.len() > self.search.limit + 1 {
-                self.requests.pop_first();
-            }
+        if !self.wants(keys.time_ms, keys.time_ms) || !self.search.matches(&keys) {
+            return Ok(());
+        }
+        let request = Request::read(row)?;
+        if !self.search.meets_minimums(&request) {
+            return Ok(());
+        }
+        let found = (request, self.source.origin.clone());
+        self.requests.insert((keys.time_ms, keys.request_id.to_owned()), found);
+        if self.requests.len() > self.search.limit + 1 {
+            self.requests.pop_first();
         }
         Ok(())
     }
@@ -146,13 +148,18 @@ impl<'s> Page<'s> {
     /// Returns the newest matches that fit into one response.
     pub(super) fn finish(self, incomplete: Option<String>) -> Found {
         let count = self.requests.len();
+        let mut requests = Vec::new();
+        let mut origins = Vec::new();
         let mut bytes = 0;
-        let fits = |found: &(Request<'_>, Option<Origin>)| {
-            bytes += serde_json::to_vec(found).map_or(0, |json| json.len());
-            bytes <= MAX_JSON_BYTES
-        };
-        let (requests, origins): (Vec<_>, Vec<_>) =
-            self.requests.into_values().rev().take(self.search.limit).take_while(fits).unzip();
+        for found in self.requests.into_values().rev().take(self.search.limit) {
+            bytes += serde_json::to_vec(&found).map_or(0, |json| json.len());
+            if bytes > MAX_JSON_BYTES {
+                break;
+            }
+            let (request, origin) = found;
+            requests.push(request);
+            origins.push(origin);
+        }
         Found { more: requests.len() < count, requests, origins, incomplete }
     }
 }

@@ -36,6 +36,7 @@ enum State {
     Open,
     /// Nobody waits for the response, but the request is not cancelled.
     Abandoned,
+    /// The response or a failure has arrived.
     Ended,
 }
 
@@ -186,14 +187,14 @@ impl OpenCall {
 impl Drop for OpenCall {
     fn drop(&mut self) {
         // Without an open connection and a runtime, nothing can be sent to the server any more.
-        let is_running =
+        let can_send =
             self.connection.closed.borrow().is_none() && tokio::runtime::Handle::try_current().is_ok();
-        if is_running {
+        if can_send {
             self.disconnect();
         }
         let connection = &self.connection;
         lock(&connection.mux).remove(self.id);
-        if self.has_ended() || !is_running {
+        if self.has_ended() || !can_send {
             return;
         }
 
@@ -204,8 +205,9 @@ impl Drop for OpenCall {
         }
         // For a stateless HTTP server, closing the response stream is the cancellation, and dropping `sending` does
         // that. Any other server needs a notification.
-        let is_closed = connection.is_stateless() && matches!(connection.transport, Transport::Http(_));
-        if self.state == State::Open && !is_closed {
+        let is_cancelled_by_drop =
+            connection.is_stateless() && matches!(connection.transport, Transport::Http(_));
+        if self.state == State::Open && !is_cancelled_by_drop {
             connection.write_later(CheckedMessage::notification(
                 "notifications/cancelled",
                 &json!({"requestId": self.id}),

@@ -51,6 +51,7 @@ pub(super) struct Exchange {
     pub(super) client: Arc<Client>,
     /// The client's latest request. Its tool or prompt name is already the one that the server uses.
     pub(super) request: CheckedMessage,
+    /// The stream of messages to the client. It is closed when the client disconnects.
     pub(super) events: mpsc::Sender<Event>,
     /// Notified by `notifications/cancelled`.
     pub(super) cancelled: Arc<Notify>,
@@ -95,14 +96,7 @@ impl Exchange {
                 return Ok(());
             };
             let Some(inputs) = self.request_input(connection, &required).await? else { return Ok(()) };
-            // Repeat the request with the client's input and the server's state.
-            let mut params = outgoing.params();
-            params.set("inputResponses", &inputs);
-            match required.get("requestState") {
-                Some(state) => params.set("requestState", state),
-                None => params.remove("requestState"),
-            }
-            outgoing.set_params(&params);
+            add_input(&mut outgoing, &inputs, &required);
         }
         Err(too_many_rounds())
     }
@@ -115,7 +109,7 @@ impl Exchange {
     ) -> Result<Option<Message>, Failure> {
         let mut rounds = 0;
         loop {
-            let mut message = tokio::select! {
+            let message = tokio::select! {
                 message = within(CALL_TIMEOUT, call.next()) => message?,
                 () = self.cancelled.notified() => return Ok(None),
                 () = self.events.closed() => {
@@ -128,42 +122,37 @@ impl Exchange {
                 Kind::Request { .. } if self.client.is_stateless => {
                     // A stateless client cannot receive a request, so it gets the question as `input_required`.
                     let answer = self.suspend(connection, &message, &mut rounds).await;
-                    let response = match &answer {
-                        // The answer is a part of the checked request that has resumed the call.
-                        Some(result) => CheckedMessage::result(message.id_or_null(), result),
-                        None => CheckedMessage::failure(
-                            message.id_or_null(),
-                            REFUSED,
-                            "the client did not respond",
-                        ),
-                    };
-                    questions::answer(connection, call.id, response);
+                    questions::answer(connection, call.id, response_to(&message, answer.as_ref()));
                     if answer.is_none() {
                         return if rounds > MAX_ROUNDS { Err(too_many_rounds()) } else { Ok(None) };
                     }
                 }
                 Kind::Request { .. } => self.send(message).await,
-                Kind::Notification { method } => {
-                    let meta = self.request.meta();
-                    // Progress goes to a client that asked for it, under its own token. Of all other notifications, a
-                    // stateless client gets only logs, and only if its request has a log level.
-                    let is_wanted = match (method.as_str(), meta.get("progressToken")) {
-                        ("notifications/progress", Some(token)) => {
-                            message.edit_params(|params| params.set("progressToken", token));
-                            true
-                        }
-                        ("notifications/progress", None) => false,
-                        ("notifications/message", _) if self.client.is_stateless => {
-                            meta.get(LOG_LEVEL_META).is_some()
-                        }
-                        _ => !self.client.is_stateless,
-                    };
-                    if is_wanted {
-                        self.send(message).await;
+                Kind::Notification { .. } => {
+                    if let Some(notification) = self.notification_for_client(message) {
+                        self.send(notification).await;
                     }
                 }
             }
         }
+    }
+
+    /// Adapts a server's notification to the client. Returns `None` if the client does not want it.
+    fn notification_for_client(&self, mut message: Message) -> Option<Message> {
+        let meta = self.request.meta();
+        if message.method() == "notifications/progress" {
+            // Progress goes only to a client that asked for it, under the client's own token.
+            let token = meta.get("progressToken")?;
+            message.edit_params(|params| params.set("progressToken", token));
+            return Some(message);
+        }
+        if !self.client.is_stateless {
+            return Some(message);
+        }
+        // A stateless client gets only logs, and only if its request has a log level.
+        let is_requested_log =
+            message.method() == "notifications/message" && meta.get(LOG_LEVEL_META).is_some();
+        is_requested_log.then_some(message)
     }
 
     /// Handles a disconnect. Dropping an open call cancels it, which is right for a stateless client. For a
@@ -284,6 +273,27 @@ impl Exchange {
 
     async fn send(&self, message: Message) {
         let _client_may_be_gone = self.events.send(Event::Message(message)).await;
+    }
+}
+
+/// Prepares a request for its repetition: adds the client's `inputs`, and the `requestState` from the server's
+/// `input_required` result.
+fn add_input(request: &mut CheckedMessage, inputs: &Fields, required: &Fields) {
+    let mut params = request.params();
+    params.set("inputResponses", inputs);
+    match required.get("requestState") {
+        Some(state) => params.set("requestState", state),
+        None => params.remove("requestState"),
+    }
+    request.set_params(&params);
+}
+
+/// The response to a server's question: the stateless client's answer, or an error if it gave none.
+fn response_to(question: &Message, answer: Option<&Fields>) -> CheckedMessage {
+    match answer {
+        // The answer counts as checked, because it is a part of the checked request that has resumed the call.
+        Some(result) => CheckedMessage::result(question.id_or_null(), result),
+        None => CheckedMessage::failure(question.id_or_null(), REFUSED, "the client did not respond"),
     }
 }
 

@@ -207,27 +207,22 @@ impl Mux {
     pub(super) fn record_task(&mut self, request: &Message, response: &Message) {
         let now = Instant::now();
         if request.method().starts_with("tasks/") {
-            let result = response.result_fields();
-            // The task is over if the request failed, the task has failed or was cancelled, or the response has the
-            // task's result. A session-based client fetches that result separately, with `tasks/result`.
-            let has_ended = result.is_none_or(|result| {
-                result.get("result").is_some()
-                    || matches!(result.text("status").as_deref(), Some("failed" | "cancelled"))
-            });
-            if has_ended || request.method() == "tasks/result" {
+            // A session-based client fetches a task's result separately, with `tasks/result`.
+            if reports_task_end(response) || request.method() == "tasks/result" {
                 self.tasks.remove(&request.params().text("taskId").unwrap_or_default());
             }
-        } else if let Some(task) =
-            response.result_fields().map(|result| result.object("task").unwrap_or(result))
-            && let Some(id) = task.text("taskId")
-        {
-            // The request has started a task. Protocol versions differ in whether its fields are nested in `task`, and
-            // in the name of its lifetime.
-            let ttl = task.number("ttl").or(task.number("ttlMs")).map_or(MAX_TASK_TTL, Duration::from_millis);
-            self.tasks.retain(|_, expiry| *expiry > now);
-            if self.tasks.len() < MAX_CALLS {
-                self.tasks.insert(id, now + ttl.min(MAX_TASK_TTL));
-            }
+            return;
+        }
+
+        // Any other request may have started a task. Protocol versions differ in whether the task's fields are nested
+        // in `task`, and in the name of its lifetime.
+        let Some(result) = response.result_fields() else { return };
+        let task = result.object("task").unwrap_or(result);
+        let Some(id) = task.text("taskId") else { return };
+        let ttl = task.number("ttl").or(task.number("ttlMs")).map_or(MAX_TASK_TTL, Duration::from_millis);
+        self.tasks.retain(|_, expiry| *expiry > now);
+        if self.tasks.len() < MAX_CALLS {
+            self.tasks.insert(id, now + ttl.min(MAX_TASK_TTL));
         }
     }
 
@@ -243,32 +238,37 @@ impl Mux {
     pub(super) fn notify(&self, mut message: Message, origin: Option<u64>, subscriptions: &Subscriptions) {
         // This field names the gateway's own subscription, which means nothing to a client.
         message.edit_meta(|meta| meta.remove(SUBSCRIPTION_META));
-        let params = message.params();
-        // List changes and resource updates are public: they concern every client, not one call.
-        let is_public = match message.method() {
+        match message.method() {
             // This confirms the gateway's own subscription, so no client needs it.
-            ACKNOWLEDGED => return,
-            "notifications/progress" => {
-                // The gateway uses a call's ID as its progress token.
-                if let Some(call) = self.call_of(params.get("progressToken")) {
-                    offer(&call.inbox, &message);
-                }
-                return;
-            }
-            "notifications/cancelled" => {
-                // The server withdraws a question. The client knows that question by another ID.
-                if let Some(Question { recipient, id }) =
-                    params.get("requestId").and_then(|id| self.questions.get(id.get()))
-                {
-                    message.edit_params(|params| params.set("requestId", &id.to_string()));
-                    offer(&recipient.inbox, &message);
-                }
-                return;
-            }
-            method => method.ends_with("/list_changed") || method == "notifications/resources/updated",
-        };
+            ACKNOWLEDGED => {}
+            "notifications/progress" => self.notify_progress(&message),
+            "notifications/cancelled" => self.withdraw_question(message),
+            _ => self.notify_clients(&message, origin, subscriptions),
+        }
+    }
 
-        // A shared server does not say which principal a log or a task belongs to.
+    /// Delivers progress to its call. The gateway uses a call's ID as its progress token.
+    fn notify_progress(&self, message: &Message) {
+        if let Some(call) = self.call_of(message.params().get("progressToken")) {
+            offer(&call.inbox, message);
+        }
+    }
+
+    /// Tells a client that the server has cancelled a question. The client knows that question by another ID.
+    fn withdraw_question(&self, mut message: Message) {
+        let question = message.params().get("requestId").and_then(|id| self.questions.get(id.get()));
+        if let Some(Question { recipient, id }) = question {
+            message.edit_params(|params| params.set("requestId", &id.to_string()));
+            offer(&recipient.inbox, &message);
+        }
+    }
+
+    /// Delivers a notification that names no call. List changes and resource updates are *public*: they concern every
+    /// client. The others, such as logs and task updates, are private to one principal.
+    fn notify_clients(&self, message: &Message, origin: Option<u64>, subscriptions: &Subscriptions) {
+        let method = message.method();
+        let is_public = method.ends_with("/list_changed") || method == "notifications/resources/updated";
+        // A shared server does not say which principal a private notification belongs to, so nobody gets it.
         if self.is_shared && !is_public {
             return;
         }
@@ -279,19 +279,19 @@ impl Mux {
             && !is_public
             && let Some(call) = call
         {
-            return offer(&call.inbox, &message);
+            return offer(&call.inbox, message);
         }
 
         // Any other goes to the listeners that want it, and to the call unless its client got it as a listener.
         let mut notified: Vec<&str> = Vec::new();
-        for listener in self.listeners.values().filter(|listener| listener.wants(&message, subscriptions)) {
-            offer(&listener.inbox, &message);
+        for listener in self.listeners.values().filter(|listener| listener.wants(message, subscriptions)) {
+            offer(&listener.inbox, message);
             notified.push(&listener.client.id);
         }
         let Some(call) = call else { return };
         let has_heard = call.client.as_ref().is_some_and(|client| notified.contains(&client.id.as_str()));
         if !has_heard {
-            offer(&call.inbox, &message);
+            offer(&call.inbox, message);
         }
     }
 
@@ -315,6 +315,13 @@ impl Listener {
             (method, Some(filter)) => super::subscriptions::selects_list_change(filter, method),
         }
     }
+}
+
+/// Whether the response to a `tasks/*` request shows that the task is over: the request has failed, the task has failed
+/// or was cancelled, or the response has the task's result.
+fn reports_task_end(response: &Message) -> bool {
+    let Some(result) = response.result_fields() else { return true };
+    result.get("result").is_some() || matches!(result.text("status").as_deref(), Some("failed" | "cancelled"))
 }
 
 /// Parses a request ID. Some servers return a numeric ID as a string.

@@ -93,9 +93,8 @@ async fn finish_http(connection: Arc<Connection>, handshake: Handshake) -> Resul
         sent.inspect_err(|_| connection.close(Closed::Unused))?;
     }
     connection.negotiated.get_or_init(|| handshake);
-    // A server can send a request on this stream during a call.
+    // Open the session's GET stream now, because the server may send a request on it during a call.
     if has_session {
-        // This opens the session's GET stream.
         start_receiving(&connection).await;
     }
     Ok(connection)

@@ -1,4 +1,5 @@
-//! What a request can ask of a connection, and the task that does it on the connection's node.
+//! The operations that the broker runs for a client: connect, send a request, notify or listen. An operation is
+//! serializable, so that it can be sent to the node that holds the connection, and it yields a stream of [`Event`]s.
 //!
 //! A *connection* is one that the gateway holds to an MCP server, possibly on another node than the client's. A
 //! *principal* is a client's identity at one server. A *stateless* client or server uses the MCP version without
@@ -193,12 +194,34 @@ async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<
         let _client_may_be_gone = exchange.events.send(Event::Sessionless).await;
     }
 
-    let client = &spec.client.id;
+    if !spec.client.is_stateless {
+        let responder = apply_session_request(&connection, &spec.client.id, &exchange.request)?;
+        if responder == Responder::Gateway {
+            exchange.acknowledge(&connection).await;
+            return Ok(());
+        }
+    }
+    exchange.run(&connection).await
+}
+
+/// Who responds to a client's request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Responder {
+    /// The gateway sends an empty result, and the server does not see the request.
+    Gateway,
+    Server,
+}
+
+/// Records a session-based client's subscription changes, and decides who responds to its request. The methods named
+/// here exist only with sessions, so a stateless server never gets them.
+fn apply_session_request(
+    connection: &Connection,
+    client: &str,
+    request: &Message,
+) -> Result<Responder, Failure> {
     let is_server_stateless = connection.is_stateless();
-    let uri = || exchange.request.params().text("uri").unwrap_or_default();
-    // The methods below exist only with sessions, so a stateless server never gets them.
-    let is_handled_locally = match exchange.request.method() {
-        _ if spec.client.is_stateless => false,
+    let uri = || request.params().text("uri").unwrap_or_default();
+    let is_handled_locally = match request.method() {
         "ping" => true,
         // One client must not set the log level of a process that others share.
         "logging/setLevel" => is_server_stateless || connection.is_shared(),
@@ -215,11 +238,7 @@ async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<
         }
         _ => false,
     };
-    if is_handled_locally {
-        exchange.acknowledge(&connection).await;
-        return Ok(());
-    }
-    exchange.run(&connection).await
+    Ok(if is_handled_locally { Responder::Gateway } else { Responder::Server })
 }
 
 /// Passes a message to the principal's own session-based connection, if one is open.
@@ -257,8 +276,12 @@ async fn listen(
         let (id, mut inbox) = lock(&connection.mux).add_listener(Arc::clone(&client), filter.clone());
         let listening = Listening { connection: Arc::clone(&connection), id, client: &client };
         // `added` has the URIs that are within the subscription limits. A session-based server must be told of each.
-        let added =
-            uris.iter().filter(|uri| connection.subscriptions.add(&client.id, uri)).cloned().collect();
+        let mut added = Vec::new();
+        for uri in &uris {
+            if connection.subscriptions.add(&client.id, uri) {
+                added.push(uri.clone());
+            }
+        }
         start_receiving(&connection).await;
         if !connection.is_stateless() {
             subscriptions::subscribe(&connection, added).await;

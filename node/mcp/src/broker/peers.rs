@@ -43,27 +43,29 @@ pub(crate) fn node_of_principal(gateway: &Gateway, principal: &str) -> Option<u6
     nearby.max_by_key(|node| hash([principal.as_bytes(), &node.to_le_bytes()]))
 }
 
-/// Starts an operation.
+/// Starts an operation on the node that `placement` selects.
 pub(crate) async fn dispatch(broker: &Broker, operation: Operation, placement: Placement) -> Events {
     let local = broker.node_id();
-    let (Placement::Prefer(Some(home)) | Placement::Require(home)) = placement else {
-        return start_anywhere(broker, operation).await;
-    };
-    let is_required = matches!(placement, Placement::Require(_));
-    if home == local {
-        return if is_required { operation.start(broker) } else { start_anywhere(broker, operation).await };
+    match placement {
+        Placement::Require(node) if node == local => operation.start(broker),
+        Placement::Require(node) => Box::pin(start_on(broker, node, &operation)).await.unwrap_or_else(|| {
+            failed(Failure::NotSent("the node that has this task or call is unavailable".to_owned()))
+        }),
+        Placement::Prefer(preferred) => {
+            if let Some(node) = preferred
+                && node != local
+                && is_presumed_live(broker, node)
+                && let Some(events) = Box::pin(start_on(broker, node, &operation)).await
+            {
+                return events;
+            }
+            start_anywhere(broker, operation).await
+        }
     }
+}
 
-    let is_live = || !broker.pipeline.member.node.presumed_live(|node, _| node == home).is_empty();
-    if (is_required || is_live())
-        && let Some(events) = Box::pin(start_on(broker, home, &operation)).await
-    {
-        return events;
-    }
-    if is_required {
-        return failed(Failure::NotSent("the node that has this task or call is unavailable".to_owned()));
-    }
-    start_anywhere(broker, operation).await
+fn is_presumed_live(broker: &Broker, node: u64) -> bool {
+    !broker.pipeline.member.node.presumed_live(|other, _| other == node).is_empty()
 }
 
 /// Starts an operation locally or, if this node lacks the stdio server, on the first node that has it.

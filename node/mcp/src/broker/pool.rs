@@ -2,6 +2,9 @@
 //!
 //! A connection leads to an MCP server, over HTTP or to a child process (*stdio*). It belongs to one *principal*, which
 //! is a client's identity at that server, unless the server is configured as shared.
+//!
+//! A request looks up the [`Slot`] for its [`Key`], and asks the slot for a connection. The slot opens one if it has
+//! none that is usable, and concurrent requests wait for the same attempt.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
@@ -15,8 +18,9 @@ use tollgate_crds::McpTransport;
 use super::programs::{Installed, Programs};
 use super::subscriptions::Subscriptions;
 use super::{Broker, Closed, Connection, Spec, open, process};
+use crate::session::BackendSession;
 use crate::sync::lock;
-use crate::transport::Failure;
+use crate::transport::{Failure, Target};
 
 /// The max number of connections on one node.
 const MAX_CONNECTIONS: usize = 10_000;
@@ -34,9 +38,9 @@ pub struct Pool {
     connections: Mutex<Vec<(Key, Weak<Connection>)>>,
     /// The configured stdio servers.
     pub(super) programs: Programs,
-    /// Counts the running transport tasks: each holds a clone.
+    /// Each task that runs a process or an HTTP session holds a clone. `shut_down` waits until all are dropped.
     pub(super) transports: Arc<()>,
-    /// Counts the running requests from other nodes: each holds a clone.
+    /// Each running request from another node holds a clone, so the reference count tells whether there are any.
     pub(super) peer_requests: Arc<()>,
 }
 
@@ -64,11 +68,22 @@ pub(super) struct Slot {
 /// The state of a slot's connection.
 #[derive(Clone)]
 enum Phase {
+    /// No connection has been attempted yet.
     New,
     Opening,
     /// The connection may have closed since.
     Open(Arc<Connection>),
     Failed(Failure),
+}
+
+/// What a request that needs a slot's connection must do.
+enum Step {
+    /// Use the current connection.
+    Use(Arc<Connection>),
+    /// Open a connection, which may be the slot's first.
+    Open { is_first: bool },
+    /// Wait, because another request is opening a connection.
+    Wait,
 }
 
 impl Pool {
@@ -119,10 +134,10 @@ impl Pool {
         found.filter(|connection| connection.closed.borrow().is_none()).collect()
     }
 
-    /// Makes room for one more connection.
+    /// Makes room for one more connection, by closing the least recently used one if needed.
     pub(super) fn reserve_connection(&self) -> Result<(), Failure> {
         let is_full = lock(&self.connections).len() >= MAX_CONNECTIONS;
-        if is_full && !evict(&self.find(|_| true)) {
+        if is_full && !try_evict(&self.find(|_| true)) {
             return Err(Failure::NotSent(format!(
                 "this node's {MAX_CONNECTIONS} MCP connections are all busy"
             )));
@@ -137,7 +152,7 @@ impl Pool {
         installed: &Installed,
     ) -> Result<OwnedSemaphorePermit, Failure> {
         let own = self.find(|other| other.server == key.server && other.principal == key.principal);
-        if own.len() >= MAX_PROCESSES_PER_PRINCIPAL && !evict(&own) {
+        if own.len() >= MAX_PROCESSES_PER_PRINCIPAL && !try_evict(&own) {
             return Err(Failure::NotSent(format!(
                 "your {MAX_PROCESSES_PER_PRINCIPAL} processes are all busy"
             )));
@@ -147,7 +162,7 @@ impl Pool {
         }
         // The server is at `maxProcesses`. Stop one of its processes, and wait until that releases its permit. If none
         // can be stopped, still wait briefly, because one may already be stopping.
-        let has_evicted = evict(&self.find(|other| other.server == key.server));
+        let has_evicted = try_evict(&self.find(|other| other.server == key.server));
         let wait = if has_evicted { process::STOP_TIMEOUT } else { MAINTENANCE_INTERVAL };
         let permit =
             timeout(wait, Arc::clone(&installed.permits).acquire_owned()).await.ok().and_then(Result::ok);
@@ -188,13 +203,15 @@ impl Pool {
         self.close_unneeded();
     }
 
+    /// Closes the outdated, unresponsive and idle connections, and forgets closed connections and unused slots.
     fn close_unneeded(&self) {
         for connection in self.find(|_| true) {
-            // `None` for an HTTP connection.
+            // The stdio server's configuration, or `None` for an HTTP connection.
             let installed = connection.program();
             let idle_timeout = installed.map_or(IDLE_TIMEOUT, |installed| installed.program.idle_timeout);
             let is_unused = lock(&connection.mux).unused_since().is_some();
-            if installed.is_some_and(|installed| !self.programs.is_current(installed)) {
+            let is_outdated = installed.is_some_and(|installed| !self.programs.is_current(installed));
+            if is_outdated {
                 connection.close(Closed::Failed("its configuration has changed".to_owned()));
             } else if is_unused && !connection.is_usable() {
                 connection.close(Closed::Failed("it stopped responding".to_owned()));
@@ -212,7 +229,7 @@ impl Pool {
 }
 
 /// Closes the least recently used connection that has no calls. Returns `false` if there is none.
-fn evict(connections: &[Arc<Connection>]) -> bool {
+fn try_evict(connections: &[Arc<Connection>]) -> bool {
     let open = connections.iter().filter(|connection| is_past_handshake(connection));
     let unused = open.filter_map(|connection| Some((lock(&connection.mux).unused_since()?, connection)));
     let Some((_, oldest)) = unused.min_by_key(|(since, _)| *since) else { return false };
@@ -237,39 +254,21 @@ impl Slot {
         broker: &Broker,
         spec: &Spec,
     ) -> Result<Arc<Connection>, Failure> {
-        // Inspect and change the phase in one step, so that only one of several callers opens the connection.
-        let mut current = None;
-        let mut is_new = false;
-        let must_open = self.phase.send_if_modified(|phase| {
-            current = phase.usable();
-            is_new = matches!(phase, Phase::New);
-            let must_open = current.is_none() && !matches!(phase, Phase::Opening);
-            if must_open {
-                *phase = Phase::Opening;
+        match self.next_step() {
+            Step::Use(connection) => {
+                // The address or the credentials may have changed since the connection was opened.
+                *lock(&connection.target) = Arc::new(spec.target.clone());
+                return Ok(connection);
             }
-            must_open
-        });
-        if let Some(connection) = current {
-            // The address or the credentials may have changed since the connection was opened.
-            *lock(&connection.target) = Arc::new(spec.target.clone());
-            return Ok(connection);
+            Step::Open { is_first } => {
+                // Only the slot's first connection reuses the client's handshake. A later one negotiates again, because
+                // the server may have restarted with another protocol.
+                let negotiated = if is_first { spec.negotiated.clone() } else { None };
+                self.open_in_background(broker, spec.target.clone(), negotiated);
+            }
+            Step::Wait => {}
         }
-        if must_open {
-            // Only the slot's first connection reuses the client's handshake. A later one negotiates again, because the
-            // server may have restarted with another protocol.
-            let negotiated = if is_new { spec.negotiated.clone() } else { None };
-            let slot = Arc::clone(self);
-            let broker = broker.clone();
-            let target = spec.target.clone();
-            tokio::spawn(async move {
-                let server = target.server.clone();
-                let opened = open::open(&broker, &slot, target, negotiated).await;
-                let opened = opened.inspect_err(|failure| {
-                    tracing::warn!(server, ?failure, "cannot connect to an MCP server");
-                });
-                slot.phase.send_replace(opened.map_or_else(Phase::Failed, Phase::Open));
-            });
-        }
+
         // Wait for the attempt, whichever caller has started it.
         let mut phase = self.phase.subscribe();
         let opened =
@@ -279,6 +278,45 @@ impl Slot {
             Ok(Phase::Failed(failure)) => Err(failure),
             Ok(Phase::New | Phase::Opening) | Err(_) => Err(Failure::SessionLost),
         }
+    }
+
+    /// Inspects the phase, and changes it to `Opening` if the caller must open the connection. Both happen under one
+    /// lock, so only one of several callers gets [`Step::Open`].
+    fn next_step(&self) -> Step {
+        let mut step = Step::Wait;
+        // The closure returns whether it has changed the phase.
+        self.phase.send_if_modified(|phase| {
+            if let Some(connection) = phase.usable() {
+                step = Step::Use(connection);
+                return false;
+            }
+            if matches!(phase, Phase::Opening) {
+                return false;
+            }
+            step = Step::Open { is_first: matches!(phase, Phase::New) };
+            *phase = Phase::Opening;
+            true
+        });
+        step
+    }
+
+    /// Spawns the task that opens the connection and then sets the phase to `Open` or `Failed`.
+    fn open_in_background(
+        self: &Arc<Self>,
+        broker: &Broker,
+        target: Target,
+        negotiated: Option<BackendSession>,
+    ) {
+        let slot = Arc::clone(self);
+        let broker = broker.clone();
+        tokio::spawn(async move {
+            let server = target.server.clone();
+            let opened = open::open(&broker, &slot, target, negotiated).await;
+            let opened = opened.inspect_err(|failure| {
+                tracing::warn!(server, ?failure, "cannot connect to an MCP server");
+            });
+            slot.phase.send_replace(opened.map_or_else(Phase::Failed, Phase::Open));
+        });
     }
 
     /// Waits until another request opens the connection.
