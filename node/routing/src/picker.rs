@@ -58,7 +58,7 @@ pub struct Target {
     pub session_draw: Option<u32>,
     /// How busy the target is, in requests.
     pub load: f64,
-    /// How much load the target's prompt cache makes up for. A conversation's hash takes its place.
+    /// Subtracted from `load`, for the work that the target's prompt cache saves. Unused if `session_draw` decides.
     pub discount: f64,
     /// The latency of requests like this one, if there were some lately.
     pub latency: Option<RecentLatency>,
@@ -86,9 +86,9 @@ pub fn pick(targets: &[Target], turn: u64) -> Option<usize> {
     let best_tier = eligible.clone().map(|(_, target)| target.tier()).min()?;
     let tier = eligible.filter(move |(_, target)| target.tier() == best_tier);
 
-    let yardstick = Yardstick::of(tier.clone().map(|(_, target)| target));
-    let are_all_outliers = tier.clone().all(|(_, target)| yardstick.is_outlier(target));
-    let finalists = tier.filter(|(_, target)| are_all_outliers || !yardstick.is_outlier(target));
+    let stats = TierStats::of(tier.clone().map(|(_, target)| target));
+    let are_all_outliers = tier.clone().all(|(_, target)| stats.is_outlier(target));
+    let finalists = tier.filter(|(_, target)| are_all_outliers || !stats.is_outlier(target));
     by_session(finalists.clone()).or_else(|| by_load(finalists, turn))
 }
 
@@ -103,6 +103,7 @@ fn by_session<'a>(targets: impl Iterator<Item = (usize, &'a Target)>) -> Option<
     scores.max_by(|(_, one), (_, other)| one.total_cmp(other)).map(|(index, _)| index)
 }
 
+/// Picks the target with the lowest cost. Among tied targets, `turn` picks one in proportion to their weights.
 fn by_load<'a>(targets: impl Iterator<Item = (usize, &'a Target)> + Clone, turn: u64) -> Option<usize> {
     let lowest = targets.clone().map(|(_, target)| target.cost()).min_by(f64::total_cmp)?;
     let tied = targets.filter(move |(_, target)| target.cost() - lowest < TIE_MARGIN);
@@ -118,7 +119,7 @@ fn by_load<'a>(targets: impl Iterator<Item = (usize, &'a Target)> + Clone, turn:
 }
 
 impl Target {
-    /// The smallest tier wins.
+    /// The sort key by health, priority and distance. Only the targets with the smallest key can be picked.
     fn tier(&self) -> (Readiness, u32, Readiness, u8) {
         // A suspect target competes with the ready ones for the priority, and loses only within it.
         (self.readiness.max(Readiness::Suspect), self.priority, self.readiness, self.distance)
@@ -130,26 +131,27 @@ impl Target {
 }
 
 /// The load and the latency of a tier as a whole.
-struct Yardstick {
+struct TierStats {
     count: f64,
     total_load: f64,
     /// The lowest time within which any target has given all its recent responses.
     best_latency_ms: u32,
 }
 
-impl Yardstick {
+impl TierStats {
     fn of<'a>(targets: impl Iterator<Item = &'a Target>) -> Self {
-        let mut yardstick = Self { count: 0.0, total_load: 0.0, best_latency_ms: u32::MAX };
+        let mut stats = Self { count: 0.0, total_load: 0.0, best_latency_ms: u32::MAX };
         for target in targets {
-            yardstick.count += 1.0;
-            yardstick.total_load += target.load;
+            stats.count += 1.0;
+            stats.total_load += target.load;
             if let Some(latency) = target.latency {
-                yardstick.best_latency_ms = yardstick.best_latency_ms.min(latency.slowest_ms);
+                stats.best_latency_ms = stats.best_latency_ms.min(latency.slowest_ms);
             }
         }
-        yardstick
+        stats
     }
 
+    /// Whether `target` is far busier or slower than the rest of its tier.
     fn is_outlier(&self, target: &Target) -> bool {
         let others_load = (self.total_load - target.load) / (self.count - 1.0).max(1.0);
         let max_latency_ms =

@@ -1,7 +1,10 @@
-//! Keeps new requests away from a target after a fault, and brings them back gradually.
+//! Keeps new requests away from a failing *target* (a model or an address), and brings them back gradually.
 //!
-//! A *trial* is an attempt that began after the last fault that was acted on. Only trials change the phase. While the
-//! target is cooling, a single trial is called a *probe*.
+//! An `Avoidance` is a circuit breaker, for one consumer or for all. A `Record` creates one when its detector has seen
+//! enough faults. It then passes through the three `Phase`s. A *relapse* is a fault that starts another cooldown.
+//!
+//! A *trial* is an attempt that began after the last cooldown did. Older attempts say nothing new, so only trials
+//! change the phase. When a cooldown is over, one trial at a time tests the target, and is called a *probe*.
 
 use super::detector::{LIMIT, SUCCESS_CREDIT, Trip};
 use super::{CallerId, Fault, Request};
@@ -9,14 +12,14 @@ use crate::picker::Readiness;
 
 /// The first cooldown after errors. A probe that gets an error fails over, so it costs little.
 const ERROR_COOLDOWN_MS: u64 = 2_000;
-/// The first cooldown after stalls and cut streams. A probe that meets one is lost.
-const HARM_COOLDOWN_MS: u64 = 8_000;
+/// The first cooldown after stalls and cut streams. A probe that meets such a fault cannot fail over.
+const STALL_COOLDOWN_MS: u64 = 8_000;
 const MAX_COOLDOWN_MS: u64 = 30_000;
 /// The max cooldown if the operator has set the first one. It is Envoy's default `max_ejection_time`.
 const MAX_CONFIGURED_COOLDOWN_MS: u64 = 300_000;
-/// How long a trial without a result holds the next one back.
-const TRIAL_PATIENCE_MS: u64 = 30_000;
-/// How long other nodes can hold this node's probe back. Their network path may be the broken one.
+/// How long the next trial waits for the result of a running one.
+const TRIAL_TIMEOUT_MS: u64 = 30_000;
+/// The max time that this node leaves the probing to other nodes, whose own network path may be what is broken.
 const MAX_HOLD_MS: u64 = 120_000;
 /// In a recovery, the share of requests grows from `FIRST_PERCENT` to all within this time.
 const RAMP_MS: u64 = 10_000;
@@ -52,26 +55,23 @@ pub(super) struct Avoidance {
     first_trial: u64,
     running_trials: u32,
     last_trial_ms: u64,
-    /// The consumer of the last trial that failed, and whether another consumer's has succeeded since.
+    /// The consumer of the last trial that failed.
     culprit: CallerId,
+    /// Whether a trial of another consumer than `culprit` has succeeded since then.
     has_other_succeeded: bool,
-    /// Whether another node is cooling down or probing, so that one probe at a time serves the whole region.
+    /// Whether another node is cooling down or probing. This node then sends no probe, so that the whole region has
+    /// only one at a time.
     pub(super) is_held: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {
-    Cooling {
-        cooldown_ms: u64,
-    },
-    /// The score is weighed like the detector's.
-    Recovering {
-        successes: u32,
-        score: f32,
-    },
-    Recovered {
-        successes: u32,
-    },
+    /// Requests are kept away. After `cooldown_ms`, a probe is let through, and its success starts the recovery.
+    Cooling { cooldown_ms: u64 },
+    /// A growing share of requests returns. Faults raise `score` and successes lower it, as in the detector.
+    Recovering { successes: u32, score: f32 },
+    /// All requests have returned. The avoidance only remembers its cooldowns, in case of a relapse.
+    Recovered { successes: u32 },
 }
 
 impl Avoidance {
@@ -82,6 +82,7 @@ impl Avoidance {
             since_ms: trip.now_ms,
             last_fault_ms: trip.now_ms,
             cooldowns: 0,
+            // `cool_down` below sets the cooldown's length and the first trial.
             phase: Phase::Cooling { cooldown_ms: 0 },
             phase_ms: trip.now_ms,
             first_trial: 0,
@@ -95,14 +96,14 @@ impl Avoidance {
         avoidance
     }
 
-    /// Begins the next cooldown.
+    /// Begins the next cooldown. Cooldowns grow linearly if the operator has set the first one, and otherwise double.
     pub(super) fn cool_down(&mut self, Trip { fault, is_down, next_attempt, ejection, now_ms, .. }: Trip) {
         let cooldown_ms = if let Some(base_ms) = ejection.base_cooldown_ms {
             base_ms.saturating_mul(u64::from(self.cooldowns) + 1).min(MAX_CONFIGURED_COOLDOWN_MS.max(base_ms))
         } else {
             let first_ms = match fault {
                 Fault::Unreachable | Fault::Error => ERROR_COOLDOWN_MS,
-                Fault::Cut | Fault::Slow => HARM_COOLDOWN_MS,
+                Fault::Cut | Fault::Slow => STALL_COOLDOWN_MS,
             };
             first_ms.saturating_mul(2_u64.saturating_pow(self.cooldowns.into())).min(MAX_COOLDOWN_MS)
         };
@@ -115,15 +116,24 @@ impl Avoidance {
         self.enter(Phase::Cooling { cooldown_ms }, now_ms);
     }
 
+    /// Whether `request` is kept away and can be a trial. If the target is only slow, that is false for a request whose
+    /// latency is not judged (it has no `class`), because such a request cannot show that the stall is over.
+    pub(super) fn applies_to(&self, request: &Request<'_>) -> bool {
+        let is_only_slow = self.fault == Fault::Slow && !self.is_down;
+        !is_only_slow || request.class.is_some()
+    }
+
+    /// Whether `request` should go to the target in the current phase.
     pub(super) fn readiness(&self, request: &Request<'_>, now_ms: u64) -> Readiness {
-        if self.fault == Fault::Slow && !self.is_down && request.class.is_none() {
+        if !self.applies_to(request) {
             return Readiness::Ready;
         }
         let elapsed_ms = now_ms.saturating_sub(self.phase_ms);
         match self.phase {
             Phase::Cooling { .. } => {
-                let is_held = self.is_held && elapsed_ms < MAX_HOLD_MS;
-                if request.may_probe && !is_held && !self.holds_probes(now_ms) {
+                let waits_for_peer = self.is_held && elapsed_ms < MAX_HOLD_MS;
+                let must_wait = waits_for_peer || self.holds_probes(now_ms);
+                if request.may_probe && !must_wait {
                     Readiness::Ready
                 } else if self.is_down {
                     Readiness::Unhealthy
@@ -136,7 +146,7 @@ impl Avoidance {
             Phase::Recovering { successes, .. } => {
                 let percent = FIRST_PERCENT + (100 - FIRST_PERCENT) * elapsed_ms / RAMP_MS;
                 // Each success lets one more trial run at a time, which bounds what a relapse can harm.
-                let has_room = self.running_trials <= successes || self.is_out_of_patience(now_ms);
+                let has_room = self.running_trials <= successes || self.has_trial_timed_out(now_ms);
                 let is_admitted = u64::from(request.draw % 100) < percent && has_room;
                 if is_admitted { Readiness::Ready } else { Readiness::Degraded }
             }
@@ -158,6 +168,7 @@ impl Avoidance {
         self.running_trials = self.running_trials.saturating_sub(1);
     }
 
+    /// Records a trial's success. The first one ends the cooling phase.
     pub(super) fn record_success(&mut self, caller: CallerId, now_ms: u64) {
         self.has_other_succeeded |= caller != self.culprit;
         if self.is_cooling() {
@@ -174,12 +185,12 @@ impl Avoidance {
         caller != CallerId::ANY && caller == self.culprit && self.has_other_succeeded
     }
 
-    /// Records a trial's fault, which has this weight.
+    /// Records a trial's fault, and begins another cooldown if it is a relapse. `weight` is what it adds to the score.
     pub(super) fn record_fault(&mut self, caller: CallerId, weight: f32, trip: Trip) {
         self.culprit = caller;
         self.has_other_succeeded = false;
         let is_relapse = match &mut self.phase {
-            // A request that had no other target is no probe, and does not prolong the cooldown.
+            // During the cooldown, a request comes here only if it has no other target. Its fault is no relapse.
             Phase::Cooling { cooldown_ms } => trip.now_ms.saturating_sub(self.phase_ms) >= *cooldown_ms,
             Phase::Recovering { score, .. } => {
                 *score += weight;
@@ -192,7 +203,8 @@ impl Avoidance {
         }
     }
 
-    /// Follows another node that has had this many cooldowns.
+    /// Adopts another node's number of `cooldowns`, if it is higher. That node has had a relapse, so this node cools
+    /// down again too if its own recovery has only just begun.
     pub(super) fn follow_cooldown(&mut self, cooldowns: u8, trip: Trip) {
         if cooldowns <= self.cooldowns {
             return;
@@ -205,7 +217,7 @@ impl Avoidance {
         self.cooldowns = cooldowns;
     }
 
-    /// Follows another node that has recovered, once this node's own cooldown is over.
+    /// Begins the recovery without a probe, because another node has recovered. This node's own cooldown must be over.
     pub(super) fn follow_recovery(&mut self, now_ms: u64) {
         self.is_held = false;
         if self.is_cooling() && !self.holds_probes(now_ms) {
@@ -244,14 +256,14 @@ impl Avoidance {
         self.is_cooling() || self.is_recovering()
     }
 
-    /// Whether the cooldown or a probe is running.
+    /// Whether new probes must wait, because the cooldown or a probe is running.
     pub(super) fn holds_probes(&self, now_ms: u64) -> bool {
         let Phase::Cooling { cooldown_ms } = self.phase else { return false };
-        let is_probing = self.running_trials > 0 && !self.is_out_of_patience(now_ms);
+        let is_probing = self.running_trials > 0 && !self.has_trial_timed_out(now_ms);
         now_ms.saturating_sub(self.phase_ms) < cooldown_ms || is_probing
     }
 
-    /// Whether the phase is news to other nodes.
+    /// Whether the phase began recently enough to be reported to other nodes.
     pub(super) const fn is_recent(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.phase_ms) < REPORT_MS
     }
@@ -261,8 +273,8 @@ impl Avoidance {
         matches!(self.phase, Phase::Recovered { successes } if successes > 0)
     }
 
-    const fn is_out_of_patience(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.last_trial_ms) >= TRIAL_PATIENCE_MS
+    const fn has_trial_timed_out(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.last_trial_ms) >= TRIAL_TIMEOUT_MS
     }
 
     fn begin_recovery(&mut self, now_ms: u64) {

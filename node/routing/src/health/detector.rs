@@ -1,8 +1,9 @@
-//! Weighs faults against successes, with the cumulative sum test (CUSUM; E. S. Page, "Continuous Inspection Schemes",
-//! 1954).
+//! Decides when a *target* (a model or an address) has failed often enough that requests should *move* away from it.
 //!
-//! The test asks whether the recent outcomes fit a degraded target better than a normal one. A fault raises the score,
-//! and the rarer it normally is, the more. A success lowers it. A *run* is the outcomes since the score was last 0.
+//! The detector keeps a score, by the cumulative sum test (CUSUM; E. S. Page, "Continuous Inspection Schemes", 1954).
+//! A fault raises the score, by more if such faults are normally rare, and a success lowers it. A *run* is the outcomes
+//! since the score was last 0. When the score reaches a limit, requests move: only those of one consumer if that
+//! consumer has caused most of the score, and otherwise everybody's. `Record` feeds the detector and acts on it.
 
 use super::{CallerId, Ejection, Fault};
 
@@ -22,8 +23,8 @@ const MAX_NORMAL_RATE: f32 = 0.1;
 const PRIOR_OUTCOMES: f32 = 150.0;
 /// At this many outcomes, the counts are halved, so that old ones fade.
 const MAX_OUTCOMES: f32 = 10_000.0;
-/// Everybody moves only if this much of the score is left without the consumer with the most faults. It is more than
-/// any single fault weighs.
+/// Everybody's requests move only if the consumers other than the worst one have added this much to the score. It is
+/// more than any single fault weighs.
 const OTHERS_LIMIT: f32 = 5.5;
 /// This many errors in a row reach the limit, whatever is normal.
 const DEFAULT_ERRORS_IN_ROW: u32 = 5;
@@ -31,10 +32,10 @@ const DEFAULT_ERRORS_IN_ROW: u32 = 5;
 const MAX_CALLERS: usize = 16;
 /// A run ends this long after its last fault.
 const RUN_LIFETIME_MS: u64 = 5 * 60_000;
-/// A run that has moved one consumer ends after this time, in which the faults of others can still add to it. The
-/// successes of a moved consumer do not reach the detector, so nothing else would end it.
+/// A run is *spent* once it has moved one consumer. It ends this long afterwards, and until then the faults of others
+/// can still add to it. The successes of a moved consumer do not reach the detector, so nothing else would end it.
 const SPENT_RUN_LIFETIME_MS: u64 = 40_000;
-/// Such a run adds to the region's evidence only for this time, which is shorter than any recovery. Otherwise, idle
+/// A spent run adds to the region's evidence only for this time, which is shorter than any recovery. Otherwise, idle
 /// nodes would move the consumer again without a new fault.
 const SPENT_REPORT_MS: u64 = 10_000;
 /// Other nodes hear of a run for this long after its last fault. A node without requests has no successes to end it.
@@ -44,13 +45,16 @@ const REPORT_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub(super) struct Detector {
     run: Run,
+    /// The attempts in a row that failed before their first output.
     errors_in_row: u32,
+    /// The responses in a row that broke off after their first output.
     cuts_in_row: u32,
     /// The outcomes from which the normal rates are learned. A run joins them only once successes have ended it, so
     /// that an incident is not learned as normal.
     normal: Counts,
 }
 
+/// The number of outcomes, and how many of them were each kind of fault.
 #[derive(Debug, Default)]
 struct Counts {
     outcomes: f32,
@@ -59,6 +63,7 @@ struct Counts {
     overdue: f32,
 }
 
+/// The outcomes since the score was last 0.
 #[derive(Debug, Default)]
 struct Run {
     score: f32,
@@ -82,7 +87,7 @@ struct Share {
     successes: u32,
 }
 
-/// A fault, with what is needed to act on it.
+/// A fault that may trip the circuit breaker (`Avoidance`), with the state and settings needed to decide that.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trip {
     pub(super) fault: Fault,
@@ -90,8 +95,9 @@ pub(super) struct Trip {
     pub(super) is_down: bool,
     /// The score at which requests move away.
     pub(super) limit: f32,
-    /// The number of the next attempt.
+    /// The sequence number of the target's next attempt, which would be the first trial after a cooldown.
     pub(super) next_attempt: u64,
+    /// The operator's settings.
     pub(super) ejection: Ejection,
     pub(super) now_ms: u64,
 }
@@ -104,6 +110,7 @@ pub(super) struct Evidence {
     pub(super) outcomes: u32,
     /// The consumer whose faults have added the most.
     pub(super) caller: CallerId,
+    /// That consumer's part of the score.
     pub(super) caller_score: f32,
 }
 
@@ -113,15 +120,15 @@ pub(super) fn limit_at(rate: f32) -> f32 {
 }
 
 impl Evidence {
-    /// Whose requests should move: one consumer's, everybody's, or nobody's.
+    /// Whose requests should move: one consumer's, everybody's (`CallerId::ANY`), or nobody's (`None`).
     pub(super) fn verdict(&self, limit: f32) -> Option<CallerId> {
         if self.score < limit {
-            None
-        } else if self.score - self.caller_score >= OTHERS_LIMIT + (limit - LIMIT) / 2.0 {
-            Some(CallerId::ANY)
-        } else {
-            Some(self.caller)
+            return None;
         }
+        let others_score = self.score - self.caller_score;
+        // On a busy target, this limit rises by half as much as the overall one.
+        let others_limit = OTHERS_LIMIT + (limit - LIMIT) / 2.0;
+        if others_score >= others_limit { Some(CallerId::ANY) } else { Some(self.caller) }
     }
 }
 
@@ -142,7 +149,7 @@ impl Detector {
         let Trip { fault, is_down, limit, ejection, now_ms, .. } = trip;
         let mut weight = self.weight(fault, ejection);
         if fault != Fault::Slow && is_down {
-            // The little extra makes up for rounding.
+            // A target that is down reaches the limit at once. The 0.01 makes up for rounding.
             weight = weight.max(limit - self.run.score + 0.01);
         }
         let run = &mut self.run;
@@ -168,13 +175,15 @@ impl Detector {
         };
         let normal_rate = (count / (self.normal.outcomes + PRIOR_OUTCOMES)).clamp(min_rate, MAX_NORMAL_RATE);
         let weight = (DEGRADED_RATE / normal_rate).ln();
-        match (fault, ejection.errors_in_row) {
-            (Fault::Unreachable | Fault::Error, Some(0)) => 0.0,
+        if matches!(fault, Fault::Cut | Fault::Slow) {
+            return weight;
+        }
+        match ejection.errors_in_row {
+            None => weight,
+            // The operator has turned off ejection for errors.
+            Some(0) => 0.0,
             // Fewer errors than the operator has asked for must not reach the limit.
-            (Fault::Unreachable | Fault::Error, Some(errors)) => {
-                weight.min(LIMIT / f32::from(u16::try_from(errors).unwrap_or(u16::MAX)))
-            }
-            (Fault::Unreachable | Fault::Error, None) | (Fault::Cut | Fault::Slow, _) => weight,
+            Some(errors) => weight.min(LIMIT / f32::from(u16::try_from(errors).unwrap_or(u16::MAX))),
         }
     }
 
@@ -184,10 +193,12 @@ impl Detector {
         *count = count.saturating_add(1);
     }
 
+    /// Records an attempt's first output, which ends a series of errors.
     pub(super) const fn count_output(&mut self) {
         self.errors_in_row = 0;
     }
 
+    /// Records a complete response, which ends a series of cut responses.
     pub(super) const fn count_completion(&mut self) {
         self.cuts_in_row = 0;
     }
@@ -198,12 +209,13 @@ impl Detector {
         limit > 0 && self.errors_in_row.max(self.cuts_in_row) >= limit
     }
 
-    /// `None` if there is no run.
+    /// The run's score, and the consumer that is most to blame for it. `None` if there is no run.
     pub(super) fn evidence(&self) -> Option<Evidence> {
         let Run { score, outcomes, last_fault: fault, .. } = self.run;
         if score <= 0.0 {
             return None;
         }
+        // The faults are specific to some consumers, so the last of them gets all the blame, and only it can move.
         if self.run.is_concentrated() {
             let caller = self.run.last_faulty_caller;
             return Some(Evidence { fault, score, outcomes, caller, caller_score: score });
@@ -214,20 +226,22 @@ impl Detector {
         Some(Evidence { fault, score, outcomes, caller: worst.caller, caller_score: worst.score.min(score) })
     }
 
-    /// The evidence that still adds to the region's.
+    /// The evidence, if it is recent enough to be added to that of the region's other nodes.
     pub(super) fn recent_evidence(&self, now_ms: u64) -> Option<Evidence> {
         let is_spent =
             self.run.spent_ms.is_some_and(|spent_ms| now_ms.saturating_sub(spent_ms) > SPENT_REPORT_MS);
-        self.evidence().filter(|_| !is_spent && now_ms.saturating_sub(self.run.last_fault_ms) < REPORT_MS)
+        let is_recent = now_ms.saturating_sub(self.run.last_fault_ms) < REPORT_MS;
+        if is_recent && !is_spent { self.evidence() } else { None }
     }
 
-    /// Notes that the run has moved a consumer.
+    /// Marks the run as spent, because it has moved a consumer.
     pub(super) fn spend_run(&mut self, now_ms: u64) {
         if self.run.score > 0.0 {
             self.run.spent_ms.get_or_insert(now_ms);
         }
     }
 
+    /// Ends a run that has outlived its lifetime.
     pub(super) fn expire(&mut self, now_ms: u64) {
         let is_older = |at_ms: u64, limit_ms: u64| now_ms.saturating_sub(at_ms) > limit_ms;
         if is_older(self.run.last_fault_ms, RUN_LIFETIME_MS)
@@ -243,7 +257,8 @@ impl Detector {
 }
 
 impl Run {
-    /// `None` for an unknown consumer, or if there are too many. One without faults makes room for another.
+    /// Finds or adds a consumer's share. If the list is full, a consumer without faults is evicted. Returns `None` if
+    /// there is no such consumer, or if the caller is unknown.
     fn share_of(&mut self, caller: CallerId) -> Option<&mut Share> {
         if caller == CallerId::ANY {
             return None;
@@ -262,14 +277,16 @@ impl Run {
     /// Whether some consumers fail again and again, while another one only succeeds. They then have something in common
     /// that the others do not.
     fn is_concentrated(&self) -> bool {
-        let shares = self.by_caller.iter();
-        shares.clone().any(|share| share.faults == 0 && share.successes >= 2)
-            && shares.clone().all(|share| share.faults != 1)
-            && shares.clone().any(|share| share.caller == self.last_faulty_caller)
+        let shares = &self.by_caller;
+        let one_only_succeeds = shares.iter().any(|share| share.faults == 0 && share.successes >= 2);
+        let all_faults_repeat = shares.iter().all(|share| share.faults != 1);
+        let tracks_last_fault = shares.iter().any(|share| share.caller == self.last_faulty_caller);
+        one_only_succeeds && all_faults_repeat && tracks_last_fault
     }
 }
 
 impl Counts {
+    /// Counts one outcome. `None` is a success.
     fn count(&mut self, fault: Option<Fault>) {
         self.outcomes += 1.0;
         match fault {

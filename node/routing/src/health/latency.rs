@@ -1,4 +1,5 @@
-//! Learns how long a model normally takes to its first output, separately for each class of request.
+//! Learns how long a model normally takes to its first output, separately for each class of request. An attempt that
+//! waits much longer is *overdue*, which `Record` counts as a fault. The picker also compares the latest times.
 //!
 //! Fast responses arrive first, so the first samples of a busy class would hide its slow ones. A class therefore
 //! learns only from its first attempts, the *cohort*, until all of those have ended. It is *mature* from then on.
@@ -11,7 +12,7 @@ const OVERDUE_FACTOR: u64 = 3;
 /// Few samples underestimate the 95th percentile, so the factor grows by this number divided by the sample count.
 const FEW_SAMPLES_FACTOR: u64 = 12;
 const MIN_SAMPLES: usize = 3;
-/// A shorter wait harms nobody enough to give up a prompt cache for it.
+/// No attempt is overdue before this time. A shorter wait is not worth moving requests and losing their prompt cache.
 const MIN_OVERDUE_MS: u64 = 3_000;
 const COHORT_SIZE: u32 = 30;
 const MAX_SAMPLES: usize = 256;
@@ -44,14 +45,19 @@ pub(super) struct Expectation {
     is_in_cohort: bool,
 }
 
+/// The times to first output of one class.
 #[derive(Debug)]
 struct History {
     class: RequestClass,
+    /// The number of attempts that have begun.
     begun: u32,
+    /// The attempts of the cohort that still wait for their first output.
     running_in_cohort: u32,
+    /// The times that count as normal. `overdue_after_ms` is computed from them.
     samples: Ring<MAX_SAMPLES>,
     last_sample_ms: u64,
     overdue_after_ms: Option<u64>,
+    /// The latest times, normal or not, for the picker.
     recent: Ring<RECENT_COUNT>,
     last_used_ms: u64,
 }
@@ -72,6 +78,7 @@ impl RequestClass {
 }
 
 impl Latencies {
+    /// Registers a new attempt, and returns when it will be overdue.
     pub(super) fn begin(&mut self, class: RequestClass, now_ms: u64) -> Expectation {
         let index = self.0.iter().position(|history| history.class == class);
         let index = index.unwrap_or_else(|| self.add(class));
@@ -92,12 +99,14 @@ impl Latencies {
         }
     }
 
-    /// Takes a time to first output as normal.
+    /// Adds a time to first output to the normal ones, and updates when attempts are overdue.
     pub(super) fn learn(&mut self, expectation: &Expectation, waited_ms: u32, now_ms: u64) {
         let Some(history) = self.find(expectation.class) else { return };
         let is_due = history.samples.times.len() < MAX_SAMPLES
             || now_ms.saturating_sub(history.last_sample_ms) >= SAMPLE_INTERVAL_MS;
-        if !is_due || !(expectation.is_in_cohort || history.running_in_cohort == 0) {
+        let is_mature = history.running_in_cohort == 0;
+        let is_representative = expectation.is_in_cohort || is_mature;
+        if !is_due || !is_representative {
             return;
         }
         history.samples.push(waited_ms);
@@ -119,6 +128,7 @@ impl Latencies {
         }
     }
 
+    /// The range of the class's latest times. `None` if they are too few or too old.
     pub(super) fn recent(&self, class: RequestClass, now_ms: u64) -> Option<RecentLatency> {
         let history = self.0.iter().find(|history| history.class == class)?;
         let times = &history.recent.times;

@@ -1,4 +1,5 @@
-//! The health of one address of a backend, judged from whole attempts.
+//! Tracks the health of one address of a backend from the outcomes of real requests, like a circuit breaker. Each
+//! *attempt* (one request sent to the address) is reported to `AddressHealth`, whose readiness guides the picker.
 //!
 //! ```text
 //!            faults outweigh successes        a probe succeeds             enough successes
@@ -33,7 +34,7 @@ pub use summary::{Reason, State, Summary};
 
 /// How often [`AddressHealth::tick`] must be called.
 pub const TICK_MS: u64 = 100;
-/// A longer time between two ticks means that this node itself has stood still.
+/// A longer time between two ticks means that this node itself was paused, which must not count against a backend.
 const MAX_TICK_GAP_MS: u64 = 1_000;
 /// The max number of models per address. A limit is needed because clients choose the names.
 const MAX_MODELS: usize = 256;
@@ -85,9 +86,11 @@ pub struct Request<'a> {
     pub caller: CallerId,
     /// Empty if the request names no model.
     pub model: &'a str,
-    /// `None` if the request's latency neither is judged nor moves it.
+    /// The class whose latency is normal for this request. With `None`, its latency is not judged, and it does not
+    /// avoid slow targets.
     pub class: Option<RequestClass>,
-    /// Uniform over requests, and the same for all turns of a conversation. It says when in a recovery they return.
+    /// A random number that is the same for all turns of a conversation. It decides how early in a recovery the request
+    /// returns to the target.
     pub draw: u32,
     /// Whether the request's outcome will be recorded, so that it can serve as a probe.
     pub may_probe: bool,
@@ -136,6 +139,7 @@ struct Running {
     number: u64,
     /// `None` once the address has responded to a request for a model.
     at_address: Option<Attempt>,
+    /// `None` if the request names no model, or if there was no room for the model's record.
     at_model: Option<(ModelId, Attempt)>,
     has_model: bool,
     has_output: bool,
@@ -204,7 +208,7 @@ impl AddressHealth {
         let has_model = id != ModelId::NONE;
         let number = self.address.attempts();
         let at_address = Some(self.address.begin(&Request::default(), now_ms));
-        let record = if has_model { self.record_of(id) } else { None };
+        let record = if has_model { self.find_or_add_record(id) } else { None };
         let at_model = record.map(|record| (id, record.begin(request, now_ms)));
         Ticket {
             key: self.running.insert(Running { number, at_address, at_model, has_model, has_output: false }),
@@ -219,12 +223,14 @@ impl AddressHealth {
         else {
             return;
         };
-        if std::mem::replace(&mut running.has_output, true) {
+        if running.has_output {
             return;
         }
+        running.has_output = true;
         if let Some(attempt) = &mut running.at_address {
             self.address.output(attempt, now_ms);
         }
+        // The address has responded. Whatever happens from now on concerns only the model.
         if running.has_model
             && let Some(attempt) = running.at_address.take()
         {
@@ -265,12 +271,8 @@ impl AddressHealth {
             if is_reached {
                 self.address.output(&mut attempt, now_ms);
             }
-            self.address.end(
-                attempt,
-                if is_reached { Outcome::Succeeded } else { outcome },
-                self.ejection,
-                now_ms,
-            );
+            let address_outcome = if is_reached { Outcome::Succeeded } else { outcome };
+            self.address.end(attempt, address_outcome, self.ejection, now_ms);
             if !has_model {
                 self.address.count(outcome, now_ms);
             }
@@ -279,9 +281,9 @@ impl AddressHealth {
             && let Some(record) = self.models.get_mut(&id)
         {
             record.count(outcome, now_ms);
-            // The address has taken the blame.
-            let outcome = if outcome == Outcome::Unreachable { Outcome::Rejected } else { outcome };
-            record.end(attempt, outcome, self.ejection, now_ms);
+            // A failure to connect counts against the address, so it is neutral for the model.
+            let model_outcome = if outcome == Outcome::Unreachable { Outcome::Rejected } else { outcome };
+            record.end(attempt, model_outcome, self.ejection, now_ms);
         }
     }
 
@@ -289,13 +291,15 @@ impl AddressHealth {
     pub fn record_check(&mut self, has_passed: bool, thresholds: CheckThresholds, now_ms: u64) {
         let Some(check) = &mut self.check else { return };
         check.has_passed |= has_passed;
-        check.contrary = if has_passed == check.is_failing { check.contrary + 1 } else { 0 };
+        let is_contrary = has_passed == check.is_failing;
+        check.contrary = if is_contrary { check.contrary + 1 } else { 0 };
         let needed = if check.is_failing { thresholds.healthy } else { thresholds.unhealthy };
         if check.contrary >= needed.max(1) {
             check.is_failing = !check.is_failing;
             check.contrary = 0;
         }
-        // The check shows that the address can be reached. It says nothing about the models.
+        // A passed check shows that the address can be reached, so it counts as an attempt that reached the address.
+        // It says nothing about the models.
         if has_passed && self.address.is_unreachable() {
             let ticket = self.begin(&Request::default(), now_ms);
             self.end(ticket, Outcome::Rejected, now_ms);
@@ -305,7 +309,8 @@ impl AddressHealth {
     /// Counts the attempts that have become overdue, and weighs what the other nodes of the region have found at this
     /// address. `region_size` includes this node.
     pub fn tick(&mut self, peers: &[PeerFinding], region_size: usize, now_ms: u64) {
-        let gap_ms = now_ms.saturating_sub(self.last_tick_ms.replace(now_ms).unwrap_or(now_ms));
+        let gap_ms = self.last_tick_ms.map_or(0, |last_ms| now_ms.saturating_sub(last_ms));
+        self.last_tick_ms = Some(now_ms);
         for (_, running) in &mut self.running {
             let Some((id, attempt)) = &mut running.at_model else { continue };
             if gap_ms > MAX_TICK_GAP_MS {
@@ -317,8 +322,9 @@ impl AddressHealth {
             }
         }
 
+        // Create the records of models that only other nodes have used, so that their findings apply here too.
         for peer in peers.iter().filter(|peer| peer.model != ModelId::NONE) {
-            self.record_of(peer.model);
+            self.find_or_add_record(peer.model);
         }
         let address = (&ModelId::NONE, &mut self.address);
         for (id, record) in self.models.iter_mut().chain([address]) {
@@ -362,7 +368,7 @@ impl AddressHealth {
     }
 
     /// The record of a model. If there are too many, the least used one makes room. `None` if all have running attempts.
-    fn record_of(&mut self, id: ModelId) -> Option<&mut Record> {
+    fn find_or_add_record(&mut self, id: ModelId) -> Option<&mut Record> {
         if self.models.len() >= MAX_MODELS && !self.models.contains_key(&id) {
             let idle = self.models.iter().filter(|(_, record)| record.is_idle());
             let (&least_used, _) = idle.min_by_key(|(_, record)| record.attempts())?;

@@ -1,7 +1,10 @@
-//! What nodes tell each other about a target, and how their evidence adds up.
+//! What nodes gossip about the health of a model or an address, and how their evidence adds up.
 //!
-//! Only the nodes of one region hear each other, because they share a network path. One node alone never moves another:
-//! its own connection may be what is broken.
+//! Each node's `detector` keeps a *score* that faults raise and successes lower, and requests move away from a target
+//! whose score reaches `LIMIT`. Adding the scores lets a region detect a fault that each node sees only rarely.
+//!
+//! Only the nodes of one region hear each other, because they share a network path. The findings of a single node never
+//! move another node's requests, because that node's own connection may be what is broken.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::detector::{Evidence, LIMIT, SUCCESS_CREDIT};
 use super::{CallerId, Fault, ModelId};
 
-/// The most that one node adds to the region's score. One fault at another node then reaches the limit.
+/// The most that one node adds to the region's score. It is below the limit, so a second node must see a fault too.
 const MAX_NODE_SCORE: f32 = LIMIT - 2.5;
 /// Scores travel as whole numbers of this unit.
 const SCORE_UNIT: f32 = 0.125;
@@ -63,7 +66,7 @@ pub struct PeerFinding {
 }
 
 impl Finding {
-    /// If not all findings fit into a message, the most urgent ones are sent.
+    /// The finding's priority. If not all findings fit into a message, those with the highest are sent.
     pub const fn urgency(&self) -> u16 {
         match *self {
             Self::Avoided { caller: CallerId::ANY, holds_probes, .. } => 1_000 + holds_probes as u16,
@@ -73,6 +76,7 @@ impl Finding {
         }
     }
 
+    /// Encodes this node's evidence for gossip.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
     pub(super) fn of(Evidence { fault, score, outcomes, caller, caller_score }: Evidence) -> Self {
         Self::Faults {
@@ -94,6 +98,7 @@ impl Finding {
                 caller,
                 caller_score: f32::from(caller_score) * SCORE_UNIT,
             }),
+            // A node that is cooling down or probing counts as having reached the limit.
             Self::Avoided { fault, caller, holds_probes: true, .. } => {
                 let caller_score = if caller == CallerId::ANY { 0.0 } else { LIMIT };
                 Some(Evidence { fault, score: LIMIT, outcomes: 1, caller, caller_score })
@@ -114,13 +119,15 @@ pub(super) fn add_up(nodes: &[Evidence], region_size: usize) -> Option<Evidence>
     let mut by_caller: BTreeMap<CallerId, f32> = BTreeMap::new();
     for node in nodes {
         let score = node.score.min(MAX_NODE_SCORE);
+        // The cap is taken off the worst consumer's part first.
         let others_score = (node.score - node.caller_score).min(score);
         total.score += score;
         total.outcomes += node.outcomes;
         *by_caller.entry(node.caller).or_default() += score - others_score;
     }
     let silent_nodes = region_size.saturating_sub(nodes.len()) as f32;
-    total.score -= silent_nodes * total.outcomes as f32 / nodes.len() as f32 * SUCCESS_CREDIT;
+    let assumed_successes = silent_nodes * total.outcomes as f32 / nodes.len() as f32;
+    total.score -= assumed_successes * SUCCESS_CREDIT;
     (total.caller, total.caller_score) =
         by_caller.into_iter().max_by(|(_, one), (_, other)| one.total_cmp(other))?;
     Some(total)

@@ -1,8 +1,15 @@
-//! The health of one model at one address, or of the address itself.
+//! Tracks the health of one *target*: a model at one address, or the address itself. `AddressHealth` reports each step
+//! of an attempt here, and `Record` passes it on:
 //!
-//! An attempt counts as a success at its first output, so that long streams do not let quick errors outweigh them. It
-//! is *judged* by its first fault, even after that. Both go to the avoidance that covers the attempt's consumer, if
-//! there is one, and otherwise to the detector.
+//! - The `Detector` adds up faults. When they reach its limit, the record creates an `Avoidance`.
+//! - An `Avoidance` keeps new requests away. Its *scope* is one consumer, or `CallerId::ANY` for all. While it covers a
+//!   consumer, that consumer's attempts are its *trials*, and their outcomes go to it instead of the detector.
+//! - `Latencies` says when an attempt is *overdue*, which counts as the fault `Slow`.
+//!
+//! An attempt counts as a success at its first output, so that long streams do not let quick errors outweigh them. Its
+//! first fault counts too, even after that. The `region` module exchanges findings with other nodes.
+
+mod region;
 
 use std::collections::BTreeMap;
 
@@ -10,37 +17,37 @@ use super::avoidance::Avoidance;
 use super::detector::{Detector, Evidence, Trip, limit_at};
 use super::latency::{Expectation, Latencies};
 use super::summary::Tally;
-use super::{
-    CallerId, Ejection, Fault, Finding, Outcome, PeerFinding, Reason, Request, RequestClass, State, Summary,
-    peers,
-};
+use super::{CallerId, Ejection, Fault, Outcome, PeerFinding, Reason, Request, RequestClass, State, Summary};
 use crate::picker::{Readiness, RecentLatency};
 
-/// While nothing is known about a class, a client that gives up after this long counts as a sign of a stall.
-const UNKNOWN_PATIENCE_MS: u64 = 5_000;
+/// Until the normal latency is known, a client that gives up after this long counts as a sign of a stall.
+const DEFAULT_STALL_MS: u64 = 5_000;
 /// Latency that has been high for this long is the new normal.
 const NEW_NORMAL_MS: u64 = 60 * 60_000;
-/// An attempt counts again each time its wait has grown by this factor, unless a later one has had output. Under a
-/// concurrency limit, a few stalled attempts keep all others from being sent.
+/// An overdue attempt counts as another fault each time its wait has grown by this factor. Under a concurrency limit,
+/// a few stalled attempts keep all others from being sent, so no new faults would arrive otherwise.
 const LATE_AGAIN_FACTOR: u64 = 3;
 const MAX_TIMES_LATE: u8 = 4;
 /// The max number of consumers that are moved one by one.
 const MAX_AVOIDANCES: usize = 256;
 
+/// The health of one target.
 #[derive(Debug, Default)]
 pub(super) struct Record {
     /// The model's name. It is empty for the address, and for a model that only other nodes have used.
     name: Box<str>,
+    /// The number of attempts so far, which is also the sequence number of the next one.
     attempts: u64,
     running: u32,
     detector: Detector,
     latencies: Latencies,
+    /// The counts that operators see.
     tally: Tally,
-    /// By consumer. `CallerId::ANY` stands for all.
+    /// By scope.
     avoidances: BTreeMap<CallerId, Avoidance>,
-    /// When the last attempt began that had its output in time, and that no avoidance covered.
+    /// The latest start of a *good* attempt: one that had output before any fault, and that no avoidance covered.
     last_good_start_ms: Option<u64>,
-    /// Since when another node keeps all requests away.
+    /// Since when another node has been keeping all requests away from the target.
     doubted_since_ms: Option<u64>,
 }
 
@@ -52,25 +59,27 @@ pub(super) struct Attempt {
     started_ms: u64,
     /// `None` once the wait for the first output is over, or if latency does not count.
     expectation: Option<Expectation>,
-    /// The avoidance that counts this attempt as a running trial.
+    /// The scope of the avoidance that counts this attempt as a running trial.
     trial_of: Option<CallerId>,
     has_output: bool,
     /// How often the attempt has been overdue.
     times_late: u8,
+    /// Whether a fault of this attempt has been counted.
     is_judged: bool,
 }
 
 impl Attempt {
+    /// Whether the wait for the first output has become overdue, for the first time or again.
     pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
         let Some(expectation) = self.expectation else { return false };
-        // Without a history, only a client that has given up makes an attempt overdue.
-        let limit_ms = expectation.overdue_after_ms.or(self.is_judged.then_some(UNKNOWN_PATIENCE_MS));
+        // Until the normal latency is known, an attempt has a limit only once its client has given up, which judges it.
+        let limit_ms = expectation.overdue_after_ms.or(self.is_judged.then_some(DEFAULT_STALL_MS));
         let factor = LATE_AGAIN_FACTOR.pow(self.times_late.into());
         self.times_late < MAX_TIMES_LATE
             && limit_ms.is_some_and(|limit_ms| self.waited_ms(now_ms) > limit_ms * factor)
     }
 
-    /// Takes a time in which this node stood still off the attempt's wait.
+    /// Subtracts `gap_ms`, during which this node was paused, from the attempt's wait.
     pub(super) fn postpone(&mut self, gap_ms: u64, now_ms: u64) {
         self.started_ms = now_ms.min(self.started_ms + gap_ms);
     }
@@ -97,6 +106,7 @@ impl Record {
         self.active(CallerId::ANY).is_some_and(|avoidance| avoidance.fault == Fault::Unreachable)
     }
 
+    /// The worst readiness among the avoidances for the request's consumer and for all.
     pub(super) fn readiness(&self, request: &Request<'_>, now_ms: u64) -> Readiness {
         let avoidances = [request.caller, CallerId::ANY].into_iter().filter_map(|scope| self.active(scope));
         let readiness = avoidances.map(|avoidance| avoidance.readiness(request, now_ms)).max();
@@ -108,16 +118,16 @@ impl Record {
     }
 
     pub(super) fn begin(&mut self, request: &Request<'_>, now_ms: u64) -> Attempt {
+        // A record serves one model, so this sets the name only the first time.
         if self.name.len() != request.model.len() {
             self.name = request.model.into();
         }
         let mut trial_of = None;
-        if let Some((scope, avoidance)) = self.covering(request.caller) {
-            // A request whose latency does not count cannot show that a stall is over.
-            if avoidance.fault != Fault::Slow || avoidance.is_down || request.class.is_some() {
-                avoidance.begin_trial(now_ms);
-                trial_of = Some(scope);
-            }
+        if let Some((scope, avoidance)) = self.covering(request.caller)
+            && avoidance.applies_to(request)
+        {
+            avoidance.begin_trial(now_ms);
+            trial_of = Some(scope);
         }
         let number = self.attempts;
         self.attempts += 1;
@@ -134,6 +144,7 @@ impl Record {
         }
     }
 
+    /// Records an attempt's first output, which counts as a success unless the attempt has already had a fault.
     pub(super) fn output(&mut self, attempt: &mut Attempt, now_ms: u64) {
         attempt.has_output = true;
         self.detector.count_output();
@@ -160,18 +171,23 @@ impl Record {
         }
     }
 
+    /// Records that an attempt has become overdue, and counts that as a fault if the target seems to be stalled.
     pub(super) fn overdue(&mut self, attempt: &mut Attempt, ejection: Ejection, now_ms: u64) {
         attempt.times_late += 1;
-        if attempt.times_late > 1 {
-            if self.last_good_start_ms < Some(attempt.started_ms) && self.covering(attempt.caller).is_none() {
-                attempt.is_judged = false;
+        if attempt.times_late == 1 {
+            if self.is_stall(attempt) {
                 self.judge_fault(attempt, Fault::Slow, ejection, now_ms);
             }
-        } else if self.is_stall(attempt) {
+            return;
+        }
+        // The attempt counts once more, unless the target has served a later one or requests have already moved.
+        if !self.is_overtaken(attempt) && self.covering(attempt.caller).is_none() {
+            attempt.is_judged = false;
             self.judge_fault(attempt, Fault::Slow, ejection, now_ms);
         }
     }
 
+    /// Records that the client has stopped waiting, which counts as a fault if it had waited unusually long.
     pub(super) fn give_up(&mut self, attempt: &mut Attempt, ejection: Ejection, now_ms: u64) {
         if self.has_outwaited_client(attempt, now_ms) {
             self.judge_fault(attempt, Fault::Slow, ejection, now_ms);
@@ -183,6 +199,7 @@ impl Record {
         self.tally.count(outcome, now_ms);
     }
 
+    /// Records how an attempt has ended.
     pub(super) fn end(&mut self, mut attempt: Attempt, outcome: Outcome, ejection: Ejection, now_ms: u64) {
         self.running -= 1;
         match outcome {
@@ -192,20 +209,10 @@ impl Record {
             }
             Outcome::Abandoned => self.give_up(&mut attempt, ejection, now_ms),
             Outcome::Rejected | Outcome::Denied => {}
-            Outcome::Unreachable | Outcome::Failed => {
-                let fault = if outcome == Outcome::Unreachable {
-                    Fault::Unreachable
-                } else if attempt.has_output {
-                    Fault::Cut
-                } else {
-                    Fault::Error
-                };
-                self.detector.count_failure(fault);
-                self.judge_fault(&mut attempt, fault, ejection, now_ms);
-                let is_down = self.detector.is_down(ejection);
-                if let Some((_, avoidance)) = self.covering(attempt.caller) {
-                    avoidance.is_down |= is_down && avoidance.is_cooling();
-                }
+            Outcome::Unreachable => self.record_failure(&mut attempt, Fault::Unreachable, ejection, now_ms),
+            Outcome::Failed => {
+                let fault = if attempt.has_output { Fault::Cut } else { Fault::Error };
+                self.record_failure(&mut attempt, fault, ejection, now_ms);
             }
         }
         self.release_trial(&mut attempt);
@@ -227,76 +234,41 @@ impl Record {
             avoidance.is_held = false;
             avoidance.tick(now_ms)
         });
-        let is_doubted = findings.clone().any(|peer| {
-            matches!(peer.finding, Finding::Avoided { caller: CallerId::ANY, holds_probes: true, .. })
-        });
-        self.doubted_since_ms = if is_doubted { self.doubted_since_ms.or(Some(now_ms)) } else { None };
-        if findings.clone().next().is_none() {
-            return;
-        }
-
-        let trip = self.trip(Fault::Error, ejection, now_ms);
-        if let Some(evidence) = self.region_evidence(findings.clone(), region_size, now_ms) {
-            let is_down =
-                findings.clone().any(|peer| matches!(peer.finding, Finding::Avoided { is_down: true, .. }));
-            let is_down = is_down || evidence.fault == Fault::Unreachable;
-            let nodes = f32::from(u16::try_from(region_size).unwrap_or(u16::MAX));
-            // Each further node is another chance of a false alarm.
-            let limit = limit_at(self.tally.rate(now_ms) * nodes) + nodes.ln();
-            self.act_on(evidence, Trip { fault: evidence.fault, is_down, limit, ..trip });
-        }
-        for peer in findings.clone() {
-            if let Finding::Avoided { fault, caller, cooldowns, is_down, holds_probes: true } = peer.finding
-                && let Some(avoidance) = self.avoidances.get_mut(&caller)
-            {
-                avoidance.is_held = true;
-                avoidance.follow_cooldown(cooldowns, Trip { fault, is_down, ..trip });
-            }
-        }
-        for peer in findings.clone() {
-            if let Finding::Recovered { caller } = peer.finding
-                && let Some(avoidance) = self.avoidances.get_mut(&caller)
-            {
-                avoidance.follow_recovery(now_ms);
-            }
-        }
+        self.weigh_findings(findings, region_size, ejection, now_ms);
     }
 
-    pub(super) fn findings(&self, now_ms: u64) -> impl Iterator<Item = Finding> {
-        let avoidances = self.avoidances.iter().filter_map(move |(&caller, avoidance)| {
-            let Avoidance { fault, cooldowns, is_down, .. } = *avoidance;
-            let holds_probes = avoidance.holds_probes(now_ms);
-            if holds_probes || (avoidance.is_cooling() && avoidance.is_recent(now_ms)) {
-                Some(Finding::Avoided { fault, caller, cooldowns, is_down, holds_probes })
-            } else if avoidance.has_proven_recovery() && avoidance.is_recent(now_ms) {
-                Some(Finding::Recovered { caller })
-            } else {
-                None
-            }
-        });
-        self.detector.recent_evidence(now_ms).map(Finding::of).into_iter().chain(avoidances)
-    }
-
+    /// The target's health for operators.
     pub(super) fn summary(&self, now_ms: u64) -> Summary {
         let summary = self.tally.summary(now_ms);
-        let of_consumer = self.avoidances.values().filter(|avoidance| avoidance.is_active());
-        let of_consumer = of_consumer.max_by_key(|avoidance| (avoidance.is_cooling(), avoidance.is_down));
-        let avoidance = match (self.active(CallerId::ANY), of_consumer) {
-            (None, Some(avoidance)) if self.last_good_start_ms > Some(avoidance.last_fault_ms) => {
-                return Summary { reason: Some(Reason::SomeConsumers), ..summary };
-            }
-            // One consumer's state stands for all, as long as no other has shown that the target works.
-            (Some(avoidance), _) | (None, Some(avoidance)) => avoidance,
-            (None, None) if self.is_doubted() => {
+        let active = self.avoidances.values().filter(|avoidance| avoidance.is_active());
+        let worst = active.max_by_key(|avoidance| (avoidance.is_cooling(), avoidance.is_down));
+        let for_all = self.active(CallerId::ANY);
+        let Some(avoidance) = for_all.or(worst) else {
+            if self.is_doubted() {
                 return Summary { reason: Some(Reason::OtherNodes), ..summary };
             }
-            (None, None) => return summary,
+            return summary;
         };
+        // One consumer's avoidance stands for all, unless another consumer has since shown that the target works.
+        if for_all.is_none() && self.last_good_start_ms > Some(avoidance.last_fault_ms) {
+            return Summary { reason: Some(Reason::SomeConsumers), ..summary };
+        }
         let state = if avoidance.is_down { State::Down } else { State::Degraded };
         let reason = if avoidance.is_cooling() { Reason::Fault(avoidance.fault) } else { Reason::Recovering };
         Summary { state, reason: Some(reason), ..summary }
     }
 
+    /// Counts a failed attempt. If all recent attempts have failed, the avoidance that is cooling is marked as down.
+    fn record_failure(&mut self, attempt: &mut Attempt, fault: Fault, ejection: Ejection, now_ms: u64) {
+        self.detector.count_failure(fault);
+        self.judge_fault(attempt, fault, ejection, now_ms);
+        let is_down = self.detector.is_down(ejection);
+        if let Some((_, avoidance)) = self.covering(attempt.caller) {
+            avoidance.is_down |= is_down && avoidance.is_cooling();
+        }
+    }
+
+    /// If the attempt is a running trial, tells its avoidance of the success.
     fn pass_trial(&mut self, attempt: &mut Attempt, now_ms: u64) {
         if let Some(avoidance) = self.release_trial(attempt) {
             avoidance.record_success(attempt.caller, now_ms);
@@ -313,21 +285,24 @@ impl Record {
         Some(avoidance)
     }
 
+    /// Passes an attempt's first fault to the avoidance that covers its consumer, or else to the detector.
     fn judge_fault(&mut self, attempt: &mut Attempt, fault: Fault, ejection: Ejection, now_ms: u64) {
-        if std::mem::replace(&mut attempt.is_judged, true) {
+        if attempt.is_judged {
             return;
         }
+        attempt.is_judged = true;
         self.release_trial(attempt);
         let caller = attempt.caller;
         let trip = self.trip(fault, ejection, now_ms);
         let weight = self.detector.weight(fault, ejection);
-        // The attempt began before requests last moved, so its fault has been acted on.
+        // The fault of an attempt that began before the last cooldown says nothing new, so it is ignored.
         let mut remembered =
             [caller, CallerId::ANY].into_iter().filter_map(|scope| self.avoidances.get(&scope));
         if remembered.any(|avoidance| !avoidance.is_trial(attempt.number)) {
             return;
         }
         match self.covering(caller) {
+            // Only this consumer still fails, so it gets an avoidance of its own, and the others can recover.
             Some((CallerId::ANY, avoidance)) if avoidance.is_only_culprit(caller) => self.avoid(caller, trip),
             Some((_, avoidance)) => avoidance.record_fault(caller, weight, trip),
             None => {
@@ -339,7 +314,7 @@ impl Record {
         }
     }
 
-    /// Moves the requests that the evidence speaks against, unless they have moved.
+    /// If the evidence reaches the limit, avoids the target for the scope that it blames, unless it is covered.
     fn act_on(&mut self, evidence: Evidence, trip: Trip) {
         let Some(scope) = evidence.verdict(trip.limit) else { return };
         if self.covering(scope).is_some() {
@@ -354,6 +329,7 @@ impl Record {
         }
     }
 
+    /// Begins a cooldown for `scope`, with a new avoidance if it has none.
     fn avoid(&mut self, scope: CallerId, trip: Trip) {
         if let Some(avoidance) = self.avoidances.get_mut(&scope) {
             avoidance.cool_down(trip);
@@ -362,60 +338,31 @@ impl Record {
         }
     }
 
+    /// Bundles a fault with the current state, for the detector and the avoidances.
     fn trip(&self, fault: Fault, ejection: Ejection, now_ms: u64) -> Trip {
         let is_down = self.detector.is_down(ejection);
         let limit = limit_at(self.tally.rate(now_ms));
         Trip { fault, is_down, limit, next_attempt: self.attempts, ejection, now_ms }
     }
 
-    /// The evidence of this node and the others together.
-    fn region_evidence<'a>(
-        &self,
-        findings: impl Iterator<Item = &'a PeerFinding>,
-        region_size: usize,
-        now_ms: u64,
-    ) -> Option<Evidence> {
-        let own = self.detector.recent_evidence(now_ms);
-        // This node's own success is newer than what made the others move.
-        let is_contradicted = own.is_none() && self.doubted_since_ms.is_some() && !self.is_doubted();
-        let mut by_node: BTreeMap<u64, Evidence> = BTreeMap::new();
-        for peer in findings {
-            let is_void = match peer.finding {
-                Finding::Avoided { caller: CallerId::ANY, .. } => is_contradicted,
-                // A consumer that keeps failing must not lower the bar for moving everybody else.
-                Finding::Avoided { caller, cooldowns, .. } => {
-                    cooldowns > 1 && self.avoidances.contains_key(&caller)
-                }
-                Finding::Faults { .. } | Finding::Recovered { .. } => false,
-            };
-            if let Some(evidence) = peer.finding.evidence()
-                && !is_void
-            {
-                // If a node reports its faults too, they say the most.
-                let known = by_node.entry(peer.node).or_insert(evidence);
-                if matches!(peer.finding, Finding::Faults { .. }) {
-                    *known = evidence;
-                }
-            }
-        }
-        let nodes: Vec<Evidence> = by_node.into_values().chain(own).collect();
-        peers::add_up(&nodes, region_size)
+    /// Whether a good attempt has begun since `attempt` did, which shows that the target still serves requests.
+    fn is_overtaken(&self, attempt: &Attempt) -> bool {
+        self.last_good_start_ms >= Some(attempt.started_ms)
     }
 
-    /// Whether a long wait speaks against the target. While the class is new, it does so only if nothing else has had
-    /// output in the meantime.
+    /// Whether a long wait counts against the target. Until the normal latency is well known, it does so only if no
+    /// later attempt has had output.
     fn is_stall(&self, attempt: &Attempt) -> bool {
         let is_known =
             attempt.expectation.is_some_and(|known| known.is_mature && known.overdue_after_ms.is_some());
-        is_known || self.last_good_start_ms < Some(attempt.started_ms)
+        is_known || !self.is_overtaken(attempt)
     }
 
-    /// Whether a client has given up after a time in which nearly all attempts have their output.
+    /// Whether a client that gives up now has waited longer than nearly all attempts need for their first output.
     fn has_outwaited_client(&self, attempt: &Attempt, now_ms: u64) -> bool {
         let Some(expectation) = attempt.expectation else { return false };
-        let patience_ms =
-            expectation.overdue_after_ms.map_or(UNKNOWN_PATIENCE_MS, |overdue_ms| overdue_ms / 2);
-        // An overdue attempt that nobody waits for is lost, so it counts even while its class is new.
+        let patience_ms = expectation.overdue_after_ms.map_or(DEFAULT_STALL_MS, |overdue_ms| overdue_ms / 2);
+        // An overdue attempt that nobody waits for is lost, so it counts even if `is_stall` is false.
         let is_lost = attempt.times_late > 0;
         is_lost || (attempt.waited_ms(now_ms) > patience_ms && self.is_stall(attempt))
     }
@@ -437,11 +384,12 @@ impl Record {
         self.doubted_since_ms.is_some() && self.last_good_start_ms < self.doubted_since_ms
     }
 
+    /// The avoidance of `scope`, if it keeps any request away.
     fn active(&self, scope: CallerId) -> Option<&Avoidance> {
         self.avoidances.get(&scope).filter(|avoidance| avoidance.is_active())
     }
 
-    /// The avoidance that decides about a consumer's requests, with its scope.
+    /// The active avoidance for a consumer's requests, with its scope: the consumer's own, or else the one for all.
     fn covering(&mut self, caller: CallerId) -> Option<(CallerId, &mut Avoidance)> {
         let scope = [caller, CallerId::ANY].into_iter().find(|scope| self.active(*scope).is_some())?;
         Some((scope, self.avoidances.get_mut(&scope)?))

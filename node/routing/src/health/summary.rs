@@ -1,4 +1,6 @@
-//! Health as operators see it.
+//! The health of a *target* (a backend, an address or a model) as the admin API and the metrics show it. `Tally` counts
+//! a target's recent outcomes, and `Summary` is the result. Routing moves requests away from failing targets by its own
+//! state, in `record`.
 
 use super::latency::Ring;
 use super::{Fault, Outcome};
@@ -60,13 +62,14 @@ pub struct Summary {
     pub attempts: u32,
     /// How many of those have failed.
     pub failures: u32,
-    /// The median time to first output of the last attempts. For several parts, that of the slowest.
+    /// The median time to first output of the last attempts. A combined summary has its slowest part's.
     pub latency_ms: Option<u32>,
 }
 
 /// The outcomes of one target.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
+    /// The period that `current` counts, as the time divided by `PERIOD_MS`.
     period: u64,
     failures_in_row: u32,
     current: Counts,
@@ -134,6 +137,7 @@ impl Summary {
         let mut is_all_down = true;
         for part in parts {
             is_all_down &= part.state == State::Down;
+            // The reason of the worst part is preferred.
             whole.reason = if part.state > whole.state {
                 part.reason.or(whole.reason)
             } else {
@@ -180,7 +184,7 @@ impl Tally {
         }
     }
 
-    /// The summary of a target that nobody avoids.
+    /// The summary from the counts alone. `Record` overrides its state if requests have moved away.
     pub(super) fn summary(&self, now_ms: u64) -> Summary {
         let is_remembered =
             |at_ms: Option<u64>| at_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < MEMORY_MS);
