@@ -25,6 +25,7 @@ pub(crate) fn load(run: &Run, data: &Path) -> Result<Option<SharedToken>, Box<dy
     if argument.is_none()
         && let Some(name) = &run.in_kubernetes.admin_token_secret
     {
+        // The file that gets a copy of the Secret's token. With a wrapping key, none is kept in the data directory.
         let mut copy = run.admin_token_file.clone();
         if run.loaded.wrapping.current.is_some() {
             let _usually_absent = std::fs::remove_file(data.join(ADMIN_TOKEN_FILE));
@@ -70,12 +71,16 @@ fn follow(
             std::thread::sleep(interval);
             let reading = read();
             match &reading {
-                Ok(values) if followed.replace(values.clone()) => {
-                    tracing::info!("the admin token has changed; valid values: {}", values.len());
-                    warn_of_variables(values);
+                Ok(values) => {
+                    let has_changed = followed.replace(values.clone());
+                    if has_changed {
+                        tracing::info!("the admin token has changed; valid values: {}", values.len());
+                        warn_of_variables(values);
+                    }
                 }
-                Err(error) if !is_failing => tracing::warn!("keeping the admin token: {error}"),
-                Ok(_) | Err(_) => {}
+                // Only the first failure in a row is logged.
+                Err(_) if is_failing => {}
+                Err(error) => tracing::warn!("keeping the admin token: {error}"),
             }
             is_failing = reading.is_err();
         }

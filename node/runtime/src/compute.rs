@@ -2,7 +2,8 @@
 //! hundreds of threads, each with its own memory, and leave the workers no CPU time.
 //!
 //! Short and long jobs have separate lanes, so that a short one never waits for a long one. A lane has two threads per
-//! core, and one owner gets at most half of them. Its backlog waits in its own queue, so it does not delay other owners.
+//! core, and one `Owner` gets at most half of them. Each owner's backlog waits in a queue of its own, so it does not
+//! delay other owners.
 //!
 //! The work may borrow from its task, because the whole task moves to the other thread and back:
 //!
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
@@ -89,7 +90,7 @@ impl Lane {
     }
 }
 
-/// The use of a compute thread. The task returns to its worker when it next yields.
+/// The permits for using a compute thread. The task returns to its worker when it next yields.
 pub struct Turn {
     _thread: SemaphorePermit<'static>,
     _share: OwnedSemaphorePermit,
@@ -147,14 +148,15 @@ where
     async move {
         loop {
             let on_worker = poll_fn(|cx| match poll_at(Place::Worker, task.as_mut(), cx) {
-                (Poll::Ready(output), _) => Poll::Ready(Ok(output)),
-                (Poll::Pending, Place::Leaving) => Poll::Ready(Err(cx.waker().clone())),
+                (Poll::Ready(output), _) => Poll::Ready(WorkerExit::Finished(output)),
+                (Poll::Pending, Place::Leaving) => Poll::Ready(WorkerExit::Moving(cx.waker().clone())),
                 (Poll::Pending, _) => Poll::Pending,
             });
             let waker = match on_worker.await {
-                Ok(output) => return output,
-                Err(waker) => waker,
+                WorkerExit::Finished(output) => return output,
+                WorkerExit::Moving(waker) => waker,
             };
+            // The task is polled once on a compute thread, and then returns to its worker.
             let on_compute_thread = spawn_blocking(move || {
                 let (poll, _) = poll_at(Place::Compute, task.as_mut(), &mut Context::from_waker(&waker));
                 (poll, task)
@@ -172,7 +174,15 @@ where
     }
 }
 
-/// Polls a task at `place`. Also returns what the task has made of that place.
+/// Why a task stops running on its worker.
+enum WorkerExit<T> {
+    Finished(T),
+    /// The task wants its next poll on a compute thread, with this waker.
+    Moving(Waker),
+}
+
+/// Polls a task with `PLACE` set to `place`. Also returns `PLACE` after the poll, which the task sets to `Leaving` to
+/// ask for a compute thread.
 fn poll_at<F: Future>(place: Place, task: Pin<&mut F>, cx: &mut Context<'_>) -> (Poll<F::Output>, Place) {
     /// Resets the place, also after a panic.
     struct Reset;
@@ -188,6 +198,7 @@ fn poll_at<F: Future>(place: Place, task: Pin<&mut F>, cx: &mut Context<'_>) -> 
     (poll, PLACE.get())
 }
 
+/// Asks [`movable`] to move the task, and is ready once it is on a compute thread. A fixed task continues at once.
 fn leave_worker(cx: &mut Context<'_>) -> Poll<()> {
     if matches!(PLACE.get(), Place::Fixed | Place::Compute) {
         return Poll::Ready(());
@@ -198,6 +209,7 @@ fn leave_worker(cx: &mut Context<'_>) -> Poll<()> {
     Poll::Pending
 }
 
+/// Yields if the task is on a compute thread, so that [`movable`] polls it on its worker again.
 fn return_to_worker(cx: &mut Context<'_>) -> Poll<()> {
     if PLACE.get() != Place::Compute {
         return Poll::Ready(());
@@ -210,11 +222,12 @@ type QueueId = (Owner, Lane);
 
 /// The state of an owner that has queued or running jobs.
 struct Backlog {
+    /// Limits the owner to its half of the lane's threads.
     queue: Arc<Semaphore>,
     jobs: usize,
 }
 
-/// Keeps its owner registered.
+/// Counts one job in its owner's `Backlog`, which is removed when the last job is dropped.
 struct Job {
     queue: QueueId,
 }

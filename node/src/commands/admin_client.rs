@@ -95,10 +95,10 @@ pub(super) fn send_request(
         (None, Some(path)) => {
             let text = std::fs::read_to_string(path)
                 .map_err(|error| format!("--admin-token-file {}: {error}", path.display()))?;
-            // A node's variable may have a token that starts like a comment.
-            Some(
-                crate::admin_token::lines(&text).into_iter().next().unwrap_or_else(|| text.trim().to_owned()),
-            )
+            // If every line looks like a comment, the whole text is the token: one that a node takes from an
+            // environment variable may start with `#`.
+            let first = crate::admin_token::lines(&text).into_iter().next();
+            Some(first.unwrap_or_else(|| text.trim().to_owned()))
         }
         (None, None) => sessions::current(target)?.map(|tokens| tokens.session_token),
     };

@@ -27,7 +27,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> ExitCode {
     print_result(prepare_data(args))
 }
 
-/// The S3 client logs it if another identity signs than the configured one.
+/// Prints the S3 client's warnings. It warns if it signs requests with another identity than the configured one.
 fn show_store_warnings() {
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
     let warnings = Targets::new().with_target("tollgate_upstream", tracing::Level::WARN);
@@ -60,6 +60,7 @@ fn create(args: &BackupArgs) -> Result<String, String> {
     Ok(format!("wrote {}\n", summarize(&report)))
 }
 
+/// Restores a backup into a data directory, and returns the instructions for starting the new cluster.
 fn prepare_data(args: &RestoreArgs) -> Result<String, String> {
     let data = args.data()?;
     let current = args.wrapping.load(&data).map_err(|error| error.to_string())?;

@@ -1,4 +1,7 @@
-//! Has the node compare bills with the ledger, for `tollgate reconcile` and `tollgate statement`.
+//! Asks the node to compare providers' bills with the ledger, for `tollgate reconcile` and `tollgate statement`.
+//!
+//! A bill comes from a billing *export* (a file that this command reads and uploads), or from a BillingAccount that is
+//! configured on the node. If both are compared, the two responses are merged.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +74,7 @@ pub(super) fn compare(
 fn compare_exports(target: &AdminArgs, invoice: &InvoiceArgs, period: &Period) -> Result<String, String> {
     let filter = [("backend", &invoice.backend)];
     let (month, query) = match period {
-        // The rows of that invoice decide the days.
+        // The query has no time range, because the days are taken from the rows of that month's invoice.
         Period::Month(first) => {
             let start = Offset::UTC.to_timestamp((*first).into()).map_err(|error| error.to_string())?;
             (Some(day_of(start)), TimeRange { since: None, until: None, time_zone: None }.query(&filter))
@@ -90,23 +93,26 @@ fn compare_exports(target: &AdminArgs, invoice: &InvoiceArgs, period: &Period) -
         }
         print_warning(&message);
     }
-    let path = format!("{PATH}?{query}");
-    let mut body = Exports { exports };
-    let response = match post_json(target, &path, &body) {
+    let response = post_exports(target, &format!("{PATH}?{query}"), Exports { exports })?;
+    if invoice.save {
+        save_aliases(target, &invoice.model)?;
+    }
+    Ok(response)
+}
+
+/// Uploads the exports. If an older node refuses a field, sends them again without the newer fields.
+fn post_exports(target: &AdminArgs, path: &str, mut body: Exports) -> Result<String, String> {
+    match post_json(target, path, &body) {
         Err(message) if message.contains("unknown field") => {
             print_warning(
                 "the node has an older version, which recognizes fewer names and divides a bill as a whole",
             );
             body.exports.iter_mut().for_each(|export| export.invoice.drop_newer_fields());
             body.exports.retain(|export| !export.invoice.lines.is_empty());
-            post_json(target, &path, &body)?
+            post_json(target, path, &body)
         }
-        result => result?,
-    };
-    if invoice.save {
-        save_aliases(target, &invoice.model)?;
+        result => result,
     }
-    Ok(response)
 }
 
 /// Applies `--model`. Each alias is a text in the name of a charge, and the model that it stands for. Returns the texts

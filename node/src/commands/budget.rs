@@ -55,7 +55,7 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
             let response = post_json(&query_args.target, "/v1/budgets/return-forfeits", &request);
             print_result(response.and_then(|text| render(query_args, text, format_returned)))
         }
-        // `--stop` excludes `--for`, and zero seconds end an order.
+        // `--stop` excludes `--for`, so it leaves the duration at zero, which tells the nodes to stop failing open.
         BudgetCommand::FailOpen { duration, stop: _, query_args } => {
             let request = FailOpenRequest { seconds: duration.unwrap_or_default().as_secs() };
             let response = post_json(&query_args.target, "/v1/budgets/fail-open", &request);

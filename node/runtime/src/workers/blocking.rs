@@ -32,7 +32,7 @@ thread_local! {
 #[derive(Default)]
 struct Queue {
     jobs: Vec<Job>,
-    /// Makes the thread leave its runtime.
+    /// Wakes the `block_on` in `run`, so that the thread leaves its runtime and runs the jobs.
     waker: Option<Waker>,
 }
 
@@ -45,6 +45,7 @@ pub struct NotAWorker;
 struct Progress {
     /// Increases when the thread leaves its runtime and when it returns, so it is odd while jobs run.
     phase: AtomicU64,
+    /// Notified when the thread has finished its jobs, so that the thread which took over its tasks can end.
     returned: Notify,
     is_stopped: AtomicBool,
 }
@@ -92,6 +93,7 @@ pub(super) fn run(runtime: &Runtime, mut stopped: watch::Receiver<bool>) {
                 // Later jobs are refused, such as those of the requests that are dropped with the runtime.
                 jobs = QUEUE.take().unwrap_or_default().jobs;
             }
+            // Run the jobs outside the runtime. The odd phase tells the standby thread that they are running.
             progress.phase.fetch_add(1, Ordering::SeqCst);
             standby.thread().unpark();
             jobs.drain(..).for_each(|job| job(&mut woken));
@@ -126,10 +128,12 @@ impl Progress {
             if self.phase.load(Ordering::SeqCst) != phase {
                 continue;
             }
-            if phase.is_multiple_of(2) {
-                thread::park();
-            } else {
+            // Nothing has changed for a whole interval, so either a job blocks or there are no jobs.
+            let is_job_running = !phase.is_multiple_of(2);
+            if is_job_running {
                 self.take_over(runtime, worker, phase);
+            } else {
+                thread::park();
             }
         }
     }
