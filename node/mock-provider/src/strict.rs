@@ -100,11 +100,11 @@ fn anthropic(model: &str, body: &Value) -> Result<(), ApiError> {
         return reject("tools: too many strict tools");
     }
     let output_schema = &body["output_config"]["format"]["schema"];
-    strict.into_iter().map(|tool| &tool["input_schema"]).chain([output_schema]).try_for_each(schema)
+    strict.into_iter().map(|tool| &tool["input_schema"]).chain([output_schema]).try_for_each(check_schema)
 }
 
 /// Checks a JSON Schema against Claude's rules, which apply only to strict tools and structured output.
-fn schema(schema: &Value) -> Result<(), ApiError> {
+fn check_schema(schema: &Value) -> Result<(), ApiError> {
     let Some(members) = schema.as_object() else { return Ok(()) };
     if let Some(keyword) = members.keys().find(|name| UNSUPPORTED_SCHEMA_KEYWORDS.contains(&name.as_str())) {
         return reject(&format!(
@@ -118,9 +118,11 @@ fn schema(schema: &Value) -> Result<(), ApiError> {
         return reject("schema: For 'object' type, 'additionalProperties' must be explicitly set to false");
     }
     let named = ["properties", "$defs"].into_iter().filter_map(|name| members.get(name)?.as_object());
-    named.flat_map(serde_json::Map::values).try_for_each(self::schema)?;
-    members.get("items").map_or(Ok(()), self::schema)?;
-    array_items(&schema["anyOf"]).try_for_each(self::schema)
+    named.flat_map(serde_json::Map::values).try_for_each(check_schema)?;
+    if let Some(items) = members.get("items") {
+        check_schema(items)?;
+    }
+    array_items(&schema["anyOf"]).try_for_each(check_schema)
 }
 
 fn openai(model: &str, body: &Value) -> Result<(), ApiError> {
@@ -154,10 +156,8 @@ fn check_sampling(model: &str, body: &Value, effort: &Value) -> Result<(), ApiEr
             "Unsupported value: '{unsupported}' is not supported with the '{model}' model."
         ));
     }
-    if !is_openai_model(model)
-        || never_reasons
-        || (reasoning_is_optional && (effort == "none" || effort.is_null()))
-    {
+    let is_reasoning_off = reasoning_is_optional && (effort == "none" || effort.is_null());
+    if !is_openai_model(model) || never_reasons || is_reasoning_off {
         return Ok(());
     }
     // The model reasons, so these parameters must be absent. The value 1, which is the default of `temperature` and

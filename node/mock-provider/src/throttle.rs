@@ -52,13 +52,15 @@ pub(crate) fn apply(
         }
     }
 
-    let error = |message: String| ApiError::new(StatusCode::TOO_MANY_REQUESTS, message);
+    let too_many_requests = |message: String| ApiError::new(StatusCode::TOO_MANY_REQUESTS, message);
     let error = match result {
         Ok(_) => return Ok(headers),
-        Err(Refused::Contention) => error("Resource exhausted, please try again later.".to_owned()),
+        Err(Refused::Contention) => {
+            too_many_requests("Resource exhausted, please try again later.".to_owned())
+        }
         // The wording is OpenAI's.
         Err(Refused::TooLarge(tokens)) => {
-            error(format!("Request too large on tokens per min (TPM): Requested {tokens}."))
+            too_many_requests(format!("Request too large on tokens per min (TPM): Requested {tokens}."))
         }
         Err(Refused::Wait(wait_ms)) => {
             match vendor {
@@ -67,19 +69,25 @@ pub(crate) fn apply(
                 Vendor::Bedrock | Vendor::Gemini => {}
             }
             let retry_delay_s = (vendor == Vendor::Gemini).then(|| wait_ms.div_ceil(1_000));
-            let lacks_request = limiter.standings()[REQUESTS].is_some_and(|standing| standing.remaining == 0);
-            ApiError { retry_delay_s, ..error(limit_message(vendor, lacks_request).to_owned()) }
+            let is_request_limit =
+                limiter.standings()[REQUESTS].is_some_and(|standing| standing.remaining == 0);
+            ApiError {
+                retry_delay_s,
+                ..too_many_requests(limit_message(vendor, is_request_limit).to_owned())
+            }
         }
     };
     Err(ApiError { headers, ..error })
 }
 
 /// The message of a 429. A vendor without rate limit headers names the unit of the limit in it.
-const fn limit_message(vendor: Vendor, lacks_request: bool) -> &'static str {
+const fn limit_message(vendor: Vendor, is_request_limit: bool) -> &'static str {
     match vendor {
-        Vendor::Bedrock if lacks_request => "Too many requests, please wait before trying again.",
+        Vendor::Bedrock if is_request_limit => "Too many requests, please wait before trying again.",
         Vendor::Bedrock => "Too many tokens, please wait before trying again.",
-        Vendor::Gemini if lacks_request => "Quota exceeded for GenerateRequestsPerMinutePerProjectPerModel.",
+        Vendor::Gemini if is_request_limit => {
+            "Quota exceeded for GenerateRequestsPerMinutePerProjectPerModel."
+        }
         Vendor::Gemini => "Quota exceeded for GenerateContentInputTokensPerModelPerMinute.",
         Vendor::OpenAi | Vendor::Azure | Vendor::Anthropic => "rate limit exceeded",
     }

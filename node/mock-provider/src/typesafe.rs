@@ -1,4 +1,5 @@
-//! TypeSafe's `POST /v1/systemone`. Each question gets a fixed answer or its first choice.
+//! TypeSafe's `POST /v1/systemone`, which answers typed `questions` about a `state` instead of generating text. Each
+//! question gets a fixed answer or its first choice.
 
 use serde_json::{Map, Value, json};
 
