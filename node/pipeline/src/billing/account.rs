@@ -15,6 +15,7 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
     let Routed { gateway, plan, call } = routed;
     let facts = routed.budget_request(candidate);
     let hour = unix_hour(unix_ms());
+    // Without a region, the ledger row gets only the basic columns.
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
     let row = quota::RowContext { hour, region, is_model_call: call.kind.endpoint().is_some() };
     let source = quota::AccountSource {
@@ -25,6 +26,7 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
     let account = quota::account(source, &facts, row).map_err(refusal_for)?;
 
     let backend = &facts.candidate.backend;
+    // If the client brings its own provider credential, the ledger attributes the usage to that credential.
     let is_client_paid = credentials::client_key(backend, &call.headers).is_some()
         || credentials::client_aws_keys(backend, &call.headers).is_ok_and(|keys| keys.is_some());
     Ok(if is_client_paid { Arc::new(account.for_client(backend)) } else { account })

@@ -71,16 +71,16 @@ impl ActiveReservation {
     }
 
     /// Charges the request at its start to rolling request limits that refill within seconds. If it stayed reserved
-    /// until its end, such a limit would act as a concurrency limit. `counted` has the buckets that earlier attempts
+    /// until its end, such a limit would act as a concurrency limit. `prepaid` has the buckets that earlier attempts
     /// have already charged.
-    pub(crate) fn count_request_early(&mut self, counted: &mut Vec<BucketName>) {
+    pub(crate) fn count_request_early(&mut self, prepaid: &mut Vec<BucketName>) {
         for (part, RequestBucket { budget, local_bucket, .. }) in self.account.buckets.iter().enumerate() {
             if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
-                let is_new = !counted.contains(local_bucket.name());
+                let is_new = !prepaid.contains(local_bucket.name());
                 // The request costs 1 in a new bucket, and 0 in a bucket that an earlier attempt has charged.
                 self.reservation.prepay(part, u64::from(is_new));
                 if is_new {
-                    counted.push(local_bucket.name().clone());
+                    prepaid.push(local_bucket.name().clone());
                 }
             }
         }
@@ -130,22 +130,30 @@ impl ActiveReservation {
     /// Estimates the usage of an attempt that ended after `time` without a response. `early` is the usage from the
     /// opening events of its stream.
     pub(crate) fn estimate_from_duration(&self, time: Duration, early: Option<MeteredUsage>) -> MeteredUsage {
-        // Reported usage is final. A full reservation or a background response is charged its worst case. An early
-        // estimate suffices unless the model may reason unseen. Otherwise the output is estimated from the time.
-        let mut counted = match early {
-            Some(early) if early.certainty == Certainty::Reported => return early,
-            _ if self.features.is_full || self.features.is_background => return self.worst_case(),
-            Some(early) if self.max_hidden_output.is_none() => return early,
-            Some(early) => early,
-            None => {
-                let usage = Usage { input: self.typical_input, ..Usage::default() };
-                MeteredUsage { usage, extra: ExtraUsage::default(), certainty: Certainty::Estimated }
-            }
-        };
+        if let Some(early) = early
+            && early.certainty == Certainty::Reported
+        {
+            return early;
+        }
+        if self.features.is_full || self.features.is_background {
+            return self.worst_case();
+        }
+        // The early estimate suffices, unless the model may have reasoned without streaming it.
+        if let Some(early) = early
+            && self.max_hidden_output.is_none()
+        {
+            return early;
+        }
+
+        let mut counted = early.unwrap_or_else(|| MeteredUsage {
+            usage: Usage { input: self.typical_input, ..Usage::default() },
+            extra: ExtraUsage::default(),
+            certainty: Certainty::Estimated,
+        });
         let reserved = self.growing.as_ref().map_or(self.length, ReservationGrowth::reserved);
+        let max_output = self.max_hidden_output.unwrap_or(reserved);
         let usage = &mut counted.usage;
-        usage.output =
-            self.generated_in(time).min(self.max_hidden_output.unwrap_or(reserved)).max(usage.output);
+        usage.output = self.generated_in(time).min(max_output).max(usage.output);
         usage.total = usage.input.saturating_add(usage.output);
         counted
     }
@@ -175,7 +183,8 @@ impl ActiveReservation {
             return;
         }
 
-        // Every Anthropic message has an ID, but only a thread can be continued from it.
+        // Remember the conversation's size for a later request that continues it by this ID. Every Anthropic message
+        // has an ID (`msg…`), but only a thread can be continued from it.
         if let Some(id) = &stats.response_id
             && (self.features.is_thread || !id.starts_with("msg"))
         {
@@ -195,10 +204,10 @@ impl ActiveReservation {
             // `calls` are the other model calls that the provider has billed within this response.
             let uses = searches.web.max(searches.files).max(stats.details.calls.len() as u64);
             usage_stats.record_tool_uses(uses);
-        } else if let Some(counted) = self.counted_input
+        } else if let Some(counted_input) = self.counted_input
             && searches.web == 0
         {
-            usage_stats.model.record_input_tokens(usage.input, counted);
+            usage_stats.model.record_input_tokens(usage.input, counted_input);
         }
     }
 }

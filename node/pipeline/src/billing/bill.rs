@@ -6,6 +6,8 @@
 //! options that change a price: the service tier and the location.
 
 mod charge;
+mod learn;
+mod response_price;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -29,6 +31,10 @@ use crate::quota::Account;
 /// The name prefixes of the models for which OpenAI and Anthropic give discounts. Other servers with the same APIs may
 /// give none.
 const DISCOUNTED_MODELS: [&str; 3] = ["gpt-", "text-embedding-", "claude-"];
+
+/// Service tiers that a PriceList can define. Providers do not report them as tiers, so the gateway selects them.
+const PROVISIONED: &str = "provisioned";
+const SPILLOVER: &str = "spillover";
 
 /// The parameters of the 32-bit FNV-1a hash.
 const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
@@ -153,9 +159,7 @@ impl<'a> Bill<'a> {
         // `learned` has the higher prices that earlier responses turned out to cost, if there were any.
         let tokens = self.highest_cost(price, &bounds).max(self.account.learned.cost([input, output]));
         let audio = price.audio_cost(bound.audio_ms);
-        // The bound has the usage of the other model calls, and their cost at their own prices. Only the cost matters.
-        let (_, other_calls) = bound.other_calls;
-        Some(tokens.saturating_add(audio).saturating_add(other_calls).min(MAX_AMOUNT))
+        Some(tokens.saturating_add(audio).saturating_add(bound.other_cost).min(MAX_AMOUNT))
     }
 
     /// The highest cost among the service tiers that may apply. Normally these are the requested tier and the default
@@ -168,8 +172,8 @@ impl<'a> Bill<'a> {
         if self.is_batch {
             return cost(self.terms);
         }
-        let expected =
-            cost(self.terms).max(cost(BillingTerms { geo: self.terms.geo, ..BillingTerms::default() }));
+        let default_tier = BillingTerms { geo: self.terms.geo, ..BillingTerms::default() };
+        let expected = cost(self.terms).max(cost(default_tier));
         if !self.account.buckets.iter().any(|bucket| reserves_in_full(&bucket.budget)) {
             return expected;
         }

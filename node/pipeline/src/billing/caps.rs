@@ -1,4 +1,7 @@
 //! The output that a reservation allows, and the *cap* that the gateway sends upstream to keep a response within it.
+//!
+//! A cap is a max output length, such as `max_tokens`. A reservation without one can *grow* while the response streams
+//! (see `grow`).
 
 use std::sync::Arc;
 
@@ -52,6 +55,7 @@ impl Admission {
         self.max_cap = self.max_cap.min(max);
         let Some(cap) = self.active.as_mut().and_then(|active| active.cap.as_mut()) else { return };
         *cap = self.max_cap.min(*cap);
+        // A turn is the request's place within the provider's rate limit, so it must know the new cap too.
         for turn in &mut self.turns {
             turn.set_max_output(*cap);
         }

@@ -20,6 +20,7 @@ use tollgate_ratelimit::wallet::{ExpectedGrowth, RefusalReason, Refused};
 
 use super::active::ActiveReservation;
 use super::bill::{self, Bill};
+use super::usage_bound::UsageBound;
 use crate::quota::usage_stats::UsageStats;
 use crate::quota::{self, Account};
 
@@ -71,6 +72,26 @@ struct PendingExtension {
     /// What the ledger records for the extension if this node crashes.
     usage: Usage,
     cost_nano_usd: Amount,
+}
+
+/// Converts output tokens to an amount for each budget of a request.
+#[derive(Clone, Copy)]
+struct OutputCosts<'a> {
+    bill: &'a Bill<'a>,
+    account: &'a Account,
+    bound: &'a UsageBound,
+}
+
+impl OutputCosts<'_> {
+    /// What each budget must add to the reservation to go from `reserved` to `tokens` output tokens.
+    fn between(&self, reserved: u64, tokens: u64) -> Vec<Amount> {
+        let amounts = self.account.buckets.iter().map(|bucket| {
+            let amount =
+                |output| self.bill.max_charge(&bucket.budget, self.bound, output).unwrap_or_default();
+            amount(tokens).saturating_sub(amount(reserved))
+        });
+        amounts.collect()
+    }
 }
 
 impl ReservationGrowth {
@@ -163,6 +184,33 @@ impl ReservationGrowth {
         }
     }
 
+    /// Prepares an extension of the reservation to `target_tokens` output tokens.
+    fn prepare_extension(&mut self, costs: OutputCosts<'_>, target_tokens: u64) {
+        let reserved = self.reserved();
+        let output = target_tokens - reserved;
+        let cost = |tokens| costs.bill.max_cost(costs.bound, tokens).unwrap_or(0);
+        self.pending = Some(PendingExtension {
+            target_tokens,
+            amounts: costs.between(reserved, target_tokens),
+            usage: Usage { output, total: output, ..Usage::default() },
+            cost_nano_usd: cost(target_tokens).saturating_sub(cost(reserved)),
+        });
+    }
+
+    /// Starts the grace period, after which the response is truncated.
+    fn start_grace(&mut self, account: &Account, now: NodeTime) {
+        // If no refusal has named the exhausted budget, blame the first one whose leases on this node do not cover the
+        // extension.
+        if self.exhausted_budget.is_none()
+            && let Some(pending) = &self.pending
+        {
+            let mut parts = account.buckets.iter().zip(&pending.amounts);
+            self.exhausted_budget =
+                parts.position(|(bucket, amount)| bucket.local_bucket.avail(now) < *amount);
+        }
+        self.grace = Some(Box::pin(sleep(GRACE_PERIOD)));
+    }
+
     /// Whether reading may continue during the grace period. Output that arrived while the last extension was pending
     /// may complete the response, so it is read as long as the reservation covers it.
     fn poll_grace(&mut self, cx: &mut Context<'_>) -> Funds {
@@ -209,14 +257,7 @@ impl ActiveReservation {
         let Self { reservation, account, bound, growing: Some(growing), .. } = self else {
             return Poll::Ready(Funds::Available);
         };
-        // What each budget must add to the reservation to go from `reserved` to `tokens` output tokens.
-        let cost_between = |reserved: u64, tokens: u64| -> Vec<Amount> {
-            let amounts = account.buckets.iter().map(|bucket| {
-                let amount = |output| bill.max_charge(&bucket.budget, bound, output).unwrap_or_default();
-                amount(tokens).saturating_sub(amount(reserved))
-            });
-            amounts.collect()
-        };
+        let costs = OutputCosts { bill, account, bound };
         growing.record_progress(stats, &account.usage_stats, reservation.now());
         // A finished response is always delivered, because it cannot cost any more.
         if is_finished(&mut growing.finished_at_event, stats) {
@@ -234,41 +275,19 @@ impl ActiveReservation {
             }
             match growing.growth.poll(growing.progress, now) {
                 GrowthAction::Continue => return Poll::Ready(Funds::Available),
-                // The reservation is nearly used up and the extension is still pending. Keep waiting if it is likely to
-                // be granted, or has just been decided. Check in this order: a grant lowers the balance, so if it
-                // arrives now and makes the first check fail, the second check sees it.
-                GrowthAction::Wait
-                    if growing.is_grant_likely(
-                        account,
-                        &cost_between(growing.reserved(), growing.generated() + growing.wait_tokens),
-                    ) || reservation.is_extension_decided() =>
-                {
-                    return Poll::Pending;
-                }
-                GrowthAction::Wait | GrowthAction::Truncate => {
-                    // Truncate the response after the grace period. If no refusal has named the exhausted budget, blame
-                    // the first one whose leases on this node do not cover the extension.
-                    if growing.exhausted_budget.is_none()
-                        && let Some(pending) = &growing.pending
-                    {
-                        let mut parts = account.buckets.iter().zip(&pending.amounts);
-                        growing.exhausted_budget =
-                            parts.position(|(bucket, amount)| bucket.local_bucket.avail(now) < *amount);
+                // The reservation is nearly used up and the extension is still pending.
+                GrowthAction::Wait => {
+                    let needed = costs.between(growing.reserved(), growing.generated() + growing.wait_tokens);
+                    // The order of these checks matters. A grant lowers the balance, so if it arrives just now and
+                    // makes the first check fail, the second check sees it.
+                    if growing.is_grant_likely(account, &needed) || reservation.is_extension_decided() {
+                        return Poll::Pending;
                     }
-                    growing.grace = Some(Box::pin(sleep(GRACE_PERIOD)));
+                    growing.start_grace(account, now);
                 }
-                GrowthAction::Reserve(target_tokens) => {
-                    // Prepare the extension. The next pass of the loop requests it.
-                    let output = target_tokens - growing.reserved();
-                    let usage = Usage { output, total: output, ..Usage::default() };
-                    let cost = |output| bill.max_cost(bound, output).unwrap_or(0);
-                    growing.pending = Some(PendingExtension {
-                        target_tokens,
-                        amounts: cost_between(growing.reserved(), target_tokens),
-                        usage,
-                        cost_nano_usd: cost(target_tokens).saturating_sub(cost(growing.reserved())),
-                    });
-                }
+                GrowthAction::Truncate => growing.start_grace(account, now),
+                // The next pass of the loop requests the extension.
+                GrowthAction::Reserve(target_tokens) => growing.prepare_extension(costs, target_tokens),
             }
         }
     }

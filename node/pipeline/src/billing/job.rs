@@ -76,6 +76,16 @@ pub(crate) struct ModelCharge {
     window: Option<String>,
 }
 
+impl ModelCharge {
+    /// The tokens that the model usually generates in `time`, limited to what `seen_output` leaves of its max output.
+    fn hidden_output(&self, account: &Account, time: Duration, seen_output: u64) -> u64 {
+        let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let tokens_per_second = account.usage_stats.model.rate();
+        let max_added = self.max_hidden_output.unwrap_or(0).saturating_sub(seen_output);
+        (tokens_per_second.saturating_mul(ms) / 1_000).min(max_added)
+    }
+}
+
 /// What a job has cost.
 pub(crate) struct JobUsage {
     /// The amount to charge for each part.
@@ -89,11 +99,8 @@ pub(crate) struct JobUsage {
 impl JobUsage {
     /// Adds `row` under `key`, or under the key of `model` if there are too many rows.
     fn add_row(&mut self, key: &RowKey, row: &Row, model: &ModelCharge) {
-        let key = if self.rows.len() < MAX_ROWS || self.rows.iter().any(|(known, _)| known == key) {
-            key
-        } else {
-            &model.key
-        };
+        let has_room = self.rows.len() < MAX_ROWS || self.rows.iter().any(|(known, _)| known == key);
+        let key = if has_room { key } else { &model.key };
         match self.rows.iter_mut().find(|(known, _)| known == key) {
             Some((_, sum)) => sum.merge(row),
             None => self.rows.push((key.clone(), *row)),
@@ -363,18 +370,18 @@ impl JobMeter<'_> {
         let mut total = self.charges.nothing();
         // Output is estimated from the time only if the response neither reported its usage nor failed.
         let hidden_time = if is_unreported && !stats.failed { time } else { Duration::ZERO };
-        self.add_with(stats, hidden_time, &mut total);
+        self.add_response(stats, hidden_time, &mut total);
         total
     }
 
     /// Adds one response. Each is priced alone, because a long prompt may have a higher price.
     pub(crate) fn add(&self, stats: &ResponseStats, total: &mut JobUsage) {
-        self.add_with(stats, Duration::ZERO, total);
+        self.add_response(stats, Duration::ZERO, total);
     }
 
     /// Prices one response and adds it to `total`. `hidden_time` is how long the model may have generated output that
     /// the response does not report.
-    fn add_with(&self, stats: &ResponseStats, hidden_time: Duration, total: &mut JobUsage) {
+    fn add_response(&self, stats: &ResponseStats, hidden_time: Duration, total: &mut JobUsage) {
         let named = stats.response_model.as_deref().unwrap_or_default();
         let index = self.charges.model_of(named);
         let Some(model) = self.charges.models.get(index) else { return };
@@ -393,11 +400,7 @@ impl JobMeter<'_> {
         let typical_input = model.max.usage.input / model.max.requests.max(1);
         let mut counted = meter::count(stats, typical_input);
 
-        // Add what the model usually generates in `hidden_time`, up to its max output.
-        let hidden_ms = u64::try_from(hidden_time.as_millis()).unwrap_or(u64::MAX);
-        let tokens_per_second = account.usage_stats.model.rate();
-        let max_added = model.max_hidden_output.unwrap_or(0).saturating_sub(counted.usage.output);
-        let output = (tokens_per_second.saturating_mul(hidden_ms) / 1_000).min(max_added);
+        let output = model.hidden_output(&account, hidden_time, counted.usage.output);
         counted.usage = counted.usage.plus(Usage { output, total: output, ..Usage::default() });
 
         let charge = bill.charge(&Outcome {

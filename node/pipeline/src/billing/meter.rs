@@ -65,31 +65,32 @@ pub(crate) fn to_priced_searches(searches: tollgate_api::searches::Searches) -> 
 /// The audio and image tokens within `usage`.
 fn modalities(stats: &ResponseStats, usage: &Usage) -> Modalities {
     let tollgate_api::modalities::Modalities { audio, images } = stats.modalities;
-    let tokens = |tollgate_api::modalities::Tokens { input, cached_input, output }| Tokens {
-        input,
-        cached_input,
-        // Without reported usage, all output of a media response counts as both audio and image tokens. Pricing charges
-        // each token once, at the first of these two rates that the model has.
-        output: if stats.usage.is_none() && stats.estimate.is_some() { usage.output } else { output },
-    };
-    // Some image responses do not report output tokens by modality.
-    let is_all_image = stats.estimate.is_some() && images.output == 0;
-    let images = tollgate_api::modalities::Tokens {
-        output: if is_all_image { usage.output } else { images.output },
-        ..images
-    };
-    Modalities { audio: tokens(audio), images: tokens(images) }
+    let is_media = stats.estimate.is_some();
+    // Without reported usage, all output of a media response counts as both audio and image tokens. Pricing charges
+    // each token once, at the first of these two rates that the model has.
+    let is_unreported_media = is_media && stats.usage.is_none();
+    // Some image responses report usage, but not their output tokens by modality.
+    let lacks_image_output = is_media && images.output == 0;
+
+    let audio_output = if is_unreported_media { usage.output } else { audio.output };
+    let image_output = if is_unreported_media || lacks_image_output { usage.output } else { images.output };
+    Modalities {
+        audio: Tokens { input: audio.input, cached_input: audio.cached_input, output: audio_output },
+        images: Tokens { input: images.input, cached_input: images.cached_input, output: image_output },
+    }
 }
 
 /// The token counts of a response. They are `Reported` if the request only counts tokens (`stats.free`), or if the
 /// response is complete and has an input count. Otherwise they are `Estimated`.
 fn usage(stats: &ResponseStats, typical_input: u64) -> (Usage, Certainty) {
+    if stats.free {
+        return (Usage::default(), Certainty::Reported);
+    }
     // The output that passed through the gateway: its bytes as tokens, but at least one token per event.
     let observed = stats.output_events.max(stats.output_bytes.div_ceil(TYPICAL_BYTES_PER_TOKEN));
     let observed = stats.estimate.map_or(observed, |likely| likely.output.max(observed));
     let input = stats.estimate.map_or(typical_input, |likely| likely.input);
     match stats.usage {
-        _ if stats.free => (Usage::default(), Certainty::Reported),
         Some(reported) if stats.complete && reported.input > 0 => {
             (from_api_usage(reported), Certainty::Reported)
         }

@@ -292,7 +292,7 @@ impl Admission {
     /// Settles the request, and updates `counted` to what was charged. Returns `None` if there is no reservation.
     ///
     /// The result has the cost of all attempts in nano-dollars, if a price is known, and the pending journal write. The
-    /// end of a response awaits that write. The record is also written if it is dropped.
+    /// end of a response awaits that write. The record is written even if nobody awaits it.
     pub(crate) fn settle(
         &mut self,
         counted: &mut MeteredUsage,
@@ -380,24 +380,18 @@ impl Admission {
         let row = charge.total();
 
         let is_worst_case = features.is_full && counted.certainty == Certainty::Unknown;
-        let actual =
-            account.buckets.iter().enumerate().map(|(index, quota::RequestBucket { budget, .. })| {
-                let reserved = reservation.amount(index);
-                // The request is counted once, with its last attempt.
-                if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
-                    return 0;
-                }
-                if is_worst_case && bill::reserves_in_full(budget) {
-                    return reserved;
-                }
-                // If the amount cannot be computed, the reserved amount is charged.
-                let actual = bill.actual_charge(budget, &row).unwrap_or(reserved);
-                if actual > reserved && bill::is_enforced(budget) && bill::counts_usage(budget) {
-                    billing::record_overrun(&budget.budget.name, actual - reserved);
-                }
-                actual
-            });
-        let actual: Charges = actual.collect();
+        let mut actual = Charges::with_capacity(account.buckets.len());
+        for (index, quota::RequestBucket { budget, .. }) in account.buckets.iter().enumerate() {
+            let reserved = reservation.amount(index);
+            let amount = if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
+                0 // The request is counted once, with its last attempt.
+            } else if is_worst_case && bill::reserves_in_full(budget) {
+                reserved
+            } else {
+                charge_for_usage(&bill, budget, &row, reserved)
+            };
+            actual.push(amount);
+        }
         if final_attempt == FinalAttempt::No {
             // The ledger gets this attempt's tokens and cost, but only the last attempt counts as a request.
             charge.main = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..charge.main };
@@ -418,24 +412,26 @@ impl Admission {
     /// Ends the reservation of an attempt that has no final usage. If the provider started on it, an estimate is
     /// charged. If it rejected the last attempt, only the request is counted. Otherwise the reservation is released.
     fn end_attempt(&mut self, final_attempt: FinalAttempt) {
-        let mut attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
-        // The provider cannot have worked on a request whose body never went out.
-        if matches!(attempt, AttemptState::Started { .. }) && !self.was_sent.load(Ordering::Relaxed) {
-            attempt = AttemptState::Rejected;
-        }
-
-        let counted = match (attempt, &self.active) {
-            (AttemptState::Rejected, _) if final_attempt == FinalAttempt::Yes => return self.count_request(),
-            (AttemptState::NotStarted | AttemptState::Rejected, _) | (_, None) => {
+        let attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
+        let (started, ended) = match attempt {
+            AttemptState::Started { at, ended } if self.was_sent.load(Ordering::Relaxed) => (at, ended),
+            // The provider cannot have worked on a request whose body never went out, so that counts as rejected.
+            AttemptState::Started { .. } | AttemptState::Rejected if final_attempt == FinalAttempt::Yes => {
+                return self.count_request();
+            }
+            AttemptState::Started { .. } | AttemptState::Rejected | AttemptState::NotStarted => {
                 self.active = None; // Dropping the reservation releases it.
                 return;
             }
-            // The call is not to a model, so it has no tokens to estimate.
-            (AttemptState::Started { .. }, _) if self.kind.endpoint().is_none() => MeteredUsage::no_tokens(),
-            (AttemptState::Started { at, ended }, Some(active)) => {
-                let elapsed = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);
-                active.estimate_from_duration(elapsed, self.early_usage.take().map(|early| *early))
-            }
+        };
+        let Some(active) = &self.active else { return };
+
+        let is_model_call = self.kind.endpoint().is_some();
+        let counted = if is_model_call {
+            let elapsed = ended.unwrap_or_else(Instant::now).saturating_duration_since(started);
+            active.estimate_from_duration(elapsed, self.early_usage.take().map(|early| *early))
+        } else {
+            MeteredUsage::no_tokens()
         };
         // The result is not needed: the cost is in `cost_nano_usd`, and the journal record is written on drop.
         self.charge(counted, &ResponseStats::default(), final_attempt);
@@ -445,17 +441,26 @@ impl Admission {
     fn count_request(&mut self) {
         let Some(active) = self.active.take() else { return };
         let ActiveReservation { reservation, account, .. } = *active;
-        let counts = |bucket: &quota::RequestBucket| {
+        let is_request_limit = |bucket: &quota::RequestBucket| {
             bucket.budget.budget.unit == Unit::Requests
                 && bucket.budget.reservation_mode != ReservationMode::Concurrency
         };
-        if account.buckets.iter().any(counts) {
+        if account.buckets.iter().any(is_request_limit) {
             // Each request limit is charged 1, and every other budget 0.
             let actual: SmallVec<[Amount; 8]> =
-                account.buckets.iter().map(|bucket| Amount::from(counts(bucket))).collect();
+                account.buckets.iter().map(|bucket| Amount::from(is_request_limit(bucket))).collect();
             reservation.settle(&actual, Arc::clone(&account.key), Row::default());
         }
     }
+}
+
+/// What the usage in `row` costs `budget`, or `reserved` if that cannot be computed. Reports an overrun in the metrics.
+fn charge_for_usage(bill: &Bill<'_>, budget: &CompiledBudget, row: &Row, reserved: Amount) -> Amount {
+    let actual = bill.actual_charge(budget, row).unwrap_or(reserved);
+    if actual > reserved && bill::is_enforced(budget) && bill::counts_usage(budget) {
+        billing::record_overrun(&budget.budget.name, actual - reserved);
+    }
+    actual
 }
 
 impl Drop for Admission {

@@ -1,7 +1,8 @@
 //! Settles a reservation, including limits that reserve one unit at admission and charge the actual usage at the end.
 //!
-//! As in Envoy, the request that exceeds such a limit runs to completion. It is charged at most the remaining balance,
-//! so no debt is carried over.
+//! For such a limit, the reservation is first extended by the *shortfall*: the usage beyond that one unit. As in Envoy,
+//! the request that exceeds the limit runs to completion. It is charged at most the remaining balance, so no debt is
+//! carried over.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ pub(crate) type Charges = SmallVec<[Amount; 8]>;
 
 /// The max attempts to extend a reservation. The balance can change concurrently, so each attempt reads it again.
 const MAX_ATTEMPTS: u32 = 8;
-/// A response without a strict budget ends without its settlement's record once the disk has stalled for this long. If
-/// the node then crashes, the request is charged its reservation.
+/// How long the end of a response waits for its settlement to reach a stalled disk, unless a strict budget covers it.
+/// If the node crashes before the write, the request is charged its reservation.
 const MAX_STALL: Duration = Duration::from_secs(1);
 
 /// The node that pays, and the request's slot among the node's in-flight requests. A background settlement keeps the
@@ -44,7 +45,7 @@ struct AccountBudget<'a> {
 }
 
 /// Settles a request. If the reservation must be extended first, this happens in a background task.
-/// The result is the pending journal write, which the background task does not return.
+/// Returns the pending journal write, or `None` if the settlement happens in the background.
 pub(crate) fn settle(
     Payer { member, slot }: Payer<'_>,
     mut reservation: Reservation,
@@ -102,8 +103,8 @@ async fn reserve_available(
         let bucket = &account.buckets[index];
         let mut available = quota::remaining_uncached(member, bucket).amount;
         if available == 0 {
-            // The rest of the bucket may be leased to other nodes. Asking for it recalls those leases, with which each
-            // node would otherwise admit another request.
+            // The rest of the bucket may be leased to other nodes, each of which could admit another request with it.
+            // Asking for that rest recalls their leases.
             available = quota::unspent(member, bucket).saturating_sub(reservation.amount(index));
         }
         let step = shortfall.min(available);

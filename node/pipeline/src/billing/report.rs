@@ -27,19 +27,20 @@ pub(crate) enum Charged {
 }
 
 impl BudgetReport {
-    /// The dialect's headers describe the budget of each unit that is closest to exhaustion, and Tollgate's own the
-    /// closest of all.
+    /// Writes two sets of headers. The dialect's rate limit headers show, for each unit, the budget that is closest to
+    /// exhaustion. Tollgate's own headers show the closest of all budgets.
     pub(crate) fn write(&self, dialect: Dialect, charged: Charged, headers: &mut HeaderMap) {
         let member = &*self.member;
         let now_ms = clock::unix_ms();
         let mut closest = None;
+        // The budget that is closest to exhaustion comes last.
         for (index, mut budget_status) in quota::reported_budgets(member, &self.buckets) {
-            let budget @ Budget { unit, limit, .. } = &self.buckets[index].budget.budget;
-            // A running request is certain to count. The budget status of a fast bucket already lacks its reservation.
-            if charged == Charged::No
-                && *unit == Unit::Requests
-                && Refill::of(budget).fast_fill_ms().is_none()
-            {
+            let budget = &self.buckets[index].budget.budget;
+            let Budget { unit, limit, .. } = budget;
+            // A request that is still running will certainly cost a request limit 1, so show that now. A bucket that
+            // refills within seconds needs no correction, because its status already deducts the reservation.
+            let is_uncounted_request = charged == Charged::No && *unit == Unit::Requests;
+            if is_uncounted_request && Refill::of(budget).fast_fill_ms().is_none() {
                 budget_status.spent += 1;
             }
             budget_state::write_headers(

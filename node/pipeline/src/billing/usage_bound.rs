@@ -1,7 +1,8 @@
 //! Computes the most that a provider can bill for a request, apart from the output that a cap limits.
 //!
-//! After each use of a hosted tool, the model reads the prompt again with the tool's result, and that is billed as
-//! input. Compaction, advisors, fallbacks and image tools are separate model calls with their own prices.
+//! A *hosted tool* is one that the provider runs, such as web search. After each use, the model takes another *turn*:
+//! it reads the prompt again with the tool's result, and that is billed as input. Some tools are separate model calls
+//! with their own prices: compaction (summarizing the conversation), advisors, fallback models and image generation.
 
 use tollgate_api::bound::{Bound, GENERATED_IMAGE_TOKENS, ToolKind};
 use tollgate_api::searches::Searches;
@@ -26,11 +27,13 @@ pub(crate) struct UsageBound {
     pub(crate) has_media: bool,
     /// The audio that may be billed by duration.
     pub(crate) audio_ms: u64,
-    /// The usage of the other model calls, and its cost in nano-dollars.
-    pub(crate) other_calls: (Usage, Amount),
+    /// The usage of the other model calls.
+    pub(crate) other_usage: Usage,
+    /// The cost of `other_usage` in nano-dollars, at the prices of those models.
+    pub(crate) other_cost: Amount,
 }
 
-/// How many calls to a hosted tool (a tool that the provider runs, such as web search) to expect.
+/// How many calls to a hosted tool to expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ToolUses {
     /// This many if the request sets no limit. All turns together are assumed to fit the context window.
@@ -56,8 +59,13 @@ impl UsageBound {
     ) -> Self {
         // The uses of a tool for which the request sets no limit. In the worst case they are unbounded, and the sums
         // below saturate.
-        let assumed = if let ToolUses::Assumed(assumed) = uses { assumed } else { u64::MAX };
+        let assumed = match uses {
+            ToolUses::Assumed(assumed) => assumed,
+            ToolUses::WorstCase => u64::MAX,
+        };
         let max_input = context_window.max(prompt);
+        // The input of one call to another model.
+        let call_input = if uses == ToolUses::WorstCase { max_input } else { prompt };
         let mut bound = Self {
             outputs: request.choices,
             uncapped_output: request.uncapped_output,
@@ -70,18 +78,11 @@ impl UsageBound {
         let mut results = 0_u64;
         for tool in &request.hosted {
             let count = tool.max_uses.unwrap_or(assumed);
-            // Adds `count` calls to another model, each of which reads the prompt and writes `output` tokens.
-            let mut call = |model, output| {
-                let each = usage(if uses == ToolUses::WorstCase { max_input } else { prompt }, output);
-                let (sum, cost) = &mut bound.other_calls;
-                *sum = sum.plus(usage(each.input.saturating_mul(count), output.saturating_mul(count)));
-                *cost = cost.saturating_add(models.max_cost(model, each).saturating_mul(count));
-            };
             // The tokens that one use of the tool adds to the main model's input.
             let result_tokens = match &tool.kind {
                 ToolKind::Call { model, max_tokens } => {
                     let output = max_tokens.unwrap_or_else(|| models.max_output(model.as_deref()));
-                    call(model.as_deref(), output);
+                    bound.add_calls(models, model.as_deref(), usage(call_input, output), count);
                     // A call to the main model (`None`) is a compaction. Its result replaces the prompt, so it adds no
                     // turn that reads the prompt again.
                     if model.is_none() {
@@ -91,7 +92,7 @@ impl UsageBound {
                 }
                 // The image is billed at the image model, and adds nothing to the main model's input.
                 ToolKind::Image { model } => {
-                    call(Some(model), GENERATED_IMAGE_TOKENS);
+                    bound.add_calls(models, Some(model), usage(call_input, GENERATED_IMAGE_TOKENS), count);
                     0
                 }
                 ToolKind::WebSearch => {
@@ -130,6 +131,13 @@ impl UsageBound {
         }
     }
 
+    /// Adds `count` calls to `model`, each with the usage `each`.
+    fn add_calls(&mut self, models: &impl OtherModels, model: Option<&str>, each: Usage, count: u64) {
+        let all = usage(each.input.saturating_mul(count), each.output.saturating_mul(count));
+        self.other_usage = self.other_usage.plus(all);
+        self.other_cost = self.other_cost.saturating_add(models.max_cost(model, each).saturating_mul(count));
+    }
+
     /// The main model's max usage, if its capped output is `output` tokens in total. The caller has already multiplied
     /// the cap by `outputs`.
     pub(crate) fn main_usage(&self, output: u64) -> Usage {
@@ -138,8 +146,7 @@ impl UsageBound {
 
     /// Like `main_usage`, but for all model calls.
     pub(crate) fn total_usage(&self, output: u64) -> Usage {
-        let (other_usage, _) = self.other_calls;
-        self.main_usage(output).plus(other_usage)
+        self.main_usage(output).plus(self.other_usage)
     }
 }
 
@@ -189,9 +196,8 @@ mod tests {
         for (kind, max_uses, uses, input, outputs, other, why) in rows {
             let request = Bound { hosted: vec![HostedTool { kind, max_uses }], ..Bound::from_input(0) };
             let bound = UsageBound::new(&request, [1_000, 100_000], uses, &Models);
-            let (calls, cost) = bound.other_calls;
             assert_eq!(
-                (bound.input, bound.outputs, calls.total, cost),
+                (bound.input, bound.outputs, bound.other_usage.total, bound.other_cost),
                 (input, outputs, other, 2 * other),
                 "{why}"
             );

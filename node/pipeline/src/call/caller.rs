@@ -18,10 +18,11 @@ pub struct Caller {
     pub api_key: Option<Arc<str>>,
     /// The key's own allowlist, if it restricts the consumer's access further.
     allowed: Option<Arc<Allowlist>>,
-    /// The person whom a trusted application names in the request, as written before any masking. Unlike the consumer's
-    /// `end_user`, it is set even if no budget needs it, so that `tollgate pseudonymize` finds the person's records.
+    /// The end user that a trusted application names in the request, before any masking. The consumer's own `end_user`
+    /// is set only if a budget needs it. This one is set regardless, so that `tollgate pseudonymize` can find the
+    /// person's records.
     pub(crate) end_user: Option<String>,
-    /// The consumer and its agent session, if anything depends on sessions.
+    /// Identifies the consumer and its agent session. Set only if the configuration uses sessions.
     pub session: Option<Arc<str>>,
     /// The claims of the client's JWT, or null without one.
     pub claims: Value,
@@ -33,7 +34,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The model that `name` stands for.
+    /// Resolves one of the consumer's model aliases. Any other name is returned as it is.
     pub fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
         self.consumer
             .authenticated()
@@ -49,7 +50,7 @@ impl Caller {
     /// Like `authorize`, for a `model` that the caller has named by `alias`. Each allowlist may have either name.
     pub(crate) fn authorize_alias(&self, rule: &Rule, alias: &str, model: &str) -> Result<(), Refusal> {
         let check = |allowed: &Allowlist| allowed.check(rule, model).or_else(|_| allowed.check(rule, alias));
-        self.refuse(self.allowlists().find_map(|allowed| check(allowed).err()), alias)
+        self.refuse_if(self.allowlists().find_map(|allowed| check(allowed).err()), alias)
     }
 
     /// Takes the end user from a call whose body has not been masked yet.
@@ -61,7 +62,7 @@ impl Caller {
         }
     }
 
-    /// The consumer, for the health of backends.
+    /// The ID under which backend health tracking knows this consumer.
     pub(crate) fn id(&self) -> CallerId {
         self.consumer.authenticated().map_or(CallerId::ANY, |consumer| CallerId::of(&consumer.full_name))
     }
@@ -94,14 +95,14 @@ impl Caller {
 
     /// Checks that the consumer and its key are both allowed to use `model` through `rule`.
     pub fn authorize(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
-        self.refuse(self.allowlists().find_map(|allowed| allowed.check(rule, model).err()), model)
+        self.refuse_if(self.allowlists().find_map(|allowed| allowed.check(rule, model).err()), model)
     }
 
-    /// Like `authorize`, whatever the model.
+    /// Like `authorize`, but ignores restrictions on models.
     pub fn authorize_route(&self, rule: &Rule) -> Result<(), Refusal> {
-        // The model is checked last, so an empty name and ignoring `Forbidden::Model` leaves all other checks.
+        // An allowlist checks the model last, so `Forbidden::Model` means that all its other checks have passed.
         let mut reasons = self.allowlists().filter_map(|allowed| allowed.check(rule, "").err());
-        self.refuse(reasons.find(|reason| *reason != Forbidden::Model), "")
+        self.refuse_if(reasons.find(|reason| *reason != Forbidden::Model), "")
     }
 
     /// Whether the consumer and its key both allow the backend of `candidate`.
@@ -109,13 +110,13 @@ impl Caller {
         self.allowlists().all(|allowed| allowed.allows_backend(&candidate.backend))
     }
 
-    /// Like `may_use`, with the refusal.
+    /// Like `may_use`, but returns a refusal instead of false.
     pub(crate) fn authorize_backend(&self, candidate: &Candidate) -> Result<(), Refusal> {
-        self.refuse((!self.may_use(candidate)).then_some(Forbidden::Backend), "")
+        self.refuse_if((!self.may_use(candidate)).then_some(Forbidden::Backend), "")
     }
 
     /// Fails if there is a `reason`. `model` is for the error message, and is empty if the check is not about a model.
-    fn refuse(&self, reason: Option<Forbidden>, model: &str) -> Result<(), Refusal> {
+    fn refuse_if(&self, reason: Option<Forbidden>, model: &str) -> Result<(), Refusal> {
         let Some(scope) = reason else { return Ok(()) };
         let caller = self.api_key.as_deref().unwrap_or_else(|| self.consumer.name());
         let team = self.consumer.authenticated().and_then(|consumer| consumer.bound_by.as_ref());

@@ -33,14 +33,15 @@ pub(crate) fn choose_any(plan: &Plan, tried: &[bool]) -> Option<usize> {
     choose_by(plan, tried, |_| Readiness::Ready)
 }
 
-/// Returns one flag per candidate, which is false only for the primaries: the candidates with the best priority among
-/// those that are not `skipped`, and may be chosen.
+/// Returns one flag per candidate: true for a fallback, and false for a primary. A candidate that is `skipped`, or that
+/// the plan does not allow, is never a primary.
 pub(crate) fn fallbacks(plan: &Plan, skipped: &[bool]) -> Tried {
+    // The priority of each candidate, or `None` if it is not usable. The lowest number is the best priority.
     let priorities = plan.rule.candidates.iter().zip(skipped).map(|(candidate, is_skipped)| {
         (!is_skipped && plan.may_choose(candidate)).then_some(candidate.priority)
     });
-    let first = priorities.clone().flatten().min();
-    priorities.map(|priority| priority.is_none() || priority != first).collect()
+    let best = priorities.clone().flatten().min();
+    priorities.map(|priority| priority.is_none() || priority != best).collect()
 }
 
 /// Whether the rule has fallbacks, and all its primaries are paused or unhealthy.
@@ -74,7 +75,7 @@ fn choose_by(plan: &Plan, tried: &[bool], readiness: impl Fn(&Candidate) -> Read
     picker::pick(&targets, rand::random())
 }
 
-/// Whether the call should go to the candidate, for its health.
+/// The candidate's health, as it applies to this call.
 pub(crate) fn readiness(plan: &Plan, candidate: &Candidate, call: &Call, now_ms: u64) -> Readiness {
     let name = preference::health_name(plan, call, candidate);
     let upstream = plan.config.upstream(candidate);

@@ -1,4 +1,4 @@
-//! What the network tells about a client, before it has sent a credential.
+//! A client's address and TLS certificate, which are known before its request is authenticated.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,7 +26,7 @@ pub struct Remote {
     pub path_prefix: &'static str,
 }
 
-/// The certificate that a client has sent in its TLS handshake, and whose key it has.
+/// The certificate chain from a client's TLS handshake. The handshake has proved that the client holds its key.
 pub struct ClientCertificate {
     leaf: CertificateDer<'static>,
     intermediates: Vec<CertificateDer<'static>>,
@@ -54,9 +54,8 @@ impl ClientCertificate {
         }))
     }
 
-    /// A connection can outlast the certificate, its CA and the listener's settings, so the handshake's check is
-    /// repeated.
-    /// The last result is reused for `RECHECK_INTERVAL`, unless the settings have changed.
+    /// Repeats the handshake's verification, because a connection can outlast the certificate, its CA and the
+    /// listener's settings. The last result is reused for `RECHECK_INTERVAL`, unless the settings have changed.
     pub(crate) fn is_valid(&self, validation: &Arc<ClientValidation>) -> bool {
         let mut last = self.last_check.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(check) = &*last

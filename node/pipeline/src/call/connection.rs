@@ -1,4 +1,8 @@
-//! A client's connection. It counts toward the share of the first principal that authenticates on it.
+//! Counts a client's connection toward its consumer's limit, so that one consumer cannot hold all of a node's
+//! connections.
+//!
+//! The consumer (`Principal`) is unknown when a connection is accepted. The first request that authenticates on it
+//! *claims* it, which takes one permit from that consumer's share of the connection pool.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +19,7 @@ pub struct Connection {
     permit: Mutex<Permit>,
     is_claimed: AtomicBool,
     refused: Notify,
-    /// Lets the listener accept another connection.
+    /// Dropping this lets the listener accept another connection.
     _accepted: OwnedSemaphorePermit,
 }
 
@@ -42,6 +46,7 @@ impl Connection {
         }
 
         let mut permit = self.permit.lock().unwrap_or_else(PoisonError::into_inner);
+        // A concurrent request may have claimed the connection since the check above.
         if permit.amount() == 0 {
             let claimed = permit.assign(principal).and_then(|()| permit.grow(1));
             if claimed.is_err() {

@@ -1,41 +1,27 @@
 //! Turns a response into its cost and its ledger rows.
 //!
-//! The cost comes from the first of these that exists:
-//! 1. The operator's own price, from a PriceList.
-//! 2. The *stated* charge: a cost that the provider reports in its response.
-//! 3. The built-in catalog's price for the *served* model, which is the one that the response names.
-//! 4. The catalog's price for the requested model.
-//! 5. A fallback price.
-//!
-//! A *provisioned* response used throughput that was paid for in advance. A request has *spilled over* if Azure passed
-//! it from a provisioned deployment to one that is billed by tokens.
-//!
-//! `self.account` holds what requests of one consumer for one model and backend have in common. It is unrelated to the
-//! *provider account*, a ledger column that says which credential paid.
+//! `response_price` chooses the price, and this file applies it. A *stated* charge is a cost that the provider reports
+//! in its response. A *provisioned* response used throughput that was paid for in advance. A request has *spilled
+//! over* if Azure passed it from a provisioned deployment to one that is billed by tokens.
 
 use std::borrow::Cow;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use tollgate_api::endpoint::Schema;
 use tollgate_api::terms::{BillingTerms, TermValue};
 use tollgate_api::usage_details::UsageDetails;
-use tollgate_crds::{CLIENT_IDENTITY, FoundPrice, OwnPrices, Price};
-use tollgate_ratelimit::price::{ExtraUsage, PerMillion, UsageBounds};
-use tollgate_ratelimit::quota_state::rows::{Column, PriceSource, SEARCH};
+use tollgate_crds::Price;
+use tollgate_ratelimit::price::ExtraUsage;
+use tollgate_ratelimit::quota_state::rows::{PriceSource, SEARCH};
 use tollgate_ratelimit::searches::Searches;
 use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT};
 use tollgate_ratelimit::{Certainty, Row, RowKey, Usage};
 use tollgate_telemetry::billing;
 
-use super::Bill;
+use super::{Bill, PROVISIONED, SPILLOVER};
 use crate::billing::meter::{self, MeteredUsage};
 use crate::quota::{Billing, Circumstances, Delivery, source_of};
 
-/// Service tiers that a PriceList can define. Providers do not report them as tiers, so the gateway selects them.
-const PROVISIONED: &str = "provisioned";
-const SPILLOVER: &str = "spillover";
-/// The max number of price lookups that an account caches. It needs a limit, because upstreams choose the model names.
-const MAX_BILLINGS: usize = 32;
 /// Max rows of a response besides the main one. Further calls are added to the main row.
 const MAX_OTHER_ROWS: usize = 8;
 
@@ -52,6 +38,15 @@ pub(crate) struct Outcome<'a> {
     pub(crate) assumed_audio_ms: u64,
     /// Whether the request may also call models other than the main one, such as fallbacks.
     pub(crate) has_other_models: bool,
+}
+
+impl Outcome<'_> {
+    /// Whether the provider ran a tool. Providers report tools as searches, or in usage fields of their own.
+    fn used_hosted_tools(&self) -> bool {
+        let is_about_tools = |name: &str| name.contains("tool") || name.contains("sources");
+        self.counted.extra.searches != Searches::default()
+            || self.details.unknown_fields.iter().any(|name| is_about_tools(name))
+    }
 }
 
 /// The ledger rows of a response. Providers bill other models and searches as items of their own, so they get rows of
@@ -95,132 +90,46 @@ impl Bill<'_> {
     pub(crate) fn charge(&self, outcome: &Outcome<'_>) -> Charge {
         let Outcome { counted, details, model, delivery, has_other_models, .. } = *outcome;
         // A charge without a unit is trusted only from OpenRouter, where it is in dollars.
-        let stated = details
+        let trusted_charge = details
             .stated
             .filter(|stated| stated.is_unit_known || self.candidate.backend.vendor() == Some("openrouter"));
         let circumstances = Circumstances {
             delivery,
-            has_stated_charge: stated.is_some(),
+            has_stated_charge: trusted_charge.is_some(),
             is_provisioned: details.is_provisioned,
             has_other_models,
         };
         let billing = self.billing(model, circumstances);
-
-        let has_spillover_tier =
-            || billing.price.as_ref().is_some_and(|price| price.has_term(TermValue::new(SPILLOVER)));
-        let tier = if details.is_provisioned {
-            TermValue::new(PROVISIONED)
-        } else if delivery.has_spilled && has_spillover_tier() {
-            TermValue::new(SPILLOVER)
-        } else {
-            self.terms.tier
-        };
-        // From here on, `bill` has the price and the tier of the response, while `self` has those of the request.
-        let bill =
-            Bill { price: billing.price.as_ref(), terms: BillingTerms { tier, ..self.terms }, ..*self };
         // The operator's own price and provisioned throughput take precedence over a stated charge.
-        let stated = match stated {
-            Some(stated) if billing.source == PriceSource::Provider => Some(stated.nano_usd),
+        let stated = match trusted_charge {
+            Some(charge) if billing.source == PriceSource::Provider => Some(charge.nano_usd),
             _ => None,
         };
+
+        let terms = BillingTerms { tier: self.response_tier(&billing), ..self.terms };
+        let response_bill = Bill { price: billing.price.as_ref(), terms, ..*self };
 
         // Learn from the response, unless its cost may be that of another model.
         if !has_other_models {
             // A stated charge includes the fees of hosted tools, so it shows the price of tokens only if no tool ran.
-            // Providers report tools as searches, or in usage fields with names like these.
-            let is_about_tools = |name: &str| name.contains("tool") || name.contains("sources");
-            let has_tools = counted.extra.searches != Searches::default()
-                || details.unknown_fields.iter().any(|name| is_about_tools(name));
-            bill.learn(&counted.usage, if has_tools { None } else { stated });
+            let stated_for_tokens = if outcome.used_hosted_tools() { None } else { stated };
+            response_bill.learn(&counted.usage, stated_for_tokens);
         }
-        bill.rows(outcome, &billing, stated)
+        response_bill.rows(outcome, &billing, stated)
     }
 
-    /// Returns the `Billing` of a response that names `model`: its price, that price's source, and the key of its
-    /// ledger row. The account caches the result.
-    fn billing(&self, model: Option<&str>, circumstances: Circumstances) -> Arc<Billing> {
-        let mut known = self.account.billings.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_same =
-            |one: &&Arc<Billing>| one.model.as_deref() == model && one.circumstances == circumstances;
-        if let Some(billing) = known.iter().find(is_same) {
-            return Arc::clone(billing);
+    /// The service tier at which a response is priced.
+    fn response_tier(&self, billing: &Billing) -> TermValue {
+        let Billing { circumstances, price, .. } = billing;
+        if circumstances.is_provisioned {
+            return TermValue::new(PROVISIONED);
         }
-        let billing = Arc::new(self.new_billing(model, circumstances));
-        if known.len() < MAX_BILLINGS {
-            known.push(Arc::clone(&billing));
+        if circumstances.delivery.has_spilled
+            && price.as_ref().is_some_and(|price| price.has_term(TermValue::new(SPILLOVER)))
+        {
+            return TermValue::new(SPILLOVER);
         }
-        billing
-    }
-
-    /// Chooses the price of a response, records where that price comes from, and builds the key of its ledger row.
-    fn new_billing(&self, model: Option<&str>, circumstances: Circumstances) -> Billing {
-        let Circumstances { delivery, has_stated_charge, is_provisioned, .. } = circumstances;
-        let own_key = &self.account.key;
-        let requested = self.candidate.model(&self.account.key.model);
-        // A provisional price is only the operator's guess, so the request's price is used instead.
-        let found =
-            self.find_price(&requested, model, circumstances).filter(|found| !found.price.is_provisional());
-        // Whether the price is that of the model that the response names.
-        let is_by_served = found.as_ref().is_some_and(|found| Some(found.model) == model);
-        let price = match found {
-            // If the prices are equal, keep the request's own `Arc`, because `learn` compares prices by address.
-            Some(found) if Some(&found.price) != self.price => Some(found.price),
-            _ => self.price.cloned(),
-        };
-
-        let listed = source_of(price.as_deref());
-        let source = if is_provisioned {
-            PriceSource::Provisioned
-        } else if has_stated_charge && listed != PriceSource::PriceList {
-            PriceSource::Provider
-        } else if is_by_served && listed == PriceSource::CatalogRequested {
-            PriceSource::CatalogServed
-        } else {
-            listed
-        };
-
-        let mut key = Arc::clone(own_key);
-        let own_account = own_key.value(Column::Account);
-        // Only the rows of model calls have a provider account. Their key gets the served model, the price's source
-        // and, unless the client has paid with its own credential, the API key that was used.
-        if !own_account.is_empty() {
-            let is_client_paid = own_account.ends_with(CLIENT_IDENTITY);
-            let account = match delivery.key {
-                Some(number) if !is_client_paid => Some(self.candidate.backend.account(Some(number))),
-                _ => None,
-            };
-            let billed = own_key.billed(account.as_deref(), model.unwrap_or(&requested), source);
-            if billed != **own_key {
-                key = Arc::new(billed);
-            }
-        }
-        Billing { model: model.map(Into::into), circumstances, price, source, key }
-    }
-
-    /// Looks up the price of a response from the requested and the served model. `None` means that the request's price
-    /// applies.
-    fn find_price<'m>(
-        &self,
-        requested: &'m str,
-        served: Option<&'m str>,
-        circumstances: Circumstances,
-    ) -> Option<FoundPrice<'m>> {
-        let find = |names, own| {
-            self.prices.find_for_response(&self.candidate.backend, names, own, self.account.key.hour / 24)
-        };
-        let has_spillover_tier = self.price.is_some_and(|price| price.has_term(TermValue::new(SPILLOVER)));
-        if circumstances.delivery.has_spilled && !has_spillover_tier {
-            // The operator's price is for the provisioned deployment, which did not serve this request. Use the
-            // catalog.
-            return find((requested, served.unwrap_or(requested)), OwnPrices::Skip);
-        }
-        let served = served?;
-        if served == requested {
-            return self.price.map(|price| FoundPrice { price: Arc::clone(price), model: served });
-        }
-        // A fallback model must not get the operator's price for the requested model, so look up only its own name.
-        let requested = if circumstances.has_other_models { served } else { requested };
-        find((requested, served), OwnPrices::Use)
+        self.terms.tier
     }
 
     /// Builds the rows of the main call, of each other model call, and of the search fees. If the provider has `stated`
@@ -235,6 +144,7 @@ impl Bill<'_> {
         // a price has no version, so it is recorded as 1.
         let prices = if stated.is_some() && self.price.is_none() { 1 } else { self.price_version_hash() };
         let certainty = counted.certainty;
+        // Usage that the provider did not report also goes into the ledger's columns for estimated or unknown usage.
         let row = |usage, cost_nano_usd| {
             let row = Row { usage, cost_nano_usd, prices, ..Row::default() };
             match certainty {
@@ -264,6 +174,7 @@ impl Bill<'_> {
             let model = call.model.as_deref();
             let counted = meter::count_call(call);
             if stated.is_some() {
+                // The stated charge in the main row already includes this call's cost.
                 charge.add(model, source, row(counted.usage, 0));
                 continue;
             }
@@ -302,7 +213,8 @@ impl Bill<'_> {
         // Up to three factors multiply the price: for prepaid throughput, for OpenAI's discounted completion windows,
         // and for off-peak hours. Provisioned throughput is paid in advance, so its factor is 0, unless the price has a
         // tier for it: <https://cloud.google.com/vertex-ai/generative-ai/docs/provisioned-throughput>
-        let prepaid = (source == PriceSource::Provisioned && !price.has_term(self.terms.tier)).then_some(0);
+        let is_prepaid = source == PriceSource::Provisioned && !price.has_term(self.terms.tier);
+        let prepaid = is_prepaid.then_some(0);
         let window = self.window_factor(&price);
         let mut prices = price.for_terms(self.terms);
         for factor in [prepaid, window, price.off_peak_factor(self.account.key.hour)].into_iter().flatten() {
@@ -311,8 +223,9 @@ impl Bill<'_> {
 
         let full = prices.cost(&counted.usage, &counted.extra);
         let cached_input = counted.usage.cached_input;
-        // Apply the batch discount, unless the price or a completion window already includes a discount.
-        let token_cost = if window.is_some() || !self.lacks_discount(&price) {
+        // A batch may cost half, unless the price or a completion window already includes a discount.
+        let skips_batch_discount = window.is_some() || !self.lacks_discount(&price);
+        let token_cost = if skips_batch_discount {
             full
         } else if self.candidate.backend.schema == Schema::Anthropic {
             // Anthropic halves everything.
@@ -340,73 +253,6 @@ impl Bill<'_> {
             billing::record_unknown_usage(&self.candidate.backend.name, field);
         }
     }
-
-    /// Records the token prices of a response if they exceed those that its reservation was based on, so that later
-    /// reservations cover them. Otherwise records 0, which lets earlier, higher prices decay.
-    fn learn(&self, usage: &Usage, stated: Option<Amount>) {
-        let requested = self.account.price.as_ref();
-        let learned = &self.account.learned;
-        // Whether the response was billed at the price that admission assumed.
-        let is_expected = self.price.map(Arc::as_ptr) == requested.map(Arc::as_ptr)
-            && stated.is_none()
-            && self.terms.tier.as_str() != SPILLOVER;
-        if usage.total == 0 || self.is_batch || (is_expected && learned.is_empty()) {
-            return;
-        }
-
-        // Each pair below is input, then output. The counts are at least 1, because `token_prices` divides by them.
-        let tokens = [usage.input.max(1), usage.output.max(1)];
-        let mut prices = token_prices(self.price, self.terms, tokens);
-        if let Some(stated) = stated {
-            prices = raise_to_cover(prices, tokens, usage.total, stated);
-        }
-
-        // Admission cannot know that a request will spill over, so it has assumed the default tier.
-        let tier = if self.terms.tier.as_str() == SPILLOVER { TermValue::default() } else { self.terms.tier };
-        let expected = token_prices(requested, BillingTerms { tier, ..self.terms }, tokens);
-        let exceeds_expected = prices.iter().zip(expected).any(|(price, expected)| *price > expected);
-        learned.record(if exceeds_expected { prices } else { [0; 2] });
-    }
-}
-
-/// Scales the prices of input and of output up until `tokens` cost the `stated` charge. For example, if they cost 2
-/// cents and the provider has stated 3, both prices are multiplied by 1.5.
-fn raise_to_cover(
-    prices: [PerMillion; 2],
-    tokens: [u64; 2],
-    total_tokens: u64,
-    stated: Amount,
-) -> [PerMillion; 2] {
-    // Prices are per million tokens, so both sides of the comparison are a million times the cost.
-    let charged = u128::from(stated) * 1_000_000;
-    let covered: u128 =
-        prices.iter().zip(tokens).map(|(price, count)| u128::from(*price) * u128::from(count)).sum();
-    if charged <= covered {
-        return prices;
-    }
-    prices.map(|price| {
-        // Prices of 0 cannot be scaled, so the charge is then spread evenly over all tokens.
-        let raised = if covered == 0 {
-            charged.div_ceil(u128::from(total_tokens))
-        } else {
-            charged.saturating_mul(u128::from(price)).div_ceil(covered)
-        };
-        PerMillion::try_from(raised).unwrap_or(PerMillion::MAX)
-    })
-}
-
-/// The highest prices of input and of output in a request with so many tokens.
-fn token_prices(
-    price: Option<&Arc<Price>>,
-    terms: BillingTerms,
-    [input, output]: [u64; 2],
-) -> [PerMillion; 2] {
-    let Some(prices) = price.map(|price| price.for_terms(terms)) else { return [0; 2] };
-    let max_cost = |output| prices.max_cost(&UsageBounds { input, output, ..UsageBounds::default() });
-    let per_million = |cost: Amount, count| cost.saturating_mul(1_000_000).div_ceil(count);
-    let input_cost = max_cost(0);
-    let output_cost = max_cost(output) - input_cost;
-    [per_million(input_cost, input), per_million(output_cost, output)]
 }
 
 /// The fees for searches. Service tiers and factors do not affect them.

@@ -113,8 +113,10 @@ pub(crate) fn forwarded_headers(
     headers
 }
 
-/// Whether a backend without a credential gets the client's key. Authentication has removed the keys that it used, but
-/// which of them an external authorization service used is unknown.
+/// Whether the client's API key is forwarded, which requires a backend without a credential of its own.
+///
+/// Authentication removes the keys that it uses, so a remaining key is meant for the provider. With an external
+/// authorization service, the gateway cannot tell which key was used, so it forwards none.
 pub(crate) fn forwards_key(rule: &Rule, backend: &Backend, client: &HeaderMap) -> bool {
     credentials::takes_any_key(backend)
         && rule.access.as_ref().is_none_or(|access| access.external.is_none())
