@@ -1,4 +1,8 @@
-//! The requests that nodes send each other through [`tollgate_cluster::run::Node::peer_query`].
+//! The requests that one node sends to another through [`tollgate_cluster::run::Node::peer_query`]. The receiving node
+//! decodes and dispatches them in `node/src/wiring/peer_queries.rs`.
+//!
+//! Most are a single request and reply. Two are protocols of several steps, which their types describe:
+//! [`HandoverRequest`] moves log files, and [`KeptRequest`] moves the conversations that nodes keep in memory.
 //!
 //! Released versions use these encodings, so they must not change. The query for a node's data format uses the same
 //! channel, but the cluster crate handles it.
@@ -10,10 +14,16 @@ use tollgate_config::revocation::RevocationRequest;
 use tollgate_ledger::cluster::{LedgerRequest, PREFIX};
 use tollgate_logs::handover::{Chunk, Offer};
 
+/// Identifies a capacity queue on all nodes.
+pub(crate) type QueueId = u64;
+
+/// The bytes of an `Owner`: a keyed hash of the consumer or team that stored data belongs to.
+type OwnerBytes = [u8; 8];
+
 /// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum PeerRequest {
-    /// A query for segments or incidents. Encoded as [`PREFIX`] followed by JSON.
+    /// A query for the node's ledger segments or logs. Encoded as [`PREFIX`] followed by JSON.
     #[serde(skip)]
     Ledger(LedgerRequest),
     /// An MCP client's response to a server's request, sent to the node that waits for it. The receiving node replies
@@ -26,75 +36,89 @@ pub enum PeerRequest {
     /// Spreads or confirms the revocation of an API key.
     #[serde(rename = "revocation")]
     Revocation(RevocationRequest),
-    /// Asks a watcher what promoting its Kubernetes cluster would change.
+    /// Asks a node that watches a Kubernetes cluster what promoting that cluster would change.
     #[serde(rename = "kubernetes_difference")]
     KubernetesDifference,
-    /// The receiving node replies `true` if the notice concerned it.
+    /// Tells all nodes what an MCP client did. A node replies `true` if the notice concerned it.
     #[serde(rename = "mcp_notice")]
     McpNotice(McpNotice),
     /// Asks for the findings of `tollgate doctor` that depend on the node's flags.
     #[serde(rename = "doctor")]
     Doctor,
-    /// Fetches output items that a client refers to.
+    /// Fetches output items of earlier responses, which a client has referred to by ID.
     #[serde(rename = "items")]
     Items(ItemQuery),
-    /// Fetches the reports about these queues for provider capacity.
+    /// Asks which requests wait in the node's queues for provider capacity, so that all nodes order theirs alike.
     #[serde(rename = "capacity")]
-    Capacity(Vec<u64>),
-    /// Asks for the state of all queues for provider capacity.
+    Capacity(Vec<QueueId>),
+    /// Asks for an overview of the node's queues for provider capacity, for the admin API.
     #[serde(rename = "queues")]
     Queues,
-    /// Asks for the agent run that a subagent belongs to.
+    /// Asks which agent run the subagent with this session ID belongs to.
     #[serde(rename = "session")]
     Session(String),
-    /// Asks the receiving node for one step in taking over a log file of a node that leaves.
+    /// Sent by a node that leaves the cluster, to the node that takes over one of its log files.
     #[serde(rename = "handover")]
     Handover(HandoverRequest),
-    /// Fetches a chunk of that file. The response is its bytes, or empty after an error.
+    /// Sent back to the leaving node, to fetch a chunk of that file. The reply is the bytes, or empty after an error.
     #[serde(rename = "handover_chunk")]
     HandoverChunk(ChunkQuery),
-    /// Concerns the turns that nodes keep for `previous_response_id`.
+    /// Fetches, deletes or hands over the conversations that nodes keep for `previous_response_id`.
     #[serde(rename = "kept")]
     Kept(KeptRequest),
 }
 
-/// A request about kept turns. `owners` are those whose turns the client may use.
+/// A request about the Responses API conversations that nodes keep in memory (see `state::kept`).
+///
+/// A *turn* is one request with its response. It is kept as two *parts*, the input and the output, and each part names
+/// the part before it. `owners` are the client's consumer and team, and only their turns are found.
+///
+/// A long result is fetched in *pages*: the sender repeats the request with the next byte `offset`, until it gets a
+/// page that is not full.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum KeptRequest {
-    /// Fetches a page of the part `id` and of the parts before it.
-    Parts { owners: Vec<[u8; 8]>, id: String, offset: usize },
-    /// The receiving node replies `true` if it had the turn.
-    Delete { owners: Vec<[u8; 8]>, id: String },
-    /// The receiving node replies `true` when it has fetched all entries.
+    /// A client continues a conversation that the sender lacks. Fetches the part `id` and the parts before it.
+    Parts { owners: Vec<OwnerBytes>, id: String, offset: usize },
+    /// A client deletes the turn `id`. The receiving node replies `true` if it had the turn.
+    Delete { owners: Vec<OwnerBytes>, id: String },
+    /// The sender is stopping, and offers all that it keeps. The receiving node fetches that with `Page` requests, and
+    /// then replies `true`.
     TakeOver(KeptOffer),
-    /// Fetches a page of the entries that the node has offered.
+    /// Sent back to the stopping node during a `TakeOver`, to fetch one page of what it keeps.
     Page { offset: usize },
 }
 
-/// The offer of a node that stops.
+/// A stopping node's offer to hand over the conversations that it keeps.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct KeptOffer {
+    /// The ID of the stopping node.
     pub(crate) from: u64,
-    /// The number of erasures that it has applied to its entries.
+    /// Like the field of the same name in [`HandoverRequest`].
     pub(crate) erasures: u64,
 }
 
-/// One step in passing a log file to another node. The response is a [`HandoverReply`].
+/// One step in passing a log file from a node that leaves the cluster to one that stays. The leaving node sends the
+/// steps one by one, and gets a [`HandoverReply`] for each.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct HandoverRequest {
-    /// The node that leaves.
+    /// The ID of the leaving node.
     pub(crate) from: u64,
-    /// The number of erasures that it has applied to the file.
+    /// How many erasures (runs of `tollgate pseudonymize`) the sender has applied to the data. A receiver that has
+    /// applied more refuses the data, because it may name a person who has since been erased.
     pub(crate) erasures: u64,
+    /// Describes the file.
     pub(crate) offer: Offer,
     pub(crate) step: HandoverStep,
 }
 
-/// The steps of a handover, in their order.
+/// What the receiver of a log file must do, in this order.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum HandoverStep {
+    /// Prepare to receive the file, or decline it.
     Begin,
+    /// Fetch this chunk with a [`ChunkQuery`]. The step is repeated for each chunk.
     Fetch(Chunk),
+    /// Add the complete file to the node's own logs.
     Install,
 }
 
@@ -112,15 +136,17 @@ pub enum HandoverReply {
 /// Asks a node that leaves for a chunk of the file that it has offered.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ChunkQuery {
+    /// Identifies the file. It is the `transfer` of the [`Offer`].
     pub(crate) transfer: u64,
     pub(crate) chunk: Chunk,
 }
 
-/// Asks a node for some of its items. The result is a JSON object that maps IDs to items, and the reply is one page of
-/// it.
+/// Asks a node for some of the *items* that it keeps: elements of the `output` of a Responses API response. The result
+/// is a JSON object that maps IDs to items, and the reply is one page of it (see [`KeptRequest`]).
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ItemQuery {
-    pub owners: Vec<[u8; 8]>,
+    /// The client's consumer and team. Only their items are found.
+    pub owners: Vec<OwnerBytes>,
     pub ids: Vec<String>,
     /// Where the page starts in the result. A page that is not full is the last.
     pub(crate) offset: usize,
@@ -129,7 +155,9 @@ pub struct ItemQuery {
 /// Something that an MCP client did, and that any node may need to know.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum McpNotice {
+    /// The client has cancelled the request with this JSON-RPC ID.
     Cancelled { session: String, request: String },
+    /// The client has ended this session.
     SessionEnded(String),
 }
 

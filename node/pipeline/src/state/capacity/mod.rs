@@ -21,15 +21,13 @@ use tollgate_crds::{Candidate, Claim};
 use tollgate_ratelimit::capacity::LimitId;
 use tollgate_routing::stable_hash;
 
+use super::peer::QueueId;
 pub(crate) use headers::{PickerHeaders, requested_priority, stated_timeout};
 pub(crate) use shared_queue::{Decision, SharedQueue, Waiting, millis};
 pub(crate) use turn::Turn;
 
 /// Clients choose model names, so beyond this many queues, new models share one per backend.
 const MAX_QUEUES: usize = 4_096;
-
-/// Identifies a queue on all nodes.
-pub(crate) type QueueId = u64;
 
 /// Where a request goes. This identifies the provider's limit that it counts toward.
 #[derive(Clone, Copy)]
@@ -42,6 +40,7 @@ pub(crate) struct Destination<'a> {
 }
 
 impl Destination<'_> {
+    /// Identifies the provider's limit by a hash of the backend, the model and the tier.
     pub(crate) fn limit(self) -> LimitId {
         let backend = &self.candidate.backend.name;
         let parts = [&*backend.namespace, &*backend.name, self.model, self.tier.unwrap_or_default()];
@@ -116,8 +115,11 @@ fn queue_id(
         if is_local { &member.node.member().region } else { "" },
     ];
     let mut text = parts.join("\n");
-    // A tier's own limits are learned in a queue of their own. Declared limits cover all tiers.
-    if let Some(tier) = tier.filter(|_| capacity.settings.is_learned() && !is_local) {
+    // If limits are learned, a service tier with separate limits gets its own queue. Configured limits cover all tiers.
+    if let Some(tier) = tier
+        && capacity.settings.is_learned()
+        && !is_local
+    {
         text.extend(["\n", tier]);
     }
     let hash = digest(&SHA256, text.as_bytes());

@@ -13,7 +13,8 @@ use super::shared_queue::millis;
 use super::{QueueId, Queues, SharedQueue};
 use crate::state::peer::PeerRequest;
 
-/// The interval between two fetches. Every node asks every other, so it grows with each `NODES_PER_INTERVAL` nodes.
+/// The interval between two fetches. Every node asks every other, so the interval grows by `MIN_INTERVAL` for each
+/// `NODES_PER_INTERVAL` other nodes, up to `MAX_INTERVAL`.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
 const NODES_PER_INTERVAL: usize = 8;

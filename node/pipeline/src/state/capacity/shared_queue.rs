@@ -53,7 +53,7 @@ pub(crate) struct SharedQueue {
     config: Config,
     state: Mutex<State>,
     /// Wakes the polling task (`run`) when `Queue::is_busy` is true.
-    is_busy: Notify,
+    became_busy: Notify,
 }
 
 struct State {
@@ -94,8 +94,14 @@ impl SharedQueue {
         };
         let member = Arc::clone(&queues.member);
         let config = queues.config.clone();
-        let queue =
-            Arc::new(Self { id, subject, member, config, state: Mutex::new(state), is_busy: Notify::new() });
+        let queue = Arc::new(Self {
+            id,
+            subject,
+            member,
+            config,
+            state: Mutex::new(state),
+            became_busy: Notify::new(),
+        });
         tokio::spawn(Arc::clone(&queue).run(Arc::clone(queues)));
         queue
     }
@@ -131,8 +137,8 @@ impl SharedQueue {
         self.with(|queue| queue.record_departure(flow, millis(waited), clock::now()));
     }
 
-    /// Its Capacity, and the number of requests that wait on this node.
-    pub(super) fn load(&self) -> (Arc<Capacity>, usize) {
+    /// The queue's Capacity, and the number of requests that wait on this node.
+    pub(super) fn capacity_and_waiting(&self) -> (Arc<Capacity>, usize) {
         let state = self.lock();
         (Arc::clone(&state.capacity), state.waiting.len())
     }
@@ -151,7 +157,7 @@ impl SharedQueue {
                 let mut state = self.lock();
                 self.reconfigure(&mut state);
                 self.poll(state, None);
-            } else if tokio::time::timeout(IDLE_TIMEOUT, self.is_busy.notified()).await.is_err() {
+            } else if tokio::time::timeout(IDLE_TIMEOUT, self.became_busy.notified()).await.is_err() {
                 let timeout =
                     if self.with(|queue| queue.has_learned()) { LEARNED_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
                 let mut by_id = queues.lock();
@@ -233,7 +239,7 @@ impl SharedQueue {
             tokio::spawn(Arc::clone(self).draw_slot(latency_ms));
         }
         if state.queue.is_busy() {
-            self.is_busy.notify_one();
+            self.became_busy.notify_one();
         }
 
         // The lock is released first: a turn whose client is gone is dropped here, and dropping it takes the lock.

@@ -1,4 +1,5 @@
-//! The capacity that one attempt has got. It is corrected and released when the attempt ends.
+//! A *turn* is the provider capacity that a queue has granted to one attempt. The queue counts an estimate when it
+//! grants the turn. When the attempt ends, the turn tells the queue how, so that it can correct that estimate.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ pub(crate) struct Turn {
     /// What the queue has counted for this attempt. It is `None` only during the drop.
     admission: Option<Admission>,
     slot: Option<WalletReservation>,
-    /// How it ends if it is dropped now.
+    /// The outcome that the queue is told if the turn is dropped now.
     pub(crate) ending: Ending,
     /// The meaning of the provider's 429, if the attempt got one.
     rate_limited: Option<RateLimited>,
@@ -70,7 +71,7 @@ impl Drop for Turn {
         // The concurrency slot is released first, so that it is free when the queue admits the next request.
         self.slot = None;
         let Some(admission) = self.admission.take() else { return };
-        // Without a runtime, the node is stopping.
+        // Without a runtime, the node is stopping, and `update` could not spawn its tasks.
         if tokio::runtime::Handle::try_current().is_ok() {
             self.queue.update(|queue| match self.rate_limited {
                 Some(RateLimited::TooLarge) => queue.finish(admission, Ending::NotSent, clock::now()),
