@@ -30,7 +30,7 @@ impl Wait {
     }
 }
 
-/// `draw` is a random number from 0 to 1.
+/// The length of the next pause, or `None` if the wait has reached `limit`. `draw` is a random number from 0 to 1.
 fn next_pause(waited: Duration, limit: Duration, draw: f64) -> Option<Duration> {
     let left = limit.checked_sub(waited).filter(|left| !left.is_zero())?;
     let pause = (waited / BACKOFF_DIVISOR).clamp(MIN_PAUSE, MAX_PAUSE);

@@ -1,4 +1,7 @@
 //! The refusal of a request for which a provider has no capacity.
+//!
+//! A Capacity resource describes a provider's rate limits. Requests that do not fit yet wait in its queue, and are
+//! refused if they leave the queue without being sent.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,11 +26,11 @@ pub struct NoCapacity {
 pub(crate) enum Reason {
     TimedOut,
     QueueFull,
-    /// It would not have got its turn in time.
+    /// The expected wait is longer than the request may wait.
     Hopeless,
-    /// Its rule prefers the next backend to waiting.
+    /// The route rule sends the request to the next backend instead of letting it wait (spillover).
     Spilled,
-    /// The backend from which it had spilled over has room for it now.
+    /// The request had spilled over to this backend, and its original backend has room for it now.
     Returned,
 }
 
@@ -40,7 +43,7 @@ impl fmt::Display for NoCapacity {
             Reason::Hopeless => f.write_str(" and the request would not be served in time")?,
             Reason::Spilled | Reason::Returned => return Ok(()),
         }
-        // A stream that has started has no other place for this.
+        // The message repeats `Retry-After`, because a stream that has already started cannot get that header.
         write!(f, "; try again in {} s", ceil_seconds(self.retry_after))
     }
 }

@@ -16,7 +16,7 @@ pub struct GuardrailRefusal {
     pub(crate) name: Arc<str>,
     pub(crate) phase: Phase,
     pub(crate) cause: Cause,
-    /// Which line of a batch it is about.
+    /// The line of a batch that was refused, if the request is a batch.
     pub place: Option<String>,
     pub(crate) location: Option<Location>,
 }
@@ -75,7 +75,7 @@ impl GuardrailRefusal {
         if self.is_block() { "guardrail_blocked" } else { "guardrail_failed" }
     }
 
-    /// Agents take 403 for a failed sign-in, so a block has 400, as at Azure OpenAI and LiteLLM.
+    /// Blocked content gets 400, as at Azure OpenAI and LiteLLM, because agents treat 403 as a failed sign-in.
     pub(super) const fn status_kind_and_retry(&self) -> (StatusCode, ErrorKind, Retry) {
         if self.is_block() {
             (StatusCode::BAD_REQUEST, ErrorKind::InvalidRequest, Retry::Never)

@@ -1,4 +1,5 @@
-//! What the logs learn about a refusal.
+//! Copies a refusal into the request's `RequestContext`, from which the logs are written. A refusal is either the
+//! outcome of the request, or the reason why one attempt failed over to another backend.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -32,6 +33,7 @@ impl Refusal {
                 if context.pending_check.is_none() { self.provider_error(None) } else { None };
         }
 
+        // These refusals come from authentication, but they know the client, so the logs can name it.
         if let Self::ExpiredKey(client)
         | Self::Inactive(_, Some(client))
         | Self::Denied { client: Some(client), .. } = self
@@ -58,13 +60,13 @@ impl Refusal {
         });
     }
 
-    /// The message without a provider's own words, and with a mark around any value from a body.
+    /// The message for the logs. It omits a provider's error text, and marks any value that is quoted from a body.
     pub(crate) fn logged_message(&self) -> String {
         if matches!(self, Self::EarlyStreamError(_)) {
             return "the backend reported an error".to_owned();
         }
         let message = self.to_string();
-        // The errors of the JSON parser have the value that it did not expect in quotes.
+        // The JSON parser quotes the unexpected value in its errors, as in `invalid type: string "abc"`.
         if matches!(self, Self::Malformed(_) | Self::Untranslatable(_) | Self::InvalidResponse { .. })
             && let Some((before, rest)) = message.split_once('"')
         {

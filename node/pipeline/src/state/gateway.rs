@@ -158,8 +158,8 @@ impl Gateway {
         self.limits.admission_wait.unwrap_or_else(measured)
     }
 
-    /// How long a further lease may take to arrive, if the cluster is slow. A request for it waits for the batch in
-    /// flight and then for its own, and half a batch is the margin.
+    /// How long a further lease may take to arrive, or `None` if the cluster is not slow. The time is 2.5 lease
+    /// batches: a request waits for the batch in flight and then for its own, and half a batch is the margin.
     pub(crate) fn slow_lease_time(&self) -> Option<Duration> {
         let latency = self.member.wallet.latency();
         (latency > SLOW_LATENCY).then(|| latency * 5 / 2)
@@ -173,7 +173,7 @@ impl Gateway {
             && self.member.failure().is_none()
     }
 
-    /// Milliseconds since this node started: the clock of pauses after rate limits. Never 0.
+    /// Milliseconds since this node started, and never 0. Pauses after rate limits are timed with this clock.
     pub fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX).saturating_add(1)
     }

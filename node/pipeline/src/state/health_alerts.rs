@@ -1,6 +1,6 @@
 //! Tells the webhook when a backend becomes degraded or down, and when it is healthy again.
 //!
-//! Health is a matter of a region, so each region reports for itself. Of the nodes that see a problem, the one with the
+//! Health is tracked per region, so each region sends its own alerts. Of the nodes that see a problem, the one with the
 //! lowest ID reports it, and also reports its end.
 
 use std::sync::Arc;
@@ -26,7 +26,9 @@ const STEADY_CHECKS: u32 = 5;
 #[derive(Default)]
 struct Watch {
     state: State,
+    /// When `state` was first seen.
     since_ms: u64,
+    /// How many times in a row `state` has been seen.
     checks: u32,
     /// The problem that was last reported, by this node or another.
     reported: Option<State>,
@@ -44,7 +46,8 @@ pub fn start(gateway: Arc<Gateway>) -> Result<(), SpawnError> {
         for (name, upstream) in &*config.upstreams {
             let summary = upstream.summary(None, gateway.elapsed_ms());
             let watch = watches.entry(name.clone()).or_default();
-            if !watch.has_news(&summary, clock::unix_ms()) {
+            let should_report = watch.observe(&summary, clock::unix_ms());
+            if !should_report {
                 continue;
             }
             if watch.reported.is_none() {
@@ -61,8 +64,8 @@ pub fn start(gateway: Arc<Gateway>) -> Result<(), SpawnError> {
 
 impl Watch {
     /// Notes the current state, and returns whether it should be reported.
-    fn has_news(&mut self, summary: &Summary, now_ms: u64) -> bool {
-        // Single failures, rate limits and the steps of a recovery are no incidents of their own.
+    fn observe(&mut self, summary: &Summary, now_ms: u64) -> bool {
+        // Single failures, rate limits and the steps of a recovery do not cause alerts.
         let is_minor =
             matches!(summary.reason, Some(Reason::NoSuccess | Reason::Paused | Reason::Recovering));
         if is_minor || summary.state == State::Unknown {

@@ -1,4 +1,8 @@
-//! Fetches [kept](super::kept) items and turns from other nodes, deletes them there, and responds to such queries.
+//! Fetches pieces of Responses API conversations from the other nodes that [keep](super::kept) them in memory, deletes
+//! them there, and responds to such queries. A client's next request may reach any node.
+//!
+//! An *item* is one element of a response's output. A *turn* is a request with its response, and is kept as two
+//! *parts*. An ID names the node that issued it, which is asked first. A long result is fetched in pages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +23,12 @@ use crate::state::peer::{ItemQuery, KeptRequest, PeerRequest};
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The max number of nodes that are asked at a time.
 const MAX_CONCURRENT: usize = 16;
-/// A query between nodes is limited to 4 KiB.
+/// The max IDs in one query. With `MAX_ID_BYTES`, this keeps a query within its limit of 4 KiB.
 const MAX_IDS: usize = 48;
 const MAX_ID_BYTES: usize = 72;
+/// How many of a request's IDs are searched for those of one node. The search is bounded, because it may run once for
+/// each ID.
+const MAX_SEARCHED_IDS: usize = 16 * MAX_IDS;
 /// The result of a query for items that finds none.
 const NO_ITEMS: &[u8] = b"{}";
 
@@ -36,9 +43,9 @@ pub(crate) async fn fetch_items(
     author: &Arc<Author>,
 ) -> BTreeMap<String, Bytes> {
     let issuer = items::node_of(&ids[0]);
-    let is_there = |id: &&String| id.len() <= MAX_ID_BYTES && items::node_of(id) == issuer;
-    // The search for further IDs of that node is bounded, because this function may run once for each ID of a request.
-    let wanted: Vec<String> = ids.iter().take(16 * MAX_IDS).filter(is_there).take(MAX_IDS).cloned().collect();
+    let has_same_issuer = |id: &&String| id.len() <= MAX_ID_BYTES && items::node_of(id) == issuer;
+    let wanted: Vec<String> =
+        ids.iter().take(MAX_SEARCHED_IDS).filter(has_same_issuer).take(MAX_IDS).cloned().collect();
     let asking = raw(owners);
     let query =
         move |offset| PeerRequest::Items(ItemQuery { owners: asking.clone(), ids: wanted.clone(), offset });
@@ -78,7 +85,7 @@ pub(crate) async fn delete(gateway: &Gateway, owners: &[Owner], id: &str) -> Opt
     if id.len() > MAX_ID_BYTES {
         return Some(false);
     }
-    let had_turn = gateway.history.kept.delete(owners, id);
+    let mut had_turn = gateway.history.kept.delete(owners, id);
     let query = PeerRequest::Kept(KeptRequest::Delete { owners: raw(owners), id: id.to_owned() }).encode();
     let peer_query = gateway.member.node.peer_query().clone();
     let ask = move |peer| {
@@ -88,11 +95,15 @@ pub(crate) async fn delete(gateway: &Gateway, owners: &[Owner], id: &str) -> Opt
     };
     let replies = stream::iter(live_peers(&gateway.member.node)).map(ask).buffer_unordered(MAX_CONCURRENT);
     let replies = gateway.member.runtime().spawn(replies.collect::<Vec<_>>()).await.ok()?;
-    replies.into_iter().try_fold(had_turn, |had_turn, reply| Some(had_turn | (reply? == "true")))
+    for reply in replies {
+        had_turn |= reply? == "true";
+    }
+    Some(had_turn)
 }
 
 /// The whole result of `query` from the node that issued `id`. If that node has restarted or left, another one has
-/// taken its entries over, so all are asked.
+/// taken its entries over, so all are asked. `query` builds the request for a byte offset. The result is empty if no
+/// node has anything.
 async fn fetch(
     gateway: &Gateway,
     id: &str,
@@ -102,16 +113,7 @@ async fn fetch(
         return Vec::new();
     }
     let node = &gateway.member.node;
-    // Gossip may not show the issuer yet.
-    let issuer = items::node_of(id).filter(|issuer| *issuer != node.id());
-    let address =
-        |id| node.replica().with_state(|state| Some((id, state.nodes().node(id)?.member.address.clone())));
-    let mut others = live_peers(node);
-    let is_live = others.extract_if(.., |(id, _)| Some(*id) == issuer).count() > 0;
-    let mut first = issuer.and_then(address);
-    if !is_live {
-        others.extend(first.take());
-    }
+    let rounds = peers_to_ask(node, id);
 
     let peer_query = node.peer_query().clone();
     let ask = move |peer: Peer| {
@@ -131,7 +133,7 @@ async fn fetch(
     };
     // The connections between nodes belong to the cluster's runtime.
     let task = gateway.member.runtime().spawn(async move {
-        for peers in [Vec::from_iter(first), others] {
+        for peers in rounds {
             let mut results = stream::iter(peers).map(ask.clone()).buffer_unordered(MAX_CONCURRENT);
             while let Some(result) = results.next().await {
                 if result.is_some() {
@@ -142,6 +144,25 @@ async fn fetch(
         None
     });
     task.await.ok().flatten().unwrap_or_default()
+}
+
+/// The nodes to ask for `id`, in two rounds: first its issuer, and then all others. An issuer that gossip does not show
+/// is asked only in the second round. It is still asked, because gossip may be late.
+fn peers_to_ask(node: &Node, id: &str) -> [Vec<Peer>; 2] {
+    let issuer_id = items::node_of(id).filter(|issuer| *issuer != node.id());
+    let mut others = live_peers(node);
+    let is_issuer_live = others.iter().any(|(peer_id, _)| Some(*peer_id) == issuer_id);
+    others.retain(|(peer_id, _)| Some(*peer_id) != issuer_id);
+
+    let issuer: Option<Peer> = issuer_id.and_then(|issuer_id| {
+        node.replica()
+            .with_state(|state| Some((issuer_id, state.nodes().node(issuer_id)?.member.address.clone())))
+    });
+    if is_issuer_live {
+        return [Vec::from_iter(issuer), others];
+    }
+    others.extend(issuer);
+    [Vec::new(), others]
 }
 
 /// The other nodes that gossip shows, with those of this region first.
@@ -161,7 +182,8 @@ fn typed(owners: &[[u8; 8]]) -> Vec<Owner> {
     owners.iter().copied().map(Owner).collect()
 }
 
-/// Responds to a query for items. The result ends with the item that fills its first page. Blocks.
+/// Responds to a query for items with one page of a JSON object that maps IDs to items. No more items are added once
+/// they fill a page, so the sender may have to ask again for the rest. Blocks.
 pub fn respond_with_items(gateway: &Gateway, ItemQuery { owners, ids, offset }: &ItemQuery) -> Vec<u8> {
     if !gateway.history.has_applied_erasures() {
         return Vec::new();
@@ -186,29 +208,31 @@ pub fn respond_with_items(gateway: &Gateway, ItemQuery { owners, ids, offset }: 
 pub fn respond(gateway: &Gateway, request: KeptRequest) -> Vec<u8> {
     let history = &gateway.history;
     match request {
-        KeptRequest::Parts { owners, id, offset } => {
-            if !history.has_applied_erasures() {
-                return Vec::new();
-            }
-            // The result ends with the part that fills its first page.
-            let owners = typed(&owners);
-            let mut encoded = Vec::new();
-            let mut size = 0;
-            let mut next = Some(id);
-            while let Some(id) = next.take().filter(|_| size < PAGE_BYTES)
-                && let Some((owner, entry)) = history.kept.turns.get(&owners, &id)
-            {
-                next.clone_from(&entry.previous);
-                let [head, json] = Placed { owner, id, entry }.encode();
-                size += head.len() + json.len();
-                encoded.extend([head, json]);
-            }
-            wire::page(&encoded, offset)
-        }
+        KeptRequest::Parts { owners, id, offset } => respond_with_parts(gateway, &typed(&owners), id, offset),
         KeptRequest::Delete { owners, id } => {
             history.kept.delete(&typed(&owners), &id).to_string().into_bytes()
         }
         KeptRequest::TakeOver(offer) => history.take_over_kept(offer).to_string().into_bytes(),
         KeptRequest::Page { offset } => history.kept.handover.page(offset),
     }
+}
+
+/// Responds with one page of the part `id` and the parts before it. No more parts are added once they fill a page.
+fn respond_with_parts(gateway: &Gateway, owners: &[Owner], id: String, offset: usize) -> Vec<u8> {
+    if !gateway.history.has_applied_erasures() {
+        return Vec::new();
+    }
+    let mut encoded = Vec::new();
+    let mut size = 0;
+    let mut next = Some(id);
+    while size < PAGE_BYTES
+        && let Some(id) = next.take()
+        && let Some((owner, entry)) = gateway.history.kept.turns.get(owners, &id)
+    {
+        next.clone_from(&entry.previous);
+        let [head, json] = Placed { owner, id, entry }.encode();
+        size += head.len() + json.len();
+        encoded.extend([head, json]);
+    }
+    wire::page(&encoded, offset)
 }

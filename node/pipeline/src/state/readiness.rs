@@ -31,7 +31,9 @@ impl Gateway {
         let wallet = &self.member.wallet;
         let has_strict_budgets = || {
             let mut budgets = config.snapshot.quota.budgets.all();
-            budgets.any(|kept| kept.budget.enforcement == Enforcement::Strict && kept.budget.is_listed())
+            budgets.any(|compiled| {
+                compiled.budget.enforcement == Enforcement::Strict && compiled.budget.is_listed()
+            })
         };
         if config.revision == 0 {
             return Readiness::NotReady("no configuration yet".to_owned());
@@ -50,6 +52,8 @@ impl Gateway {
         if let Some(failure) = self.member.failure().or_else(|| self.member.stuck_replica()) {
             return Readiness::NotReady(failure);
         }
+        // `partition_reason` is set if this node is cut off from the leader. `refusing` tells whether many requests
+        // have failed for lack of leases.
         match (self.member.partition_reason(), wallet.refusing()) {
             (Some(cause), _) if wallet.is_failing_open() => Readiness::Partitioned(format!(
                 "serving strict budgets without leases, as an operator has ordered: {cause}"

@@ -1,5 +1,7 @@
-//! Finds the agent run that a request belongs to. Some agents give each subagent an ID of its own and name only its
-//! parent, so nodes remember which run each subagent belongs to.
+//! Finds the agent run that a request belongs to, from the session headers that coding agents send.
+//!
+//! A *run* is a top-level agent session with all its subagents. Some agents give each subagent an ID of its own and
+//! name only its parent, so nodes remember which run each subagent belongs to, and ask each other about it.
 
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,8 +20,9 @@ const RUN_HEADERS: [&str; 2] = ["agent-session-id", "x-claude-code-session-id"];
 /// The headers that name an agent's own session: the current and the former ones of Codex, and those of opencode.
 const SESSION_HEADERS: [&str; 6] =
     ["session-id", "thread-id", "session_id", "conversation_id", "x-session-id", "x-session-affinity"];
-/// What a Codex subagent calls its parent by.
+/// The header with the ID by which a Codex agent's subagents name it as their parent.
 const THREAD_HEADER: &str = "thread-id";
+/// The headers in which a subagent names its parent.
 const PARENT_HEADERS: [&str; 2] = ["x-codex-parent-thread-id", "x-parent-session-id"];
 /// A longer ID, or one with other than the usual characters, is replaced by its hash.
 const MAX_ID_BYTES: usize = 64;
@@ -27,7 +30,7 @@ const MAX_ID_BYTES: usize = 64;
 const MAX_SUBAGENTS: NonZeroUsize = NonZeroUsize::new(20_000).expect("not 0");
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The run of each subagent. Both names start with the consumer.
+/// Maps the ID of each subagent to the ID of its run. Both have the form `consumer/id`.
 pub struct Lineage(Mutex<LruCache<Arc<str>, Arc<str>>>);
 
 impl Default for Lineage {
@@ -39,7 +42,7 @@ impl Default for Lineage {
 }
 
 impl Lineage {
-    /// Responds to another node.
+    /// Responds to another node's query for the run of `agent`, with JSON. It is `null` if the agent is unknown.
     pub fn respond(&self, agent: &str) -> Vec<u8> {
         serde_json::to_vec(&self.run_of(agent)).unwrap_or_default()
     }
@@ -78,7 +81,7 @@ pub(crate) async fn resolve(
 
 /// Like [`resolve`], without asking other nodes. `None` if the request names no session.
 pub(crate) fn named(lineage: &Lineage, consumer: &str, headers: &HeaderMap) -> Option<Arc<str>> {
-    // This is cheaper than a look-up of each name.
+    // Return early if there is no session header. One scan is cheaper than a look-up of each name.
     let is_known = |name: &str| {
         RUN_HEADERS.iter().chain(&SESSION_HEADERS).chain(&PARENT_HEADERS).any(|known| *known == name)
     };
@@ -96,7 +99,8 @@ fn find(consumer: &str, headers: &HeaderMap, names: &[&str]) -> Option<Arc<str>>
     Some(scoped(consumer, value.as_bytes()))
 }
 
-/// A parent has sent a request before its subagent does. If no node knows it as a subagent, it is the run.
+/// Finds the run of `parent`, on this node or on the others. A parent sends a request before its subagents do, so if it
+/// is a subagent itself, some node has recorded that. Otherwise the parent's own ID is the run.
 async fn run_of_parent(lineage: &Lineage, member: &Member, parent: Arc<str>) -> Arc<str> {
     if let Some(run) = lineage.run_of(&parent) {
         return run;

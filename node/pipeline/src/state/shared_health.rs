@@ -1,4 +1,8 @@
-//! Drives the health model of every address, and exchanges its findings with the other nodes of the region by gossip.
+//! Shares the health of upstreams among the nodes of a region, so that they all learn of a fault that one detects.
+//!
+//! Each upstream address has a *monitor*, which tracks its health per model. On every tick, this task gives each
+//! monitor the *findings* that the other nodes have gossiped, such as "this model is avoided here". It then gossips the
+//! monitors' own findings.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -16,7 +20,7 @@ use tollgate_upstream::Monitors;
 
 use crate::state::gateway::Gateway;
 
-/// A finding as it travels.
+/// A finding in the form that is gossiped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Report {
     /// The ID of the address's monitor.
@@ -25,7 +29,7 @@ struct Report {
     finding: Finding,
 }
 
-/// What the other nodes of this node's region say.
+/// The findings of the other nodes in this node's region.
 #[derive(Default)]
 pub(super) struct Region {
     /// The number of serving nodes, including this one.
@@ -33,7 +37,7 @@ pub(super) struct Region {
     by_address: HashMap<u32, Vec<PeerFinding>>,
 }
 
-/// Never returns.
+/// Ticks all monitors and gossips their findings. Never returns.
 pub async fn run(gateway: Arc<Gateway>, monitors: Monitors) {
     let node = &gateway.member.node;
     let peers = node.gossip().peers();
@@ -56,10 +60,10 @@ pub async fn run(gateway: Arc<Gateway>, monitors: Monitors) {
                 }));
             });
             for Report { model, finding, .. } in &reports[first_new..] {
-                if let Finding::Avoided { fault, .. } = finding
-                    && avoided.insert((address, *model))
-                    && !was_avoided.contains(&(address, *model))
-                {
+                let Finding::Avoided { fault, .. } = finding else { continue };
+                let key = (address, *model);
+                let is_first_in_tick = avoided.insert(key);
+                if is_first_in_tick && !was_avoided.contains(&key) {
                     let reason = Reason::Fault(*fault).text();
                     tracing::info!(upstream = %name, reason, "circuit breaker opened, notifying other nodes");
                 }

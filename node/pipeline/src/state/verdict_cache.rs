@@ -1,4 +1,7 @@
-//! Remembers what external checks have found in texts, so that a conversation's earlier messages are not sent again.
+//! Caches what the external services of Guardrails have found in texts. Each request of a conversation repeats the
+//! earlier messages, and the cache keeps those from being sent to the service again.
+//!
+//! It also caches whether each service supports everything that its Guardrail rule asks it to detect.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,11 +11,11 @@ use lru::LruCache;
 use tollgate_guardrails::Finding;
 
 const MAX_BYTES: usize = 32 << 20;
-/// A service's own configuration may change.
+/// How long findings are cached. They expire because the service's own configuration may change.
 const TTL: Duration = Duration::from_hours(1);
-/// How soon it is noticed that a service supports more or less.
+/// How long a service's answer about what it supports is cached.
 const SUPPORT_TTL: Duration = Duration::from_mins(5);
-/// About what an entry or a finding takes besides its texts.
+/// The approximate memory of an entry or a finding, apart from its texts.
 const OVERHEAD_BYTES: usize = 128;
 
 /// A hash of the service, the caller, the phase and the text.
@@ -22,6 +25,7 @@ pub(crate) type Key = [u8; 32];
 pub(crate) struct VerdictCache(Mutex<Entries>);
 
 struct Entries {
+    /// When each text was checked, and its findings.
     by_key: LruCache<Key, (Instant, Vec<Finding>)>,
     bytes: usize,
     /// For each service's identity, when it was asked whether it supports what its rule lists, and the answer.
@@ -41,6 +45,7 @@ impl VerdictCache {
         (inserted.elapsed() < TTL).then(|| findings.clone())
     }
 
+    /// Whether the service supports all that its rule lists. `None` if the service must be asked.
     pub(crate) fn is_supported(&self, service: &str) -> Option<bool> {
         let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (asked, has_all) = entries.support.get(service)?;

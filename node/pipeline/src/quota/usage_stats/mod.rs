@@ -60,7 +60,8 @@ impl Default for UsageStatsRegistry {
 }
 
 impl UsageStatsRegistry {
-    /// Returns what was learned about a model at a backend. `names` must include the version of its price.
+    /// Returns the learned price of a model at a backend. `names` is the backend, the model and the version of its
+    /// configured price.
     pub(crate) fn learned_price(&self, names: impl Hash) -> Arc<LearnedPrice> {
         let mut all = self.prices.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= MAX_PAIRS {

@@ -1,8 +1,11 @@
-//! Pseudonymizes people in this node's logs, also those whom it has missed.
+//! Applies `tollgate pseudonymize` to this node's logs, even if the node was unreachable when the command ran.
 //!
-//! `tollgate pseudonymize` first asks every running node to change its logs, and then adds an *erasure* to the
-//! replicated state. Each node applies the erasures for which it was not asked, and stores how many it has applied.
-//! Until then it is not *current*, and neither shows nor exports the records that they may concern.
+//! The command first asks every running node to rewrite its logs. Each such rewrite is a *pass*. The command then adds
+//! an *erasure*, which names the person by hashes, to the replicated state. A node that finds an erasure without a
+//! matching pass makes that pass then. It stores the number of erasures that it has applied.
+//!
+//! A node is *current* once it has applied all erasures. Until then, it neither shows nor exports the records that they
+//! may concern.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -21,7 +24,7 @@ use tollgate_runtime::clock::unix_ms;
 
 use crate::state::kept::Kept;
 
-/// How often a node looks for new erasures.
+/// How often a caller that waits for this node to become current checks again.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often this node looks for erasures that it has not applied.
 pub(super) const APPLY_INTERVAL: Duration = Duration::from_millis(250);
@@ -113,7 +116,8 @@ impl Eraser {
         let mut work = self.work();
         let started_ms = unix_ms();
         let changed = self.change(scope, names)?;
-        // A file may have moved between the receiver's pass and this one. Only a stored erasure would reach it.
+        // This node is handing its files over, so a file may have missed both the receiver's pass and this one. Only a
+        // stored erasure would fix that later, so fail if the cluster cannot store one.
         if work.is_closed && !can_store_erasures(&self.cluster) {
             return Err(io::Error::other("it is passing its logs to another node"));
         }
@@ -149,6 +153,7 @@ impl Eraser {
                 self.change(scope, &self.pseudonymizer_for(&undone))?;
             }
         }
+        // Forget the passes whose erasures have now arrived.
         work.passes.retain(|pass| !missed.iter().any(|erasure| pass.covers(pass.scope, erasure)));
         self.applied.store(count, Ordering::SeqCst);
         self.save(count)
@@ -240,13 +245,14 @@ impl Eraser {
             all.key_names.extend(erasure.key_names.iter().cloned());
             all.consumers.extend(erasure.consumers.iter().cloned());
         }
-        // Newer records belong to whoever has the name now. Those from the future were dated by a wrong clock.
+        // Records from after the erasures are spared, because they belong to whoever has the name now. Records dated
+        // over an hour in the future are not spared, because a wrong clock dated them.
         let spared_ms = self.concerned_before_ms(erasures.iter().copied())..unix_ms() + HOUR_MS;
         Pseudonymizer::from_hashes(&self.cluster.node().object_key(), all, spared_ms)
     }
 
-    /// Erasures concern the records from before them. They also concern all records from before this node started,
-    /// which does not depend on how well its clock was set then.
+    /// The time before which records are subject to `erasures`: that of the latest erasure, or this node's start if
+    /// that is later. Using the start covers all records of earlier runs, however the clock was set then.
     fn concerned_before_ms<'a>(&self, erasures: impl Iterator<Item = &'a Erasure>) -> u64 {
         erasures.map(|erasure| erasure.at_ms).fold(self.started_ms, u64::max)
     }

@@ -1,4 +1,10 @@
-//! Takes over the logs of a node that leaves, one step for each of its requests, and the kept turns of one that stops.
+//! The receiving side of two handovers from another node of the region.
+//!
+//! - A node that leaves the cluster passes on its log files (`leave` is the sending side). It sends one request for
+//!   each step: begin, fetch a chunk, install.
+//! - A node that stops passes on the Responses API conversations that it keeps in memory (`state::kept`).
+//!
+//! Both go through `Eraser::inherit`, which refuses data that may still name a person whom this node has erased.
 
 use std::io;
 use std::sync::Arc;
@@ -26,27 +32,28 @@ impl History {
         serde_json::to_vec(&reply).unwrap_or_default()
     }
 
-    /// Fetches the kept turns that a node offers, and returns whether this node has them all. Blocks.
+    /// Fetches the conversations that a stopping node offers, and returns whether this node has them all. Blocks.
     pub(crate) fn take_over_kept(&self, KeptOffer { from, erasures }: KeptOffer) -> bool {
         let kept = Arc::clone(&self.kept);
         let eraser = Arc::clone(&self.eraser);
         let member = Arc::clone(&self.member);
-        let install = move |keep: &mut dyn FnMut()| {
-            let keep = || {
-                keep();
+        // `take_over` calls this for each page. The eraser runs `store_page` only if the data is acceptable.
+        let install = move |store_page: &mut dyn FnMut()| {
+            let result = eraser.inherit(erasures, || {
+                store_page();
                 Ok(())
-            };
-            eraser.inherit(erasures, keep).is_ok()
+            });
+            result.is_ok()
         };
-        self.has_applied_erasures()
-            && self
-                .block_on(async move { kept.take_over(&member.node, from, install).await })
-                .unwrap_or(false)
+        if !self.has_applied_erasures() {
+            return false;
+        }
+        self.block_on(async move { kept.take_over(&member.node, from, install).await }).unwrap_or(false)
     }
 
     fn take_step(&self, request: &HandoverRequest) -> Result<HandoverReply, InheritError> {
         let HandoverRequest { from, erasures, offer, step } = request;
-        // Gossip may not have told the sender yet.
+        // This node may be leaving too, which the sender may not know from gossip yet.
         if self.member.is_leaving() {
             return Err(InheritError::Closed);
         }

@@ -1,7 +1,9 @@
 //! What a stopping node does with its logs: it finishes the content export, and if it leaves the cluster, passes all
 //! files to other nodes of its region. [`super::inherit`] is the receiving side.
 //!
-//! A query between nodes is small, but its response may be large. So this node tells the receiver which chunk is next,
+//! Files are passed in *bundles*, and each bundle goes to one peer.
+//!
+//! Only responses between nodes may be large, not queries. So this node tells the receiver which chunk is next,
 //! and the receiver fetches it. One chunk is in memory at a time, and every step has a timeout.
 
 use std::collections::BTreeSet;
@@ -39,6 +41,7 @@ struct Sender {
     failed_peers: BTreeSet<u64>,
     /// The names of the peers that have taken a bundle.
     receivers: BTreeSet<String>,
+    /// When a step last succeeded.
     progressed: Instant,
     /// The most recent reason why a bundle was not taken.
     problem: String,
@@ -98,7 +101,9 @@ async fn finish_export(history: &Arc<History>) {
         if let Ok(finished) = timeout(EXPORT_TIMEOUT, &mut export).await {
             break finished.unwrap_or_else(|panic| Err(io::Error::other(panic)));
         }
-        if !history.member.is_leaving() || history.content.uploads() == uploads {
+        // A leaving node keeps waiting for as long as uploads make progress.
+        let should_wait = history.member.is_leaving() && history.content.uploads() != uploads;
+        if !should_wait {
             break Err(io::ErrorKind::TimedOut.into());
         }
     };
@@ -139,23 +144,23 @@ impl Sender {
         tracing::info!(files = count, "passing the logs to another node");
         let discovery_deadline = Instant::now() + Node::DISCOVERY_TIMEOUT;
         self.progressed = Instant::now();
-        let mut kept = 0_usize;
+        let mut unplaced = 0_usize;
         for bundle in bundles {
             if !self.place(&bundle, discovery_deadline).await {
-                kept += 1;
+                unplaced += 1;
             } else if let Err(error) = blocking(move || bundle.delete()).await {
                 tracing::warn!("cannot delete a log file that another node has taken: {error}");
             }
         }
         *self.history.outgoing() = None;
 
-        if kept == 0 {
+        if unplaced == 0 {
             let receivers = Vec::from_iter(self.receivers).join(", ");
             tracing::info!(files = count, "passed the logs to {receivers}");
         } else {
             self.history.member.keep_last_logs();
             tracing::error!(
-                "no other node has taken {kept} of {count} log files ({}); they are still in the data directory, \
+                "no other node has taken {unplaced} of {count} log files ({}); they are still in the data directory, \
                  in requests/, incidents/ and content/",
                 self.problem
             );
@@ -226,16 +231,17 @@ impl Sender {
     }
 
     async fn send(&mut self, bundle: &Bundle, peer: &Peer) -> Result<(), SendError> {
-        // If this node stays behind, the receiver decides whether that matters.
+        // Wait until this node has applied all erasures. After a timeout, send anyway: the receiver refuses the bundle
+        // if it has applied more.
         let deadline = Instant::now() + BUSY_TIMEOUT;
         while !self.history.eraser.is_current() && Instant::now() < deadline {
             sleep(eraser::POLL_INTERVAL).await;
         }
-        // The number is read before the files are opened, so that it is true of them.
+        // The number is read before the files are opened, so that they have at least this many erasures applied.
         let erasures = self.history.eraser.applied();
         let bundle = bundle.clone();
         let Some(open) = blocking(move || bundle.open()).await.map_err(SendError::Unreadable)? else {
-            // It has expired meanwhile.
+            // The bundle has expired meanwhile, so there is nothing to send.
             return Ok(());
         };
         let offer = open.offer.clone();

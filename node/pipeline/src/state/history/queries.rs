@@ -38,7 +38,7 @@ struct Target {
 }
 
 impl<T> LogResponses<T> {
-    /// One response for each node. That of a stopped node is an error which says so.
+    /// One response for each node. A stopped node gets an error as its response.
     pub fn into_all(self) -> Vec<PeerResponse<T>> {
         let mut all = self.running;
         for StoppedNode { node, name } in self.stopped {
@@ -81,7 +81,7 @@ impl History {
                     let response = decoded.map_err(|_| "the node runs another version".to_owned());
                     running.push(PeerResponse { node, name, response });
                 }
-                // Gossip was out of date.
+                // The node is recorded as stopped. It was asked only because gossip was out of date.
                 Err(_) if is_stopped => stopped.push(StoppedNode { node, name }),
                 Err(error) => running.push(PeerResponse { node, name, response: Err(error.to_string()) }),
             }

@@ -1,7 +1,8 @@
-//! Passes the entries of a node that stops to another node of its region.
+//! Passes the conversations that a stopping node keeps in memory to another node of its region. An *entry* is one kept
+//! piece of a conversation (see the parent module).
 //!
-//! A query between nodes is small, but its response may be large. So the node that stops makes an offer, and the
-//! receiver fetches the pages before it responds.
+//! Only responses between nodes may be large, not queries. So the stopping node sends a small offer (`hand_over`). The
+//! receiver fetches the encoded entries page by page (`take_over`), and then responds to the offer.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -17,8 +18,9 @@ use super::Kept;
 use super::wire::{self, PAGE_BYTES, Placed};
 use crate::state::peer::{KeptOffer, KeptRequest, PeerRequest};
 
-/// How long a node that stops waits for all its offers together, and for one of them.
+/// How long a stopping node waits for all its offers together.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of one offer, and of fetching one page.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The encoded entries of this node, once it has begun to pass them on.
@@ -32,7 +34,8 @@ impl Outgoing {
 }
 
 impl Kept {
-    /// Offers the entries to one peer after another. `erasures` is the number of erasures that are applied to them.
+    /// Offers the entries to one peer after another. `erasures` is the number of runs of `tollgate pseudonymize` that
+    /// were applied to the entries.
     pub(crate) async fn hand_over(&self, node: &Node, erasures: u64) {
         let encoded = self.handover.0.get_or_init(|| {
             let entries = self.turns.entries().into_iter().chain(self.items.entries());
@@ -58,8 +61,10 @@ impl Kept {
         );
     }
 
-    /// Takes over the entries of the node `from`. `install` decides whether a page may be kept, and runs the closure
-    /// that keeps it. Returns whether all were kept.
+    /// Fetches and stores the entries of the node `from`. Returns whether all were stored.
+    ///
+    /// For each page, `install` gets a closure that stores it. `install` runs that closure and returns true, or returns
+    /// false to refuse the handover.
     pub(crate) async fn take_over(
         &self,
         node: &Node,
@@ -70,6 +75,7 @@ impl Kept {
             node.replica().with_state(|state| Some(state.nodes().node(from)?.member.address.clone()));
         let Some(address) = address else { return false };
         let mut offset = 0;
+        // The bytes that are not decoded yet. An entry may span several pages.
         let mut pending = Vec::new();
         loop {
             let query = PeerRequest::Kept(KeptRequest::Page { offset }).encode();
@@ -79,8 +85,9 @@ impl Kept {
             };
             offset += page.len();
             pending.extend_from_slice(&page);
-            // What arrives after this node has begun its own handover would be lost.
-            if !install(&mut || self.keep_whole_entries(&mut pending)) || self.handover.0.get().is_some() {
+            let is_installed = install(&mut || self.store_complete_entries(&mut pending));
+            // If this node has begun its own handover, that does not include this page, so the page would be lost.
+            if !is_installed || self.handover.0.get().is_some() {
                 return false;
             }
             if page.len() < PAGE_BYTES {
@@ -89,12 +96,12 @@ impl Kept {
         }
     }
 
-    /// Moves the whole entries at the start of `pending` to their shelves.
-    fn keep_whole_entries(&self, pending: &mut Vec<u8>) {
+    /// Stores the complete entries at the start of `pending`, and removes their bytes from it.
+    fn store_complete_entries(&self, pending: &mut Vec<u8>) {
         let mut rest = &pending[..];
         while let Some(Placed { owner, id, entry }) = Placed::decode(&mut rest) {
-            let place = if turns::is_kept(&id) { &self.turns } else { &self.items };
-            place.insert(owner, id, entry);
+            let store = if turns::is_kept(&id) { &self.turns } else { &self.items };
+            store.insert(owner, id, entry);
         }
         let used = pending.len() - rest.len();
         pending.drain(..used);

@@ -1,4 +1,4 @@
-//! What a node keeps of the Responses API where the provider keeps nothing. It is only ever in memory.
+//! Keeps Responses API conversations in memory, so that clients can continue them even if the provider stores nothing.
 //!
 //! - An *item* is one element of a response's `output`. A client may send it back by its ID. The values that
 //!   Guardrails have masked are kept as items too, under an owner that no client has.
@@ -74,7 +74,7 @@ impl Kept {
 
     /// Removes a turn of one of `owners` with its items, and returns whether this node had the turn.
     pub(super) fn delete(&self, owners: &[Owner], id: &str) -> bool {
-        // The IDs of a turn's input and items have its stem between underscores.
+        // The IDs of a turn's items contain its stem: for the turn `resp_abc`, that is `_abc_`.
         let stem = format!("{}_", id.trim_start_matches("resp"));
         let mut had_turn = false;
         for owner in owners {

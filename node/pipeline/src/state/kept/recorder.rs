@@ -1,4 +1,8 @@
-//! Keeps a turn and its output items while the response passes.
+//! Stores one Responses API request and its response in `Kept`, while the response passes to the client.
+//!
+//! A *turn* is a request with its response. Its input is stored when the recorder starts, and its output when the
+//! response is complete. If no stored output refers to the input, dropping the recorder removes the input again. Each
+//! output *item* is also stored by itself, because a client may refer to it by ID.
 
 use std::sync::Arc;
 
@@ -25,11 +29,12 @@ pub(crate) struct Recorder {
     kept: Arc<Kept>,
     owner: Owner,
     author: Arc<Author>,
-    /// `None` if there is no room for the turn. Its items may still fit.
+    /// The IDs of this turn and the previous one, to write into the response. `None` if there is no room for the turn.
+    /// Its items may still fit.
     label: Option<Label>,
     /// The request asks for compaction, so its output replaces the conversation.
     is_compaction: bool,
-    /// Whether a kept output follows the input.
+    /// Whether a stored output refers to the input, which must then stay.
     needs_input: bool,
 }
 
@@ -49,7 +54,7 @@ impl Recorder {
         let author = Arc::new(author);
         let input =
             Entry { json: turns::input(&body)?, previous: previous.clone(), author: Arc::clone(&author) };
-        // A conversation that evicts its own turns could not be continued.
+        // The turn is kept only if its whole conversation fits. Otherwise it would evict its own earlier turns.
         let is_kept =
             kept.turns.has_room_for(conversation_bytes) && kept.turns.insert(owner, input_id(&id), input);
         let label = is_kept.then_some(Label { id, previous });
@@ -60,7 +65,7 @@ impl Recorder {
     /// Reads a whole response or one event, and returns it as the client gets it.
     pub(crate) fn record(&mut self, text: Bytes) -> Bytes {
         for (id, item) in items::finished(&text) {
-            // Only the gateway's IDs are looked up.
+            // Items are only ever looked up by IDs that the gateway issued, so others are not stored.
             if items::node_of(&id).is_some() {
                 self.kept.items.insert(self.owner, id, self.entry(item.to_owned().into(), None));
             }
@@ -68,13 +73,13 @@ impl Recorder {
         let Some(label) = &self.label else { return text };
         let labelled = label.apply(text);
         if let Some(output) = labelled.output {
-            // A compaction that has failed cannot be continued.
-            let previous = match (self.is_compaction, turns::has_compaction(&output)) {
-                (false, _) => Some(input_id(&label.id)),
-                (true, true) => None,
-                (true, false) => return labelled.text,
-            };
-            let follows_input = previous.is_some();
+            // A compaction that has failed cannot be continued, so its output is not stored.
+            if self.is_compaction && !turns::has_compaction(&output) {
+                return labelled.text;
+            }
+            // The output of a compaction starts a new chain. Any other output follows the input.
+            let follows_input = !self.is_compaction;
+            let previous = follows_input.then(|| input_id(&label.id));
             let is_kept = self.kept.turns.insert(self.owner, label.id.clone(), self.entry(output, previous));
             self.needs_input = is_kept && follows_input;
         }

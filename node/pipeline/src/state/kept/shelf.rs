@@ -98,8 +98,9 @@ impl Shelf {
 }
 
 impl Contents {
-    /// Changes one owner's entries. `change` counts what it adds, and returns what it removes. The result is whether it
-    /// has removed an entry.
+    /// Runs `change` on one owner's entries, and updates the sizes and their index. Returns whether an entry was
+    /// removed. `change` must add the size of a new entry to `Share::bytes`, and return the entry that it removed or
+    /// replaced, whose size is subtracted here.
     fn change(&mut self, owner: Owner, change: impl FnOnce(&mut Share) -> Option<Entry>) -> bool {
         let mut share = self
             .by_owner

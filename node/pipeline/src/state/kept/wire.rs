@@ -10,26 +10,29 @@ use serde::{Deserialize, Serialize};
 use super::{Author, Entry};
 use crate::state::objects::ids::Owner;
 
-/// A shorter page is the last.
+/// The size of a full page. A shorter page is the last of its result.
 pub(crate) const PAGE_BYTES: usize = 512 * 1024;
 
-/// An entry with its place on a shelf.
+/// An entry with the owner and ID under which it is stored.
 pub(crate) struct Placed {
     pub(crate) owner: Owner,
     pub(crate) id: String,
     pub(crate) entry: Entry,
 }
 
+/// The line of JSON before an entry's content. `A` is `&Author` for encoding, and `Author` for decoding.
 #[derive(Serialize, Deserialize)]
 struct Head<A> {
     owner: [u8; 8],
     id: String,
     previous: Option<String>,
     author: A,
+    /// The length of the content that follows.
     bytes: usize,
 }
 
 impl Placed {
+    /// Returns the head line and the content.
     pub(crate) fn encode(self) -> [Bytes; 2] {
         let Entry { json, previous, author } = self.entry;
         let head = Head { owner: self.owner.0, id: self.id, previous, author: &*author, bytes: json.len() };

@@ -1,4 +1,8 @@
-//! The rate limits that a response's headers state, and the account that they belong to.
+//! Parses a provider's rate limit headers: the limits per minute that they state, and the provider account that they
+//! belong to. The queues for provider capacity learn their limits from these.
+//!
+//! An account is an organization, and within it a project (at OpenAI) or a workspace (at Anthropic). Each level can
+//! have its own limits. A backend's API keys may belong to several accounts, whose limits then add up.
 //!
 //! <https://platform.openai.com/docs/guides/rate-limits> <https://docs.claude.com/en/api/rate-limits>
 //! <https://console.groq.com/docs/rate-limits>
@@ -14,8 +18,11 @@ use tollgate_upstream::token_limits::TokenLimit;
 
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
-/// A limit per minute is full again within a minute, which providers round up.
+/// The latest reset that a limit per minute can state: a minute, plus a margin because providers round up.
 const LATEST_MINUTE_RESET_MS: u64 = MINUTE_MS + 5_000;
+
+/// A derived period within 2% of a day counts as a day.
+const DAY_TOLERANCE_MS: u64 = DAY_MS / 50;
 
 /// The names of the headers of one limit.
 struct Names {
@@ -86,10 +93,14 @@ impl Stated {
     /// Whether the reset shows that the limit is not per minute. Groq's headers for requests count a day.
     fn has_long_period(self) -> bool {
         let Some(reset_ms) = self.reset_ms else { return false };
-        // Early in the day, the little that was used refills within a minute. Its rate then gives the period.
+        if reset_ms > LATEST_MINUTE_RESET_MS {
+            return true;
+        }
+        // A daily limit that is hardly used also refills within a minute, so derive the period from the refill rate.
+        // For example, if 1 of 14,400 is used and refills in 6 s, the period is 14,400 * 6 s, which is a day.
         let used = self.limit.saturating_sub(self.remaining);
         let period_ms = reset_ms.saturating_mul(self.limit).checked_div(used);
-        reset_ms > LATEST_MINUTE_RESET_MS || period_ms.is_some_and(|ms| ms.abs_diff(DAY_MS) < DAY_MS / 50)
+        period_ms.is_some_and(|ms| ms.abs_diff(DAY_MS) < DAY_TOLERANCE_MS)
     }
 
     /// The sum of this many equal limits.
@@ -124,7 +135,7 @@ pub(crate) fn limits(
     })
 }
 
-/// The limit toward which one account counts an output cap.
+/// The token limit of the account that responded, from OpenAI's headers. A request's output cap counts toward it.
 pub(crate) fn token_limit(headers: &HeaderMap) -> Option<TokenLimit> {
     let Stated { limit, remaining, .. } = openai_tokens(headers, AccountCount::ONE)?;
     Some(TokenLimit { limit, remaining })
@@ -143,6 +154,7 @@ fn workspace_tokens(headers: &HeaderMap) -> Option<Stated> {
     let limit_of = |names: &Names| Stated::read(headers, names).map_or(0, |one| one.limit);
     let input = limit_of(&ANTHROPIC_INPUT);
     let output = limit_of(&ANTHROPIC_OUTPUT);
+    // Without a workspace limit, the header only repeats the organization's input or output limit, or their sum.
     let is_repeated = [input, output, input.saturating_add(output)].contains(&tightest.limit);
     (!is_repeated).then_some(tightest)
 }

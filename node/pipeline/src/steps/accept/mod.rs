@@ -35,7 +35,7 @@ pub(crate) struct Rest {
 /// rest is returned, so that the client can be authenticated before it occupies more memory.
 pub(crate) async fn begin(call: &mut Call, max_bytes: usize) -> Result<Option<Rest>, Refusal> {
     let Some(body) = call.unread_body.take() else { return Ok(None) };
-    // Other bodies are forwarded with their encoding.
+    // Only the body of a model call is decompressed. Other bodies are forwarded with their encoding.
     let is_decoded = matches!(call.kind, Kind::Model(_));
     let encoding = if is_decoded { Encoding::take(&mut call.headers)? } else { Encoding::Identity };
     let mut rest = Rest { body, encoding, max_bytes, deadline: Instant::now() + BODY_TIMEOUT };
