@@ -17,11 +17,8 @@ use crate::quota::{self, RequestBucket};
 
 impl CostEstimate<'_> {
     /// Combines a granted reservation with the state that enforces it.
-    pub(super) fn activate(
-        &self,
-        reservation: Reservation,
-        ReservationSize { length, control, .. }: ReservationSize,
-    ) -> ActiveReservation {
+    pub(super) fn activate(&self, reservation: Reservation, size: ReservationSize) -> ActiveReservation {
+        let ReservationSize { length, control, .. } = size;
         let account = Arc::clone(&self.account);
         let bound = self.bound;
         // `Capped` reserves less than the max length, and sends that as the cap. `Growing` extends the reservation as
@@ -33,40 +30,15 @@ impl CostEstimate<'_> {
             OutputControl::Full => self.needs_cap().then_some(length),
         };
         // `length` and `cap` apply to one output, and a request can ask for several.
-        let max_length = cap.unwrap_or(self.max_length).saturating_mul(bound.outputs);
         let reserved = length.saturating_mul(bound.outputs);
-        let member = &self.routed.gateway.member;
-        // `growing` tracks the output against the reservation, even one of a fixed size. It is `None` if no budget
-        // limits the output. If a cap may truncate the response, `exhausted_budget` is the budget that the client is
-        // then told about.
-        let growing = match control {
-            OutputControl::Growing => {
-                let mut growing = ReservationGrowth::new(member, reserved, max_length, &account.usage_stats);
-                // The output that the model generates while a slow cluster grants an extension.
-                growing.wait_tokens = self.min_lead_tokens();
-                // The wallet gets the leases for the expected growth in advance.
-                growing.expected = stream_lease::expect_growth(self, length);
-                if cap.is_some() {
-                    growing.exhausted_budget = self.scarcest();
-                }
-                Some(growing)
-            }
-            OutputControl::Capped | OutputControl::Full if self.limits_output() => {
-                let mut capped = ReservationGrowth::capped(member, reserved, &account.usage_stats);
-                if control == OutputControl::Capped {
-                    capped.exhausted_budget = self.scarcest();
-                }
-                Some(capped)
-            }
-            OutputControl::Capped | OutputControl::Full => None,
-        };
+        let growing = self.track_output(size, cap);
         let request = &self.prompt.request;
         let facts = account.facts;
         // A model may be billed for reasoning that it does not stream. That output is bounded by the reservation if a
         // budget limits the output, and otherwise by the client's cap or the model's max.
-        let unlimited = self.routed.call.peek.output_cap.unwrap_or(facts.max_output());
+        let max_output = self.routed.call.peek.output_cap.unwrap_or(facts.max_output());
         let may_reason = facts.may_hide_reasoning() && self.generating_endpoint().is_some();
-        let max_hidden_output = if self.limits_output() { reserved } else { unlimited };
+        let max_hidden_output = if self.limits_output() { reserved } else { max_output };
         ActiveReservation {
             reservation,
             bound,
@@ -88,6 +60,36 @@ impl CostEstimate<'_> {
             },
             account,
         }
+    }
+
+    /// Returns the state that tracks the output against the reservation, even against one of a fixed size. `None` if no
+    /// budget limits the output. If a cap may truncate the response, `exhausted_budget` is set to the budget that the
+    /// client is then told about.
+    fn track_output(&self, size: ReservationSize, cap: Option<u64>) -> Option<ReservationGrowth> {
+        let member = &self.routed.gateway.member;
+        let usage_stats = &self.account.usage_stats;
+        let reserved = size.length.saturating_mul(self.bound.outputs);
+        if size.control == OutputControl::Growing {
+            let max_length = cap.unwrap_or(self.max_length).saturating_mul(self.bound.outputs);
+            let mut growing = ReservationGrowth::new(member, reserved, max_length, usage_stats);
+            // The output that the model generates while a slow cluster grants an extension.
+            growing.wait_tokens = self.min_lead_tokens();
+            // The wallet gets the leases for the expected growth in advance.
+            growing.expected = stream_lease::expect_growth(self, size.length);
+            if cap.is_some() {
+                growing.exhausted_budget = self.scarcest();
+            }
+            return Some(growing);
+        }
+
+        if !self.limits_output() {
+            return None;
+        }
+        let mut fixed = ReservationGrowth::capped(member, reserved, usage_stats);
+        if size.control == OutputControl::Capped {
+            fixed.exhausted_budget = self.scarcest();
+        }
+        Some(fixed)
     }
 
     /// The index of the budget with the smallest balance relative to the cost of a max-length response.

@@ -13,8 +13,7 @@ use crate::state::gateway::Gateway;
 pub(crate) struct Denial {
     pub(crate) refusal: Refusal,
     pub(super) on_exhausted: OnExhausted,
-    /// The request's part in the budget that refused: that budget and its local bucket. `None` if no balance caused the
-    /// denial.
+    /// The budget that refused, with its local bucket. `None` if no balance caused the denial.
     pub(super) bucket: Option<RequestBucket>,
 }
 

@@ -42,7 +42,7 @@ const COMPLETION_DEFAULT: u64 = 16;
 /// The provider is asked to count a prompt of uncertain size if its bound takes more than 1/N of a balance.
 const UNCERTAIN_DIVISOR: u64 = 8;
 /// The divisor for `fits` that allows all of a balance.
-const WHOLE_BALANCE: u64 = 1;
+pub(super) const WHOLE_BALANCE: u64 = 1;
 
 /// How well the size of the input is known.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -64,8 +64,13 @@ pub(crate) async fn reserve(
     // A pinned call can use only that candidate.
     let (candidate, active) = match plan.pinned {
         Some(candidate) => {
-            let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter)).await;
-            (candidate, active.inspect_err(|denial| denial.record(gateway)).map_err(|denial| denial.refusal)?)
+            match Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter)).await {
+                Ok(active) => (candidate, active),
+                Err(denial) => {
+                    denial.record(gateway);
+                    return Err(denial.refusal);
+                }
+            }
         }
         None => reserve_any(routed, &mut skipped, counter, context).await?,
     };

@@ -14,7 +14,8 @@ use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
 use crate::refusal::budget_state::BudgetState;
 
-/// Why the budgets would not pay for a request at one candidate, and what happens then.
+/// Why the budgets would not pay for a request at one candidate (a backend of the route rule), and whether the request
+/// would then be refused or fall back to another candidate.
 pub(crate) type Unpaid = (Refusal, OnExhausted);
 
 /// Checks that the budgets could pay for the request at `candidate`, once running requests have released their

@@ -101,6 +101,7 @@ impl Prompt {
         account: &Account,
     ) -> Result<(), Refusal> {
         let body = &call.body;
+        // Counting takes time in proportion to the body, unless it must read documents or load the tokenizer first.
         let is_linear = !self.request.attachments.has_documents && bound::is_tokenizer_loaded(model);
         // The account's key identifies its ledger row. Only its consumer is needed, to select the cached counts.
         let cache = CacheScope { cache: &COUNTS, owner: &account.key.consumer };

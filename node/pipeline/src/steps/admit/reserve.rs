@@ -78,7 +78,9 @@ pub(crate) async fn reserve_for(
     let mut deadline = started + wait;
     let final_deadline = deadline + gateway.limits.contention_wait;
     let mut pending = PendingReservation { routed, estimate, started, final_deadline };
+    // The denial of the max cost, if other requests hold the quota for it.
     let mut contention = None;
+    // The size of the max cost, if its lease is only late and may still arrive.
     let mut awaited_size = None;
     // First try the max cost, without counting the input. `decide` offers that size only if the budgets are ample, or
     // count only requests.
@@ -234,14 +236,15 @@ impl PendingReservation<'_> {
                 break;
             }
         }
+        Ok(Err(self.denial_to_report(last_denial)))
+    }
+
+    /// The outcome of `try_all` if no size was reserved. `last_denial` is `None` if there was no size to try.
+    fn denial_to_report(&self, last_denial: Option<Denial>) -> Denial {
         let no_backend =
             || Denial::from(Refusal::NoBackend { route: self.routed.plan.rule.route.to_string() });
-        let last_denial = last_denial.unwrap_or_else(no_backend);
-        Ok(Err(if self.is_provisional(&last_denial) {
-            last_denial.into_temporary(self.typical_duration())
-        } else {
-            last_denial
-        }))
+        let denial = last_denial.unwrap_or_else(no_backend);
+        if self.is_provisional(&denial) { denial.into_temporary(self.typical_duration()) } else { denial }
     }
 
     /// Tries one size, and decides how much of the time until `deadline` it gets. `next` has the sizes that follow it.
@@ -306,8 +309,9 @@ impl PendingReservation<'_> {
     }
 
     /// Decides again after the cluster refused `size`, which means that this node's balance was outdated.
-    /// `outdated_reads` is how often the balance has been read again so far, and any shorter length may be chosen. It
-    /// is `None` once those reads are used up, and each refusal then halves the length.
+    ///
+    /// `outdated_reads` is how often the balance has been read again so far. While it is `Some`, any shorter length may
+    /// be chosen. It is `None` after `MAX_OUTDATED_READS`, and each refusal then halves the length.
     async fn shorter_sizes(&self, size: ReservationSize, outdated_reads: Option<u32>) -> ReservationSizes {
         let max_length =
             if outdated_reads.is_some() { size.length.saturating_sub(1) } else { size.length / 2 };

@@ -9,7 +9,7 @@ use tollgate_ratelimit::response::{lead_tokens, tokens_in_flight};
 use tollgate_upstream::StreamingSupport;
 
 use super::decision::{self, Balance, Budgets, Demand, History, Limited, ReservationSizes};
-use super::estimate::{CostEstimate, MEDIAN, P90, Stage};
+use super::estimate::{CostEstimate, MEDIAN, P90, Stage, WHOLE_BALANCE};
 use crate::billing::bill;
 use crate::quota;
 
@@ -99,8 +99,7 @@ impl CostEstimate<'_> {
             !self.is_stoppable() || self.prompt.is_uncertain() || !self.prompt.request.hosted.is_empty();
         // Record this before the reservation is granted. Otherwise streams admitted meanwhile would reserve too little.
         // A dry run, or a request whose input exceeds the balance, will reserve nothing, so it is not recorded.
-        // The 1 compares the input with the whole balance, instead of a fraction of it.
-        if is_large && !self.routed.plan.is_dry_run && self.fits(&self.bound, 1) {
+        if is_large && !self.routed.plan.is_dry_run && self.fits(&self.bound, WHOLE_BALANCE) {
             large.record(self.enforced().filter(|budget| bill::counts_usage(budget)));
         }
         is_large || large.has_recent(self.enforced())
@@ -148,8 +147,10 @@ impl CostEstimate<'_> {
     fn is_stoppable(&self) -> bool {
         let peek = &self.routed.call.peek;
         let is_visible = self.account.facts.is_stoppable() && !self.prompt.request.has_hidden_output;
+        // A learned price means that responses have cost more than this model's price. Another model may then be
+        // serving, which `facts` does not describe.
         is_visible
-            && self.account.learned.is_empty() // Otherwise another model may serve, of which the facts say nothing.
+            && self.account.learned.is_empty()
             && self.can_grow()
             && !self.is_full
             && !peek.background

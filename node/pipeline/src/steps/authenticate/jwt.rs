@@ -86,10 +86,12 @@ pub(super) async fn verify_jwt<'t>(
 /// Refuses a verified token if its person is offboarded. This also applies if the token's subject maps to a Consumer
 /// that does not name the person as its user.
 pub(super) fn check_person(config: &ActiveConfig, token: &Token<'_>) -> Result<(), Refusal> {
-    // The claims are read only if there are *leavers*: people who were offboarded. `None` means that the person has not
-    // chosen a team to act for.
-    if !config.people.has_no_leavers()
-        && let Ok(Some(sign_in)) = config.snapshot.sign_in_for(token.issuer())
+    // The claims are read only if anybody was offboarded.
+    if config.people.has_no_leavers() {
+        return Ok(());
+    }
+    // `None` means that the person has not chosen a team to act for.
+    if let Ok(Some(sign_in)) = config.snapshot.sign_in_for(token.issuer())
         && let Ok(person) = sign_in.person(token.claims(), None)
     {
         config.people.check_user(&person.user)?;

@@ -247,7 +247,8 @@ async fn authenticate_consumer(
                     let source = KeySource::Header { name, prefix: prefix.into() };
                     return Ok((keyless_identity(Arc::clone(consumer)), source));
                 }
-                // An alias of a person's Team matches no rule. The rule of its model authenticates the token again.
+                // The request may name a model alias that the person's Team defines, which matches no rule. The person
+                // is accepted here to resolve the alias. The rule of the real model then authenticates the token again.
                 if let Some(call) = unrouted
                     && let Ok(Some(person)) = person_identity(config, issuer, &token)
                     && call.alias_target(&person.consumer).is_some()

@@ -1,4 +1,5 @@
-//! The checks of where a request comes from.
+//! Checks where a request comes from: its TLS client certificate, its IP address and its origin (CSRF). These checks
+//! are part of authentication, together with a SecurityPolicy's `authorization` rules.
 
 use std::sync::Arc;
 
@@ -44,16 +45,17 @@ pub(crate) fn check_certificate<'a>(
 }
 
 impl VerifiedCertificate<'_> {
-    /// The Consumer that has one of the certificate's names. `without_key` is the refusal of the client's API key.
+    /// The Consumer that has one of the certificate's names. `key_refusal` is why no API key or token identified the
+    /// client. Any reason other than a missing or unknown key is returned as the error.
     pub(super) fn identity(
         self,
         consumers: &ConsumerTable,
-        without_key: Refusal,
+        key_refusal: Refusal,
     ) -> Result<KeyRecord, Refusal> {
         let Self { gateway, certificate: ClientCertificate { names, .. } } = self;
         // An unknown key is ignored, because SDKs insist on sending some key.
-        if !matches!(without_key, Refusal::NoKey | Refusal::UnknownKey) {
-            return Err(without_key);
+        if !matches!(key_refusal, Refusal::NoKey | Refusal::UnknownKey) {
+            return Err(key_refusal);
         }
         let Some(consumer) = names.iter().find_map(|name| consumers.by_certificate(gateway, name)) else {
             let reason = format!(

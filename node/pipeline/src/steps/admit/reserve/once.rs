@@ -1,4 +1,7 @@
 //! Asks the wallet once for a reservation of one size, and turns its refusal into a denial.
+//!
+//! The wallet gets one amount for each budget, and `Refused::part` is the index of the budget that could not pay. The
+//! request is repeated at once only if the budgets or the wallet have changed, or an alternative budget can pay.
 
 use std::sync::Arc;
 use std::time::Instant;
