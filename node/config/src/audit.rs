@@ -28,36 +28,51 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     };
 
     let mut changes: Vec<&Change> = changes.iter().filter(|change| is_audited(change)).collect();
-    changes.sort_by_key(|change| change.key.kind != "Budget"); // Budgets first, so that they are listed.
-    let mut changes = changes.into_iter();
-    let described = changes.by_ref().filter_map(|change| {
-        // An offboarding is logged as an action on the user, not as a change to its Secret.
-        if Record::of(&change.key) == Some(Record::Offboarded)
-            && let Some(record) = &change.entry
-            && let Some((action, user)) = super::people::describe(&record.written)
-        {
-            return Some(entry(action, user, String::new()));
-        }
-        if Record::of(&change.key) == Some(Record::DisabledBackend)
-            && let Some(record) = &change.entry
-            && let Some((action, backend)) = super::disabled::describe(&record.written)
-        {
-            return Some(entry(action, backend, String::new()));
-        }
-        let before = resources.get(&change.key).map(|stored| &stored.entry.written);
-        let (action, detail) = match &change.entry {
-            Some(entry) => difference(before, &entry.written)?,
-            None => ("deleted", describe_identity(resources, change).unwrap_or_default()),
-        };
-        Some(entry(action, name_of(&change.key), detail))
-    });
+    // Budgets go first, so that the limit on entries does not cut them off.
+    changes.sort_by_key(|change| change.key.kind != "Budget");
 
-    let mut all: Vec<AuditEntry> = described.take(MAX_ENTRIES_PER_WRITE).collect();
-    // The iterator still has the changes that were not reached before the limit.
-    if changes.len() > 0 {
-        all.push(entry("changed", format!("up to {} more resources", changes.len()), String::new()));
+    let mut all = Vec::new();
+    let mut remaining = changes.into_iter();
+    while all.len() < MAX_ENTRIES_PER_WRITE {
+        let Some(change) = remaining.next() else { break };
+        if let Some(Description { action, subject, detail }) = describe_change(resources, change) {
+            all.push(entry(action, subject, detail));
+        }
+    }
+    if remaining.len() > 0 {
+        all.push(entry("changed", format!("up to {} more resources", remaining.len()), String::new()));
     }
     all
+}
+
+/// What an audit entry says about one change.
+struct Description {
+    action: &'static str,
+    /// The resource, user or backend that the action concerns.
+    subject: String,
+    detail: String,
+}
+
+/// Returns `None` if the change leaves the resource's content the same.
+fn describe_change(resources: &ResourceMap, change: &Change) -> Option<Description> {
+    let Some(entry) = &change.entry else {
+        let detail = describe_identity(resources, change).unwrap_or_default();
+        return Some(Description { action: "deleted", subject: name_of(&change.key), detail });
+    };
+
+    // Offboarding a user or disabling a backend is logged as that action, not as a change to the record's Secret.
+    let record_action = match Record::of(&change.key) {
+        Some(Record::Offboarded) => super::people::describe(&entry.written),
+        Some(Record::DisabledBackend) => super::disabled::describe(&entry.written),
+        Some(Record::DeletedKey | Record::Confirmed) | None => None,
+    };
+    if let Some((action, subject)) = record_action {
+        return Some(Description { action, subject, detail: String::new() });
+    }
+
+    let before = resources.get(&change.key).map(|stored| &stored.entry.written);
+    let (action, detail) = difference(before, &entry.written)?;
+    Some(Description { action, subject: name_of(&change.key), detail })
 }
 
 /// Whether a change gets an entry. The records that the admin API writes by itself do not.
@@ -67,8 +82,8 @@ fn is_audited(Change { key, entry, .. }: &Change) -> bool {
     !is_automatic && !UNAUDITED_KINDS.contains(&&*key.kind)
 }
 
-/// The identity of a deleted Consumer: the number to which its objects at providers, such as files, are bound. A new
-/// Consumer needs it in order to own them.
+/// Formats the identity of a deleted Consumer. Its objects at providers, such as files, are bound to that number, so
+/// an operator needs it to hand them to a new Consumer.
 fn describe_identity(resources: &ResourceMap, Change { key, .. }: &Change) -> Option<String> {
     if key.kind != CONSUMER {
         return None;
@@ -99,9 +114,10 @@ fn difference(before: Option<&ResourceSource>, after: &ResourceSource) -> Option
     }
 }
 
-/// The positions of the changes that belong in the history. `resources` is the store before the changes.
+/// The indexes of the changes that `tollgate history` lists. `resources` is the store before the changes.
 pub(super) fn listed_changes(resources: &ResourceMap, changes: &[Change]) -> Vec<usize> {
-    // Parsing both versions of very many resources would be slow, so a new comment then counts as a change.
+    // Parsing both versions of very many resources would be slow. A large write therefore compares only their text, and
+    // an edited YAML comment counts as a change.
     let is_same = if changes.len() > MAX_ENTRIES_PER_WRITE {
         ResourceSource::has_same_content
     } else {

@@ -1,10 +1,11 @@
-//! Splits a change that is too large for one write.
+//! Splits a change that is too large for one write into parts, in an order that is safe to commit one by one.
 //!
-//! If a Consumer were committed before its Budgets, its API key could spend without a limit in between. A Budget that
-//! went first would get a warning, or an error from an older node, until each of its patterns matches a Consumer.
-//! So a large change is ordered
-//! by *stage*. Each Consumer has a stage of its own, which also has the Budgets that become valid with it. All other
-//! resources have stage 0. A stage other than 0 is never split.
+//! A Consumer and its Budgets must be in the same part. If the Consumer came first, its API key could spend without a
+//! limit in between. If a Budget came first, it would get a warning, or an error from an older node, until each of its
+//! patterns matches a Consumer.
+//!
+//! So resources are grouped by *stage*. Each Consumer has a stage of its own, which also has the Budgets that become
+//! valid with it, and which is never split. All other resources have stage 0, which may be split anywhere.
 
 use std::cmp::Reverse;
 
@@ -27,7 +28,7 @@ pub fn stored_bytes(value: &impl serde::Serialize) -> usize {
     OVERHEAD_BYTES + serde_json::to_vec(value).map_or(0, |json| json.len())
 }
 
-/// When a change is made, from first to last.
+/// The order of writes and deletions within a large change, from first to last.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Turn {
     Write,
@@ -71,20 +72,23 @@ pub fn split(items: &[(Option<&Loaded>, usize)]) -> Vec<Vec<usize>> {
         return if items.is_empty() { Vec::new() } else { vec![(0..items.len()).collect()] };
     }
 
-    let mut parts: Vec<Vec<usize>> = Vec::new();
-    // Start as if a part were full, so that the first round opens one.
-    let mut bytes = BATCH_BYTES;
-    for together in write_order(items).chunk_by(|one, other| one.stage == other.stage && one.stage > 0) {
-        if bytes >= BATCH_BYTES {
-            parts.push(Vec::new());
-            bytes = 0;
-        }
-        let part = parts.last_mut().expect("the first round adds a part");
-        for item in together {
+    let is_inseparable = |one: &Placed, other: &Placed| one.stage == other.stage && one.stage > 0;
+    let mut parts = Vec::new();
+    let mut part = Vec::new();
+    let mut part_bytes = 0;
+    for group in write_order(items).chunk_by(is_inseparable) {
+        for item in group {
             let (_, item_bytes) = items[item.position];
-            bytes += item_bytes;
+            part_bytes += item_bytes;
             part.push(item.position);
         }
+        if part_bytes >= BATCH_BYTES {
+            parts.push(std::mem::take(&mut part));
+            part_bytes = 0;
+        }
+    }
+    if !part.is_empty() {
+        parts.push(part);
     }
     parts
 }

@@ -99,6 +99,14 @@ struct Pass {
     resynced_at: Instant,
 }
 
+/// The budgets that a pass checks.
+enum Scope {
+    /// A full pass.
+    All { started_at: Instant },
+    /// Only the budgets that have changed, or were just retired. `resynced_at` is the time of the last full pass.
+    Changed { names: BTreeSet<String>, resynced_at: Instant },
+}
+
 /// Updates the quota state's budgets after each configuration change, while this node is the leader.
 pub async fn reconcile(config: Config, member: Arc<Member>) {
     let mut reconciler: Option<Reconciler> = None;
@@ -149,36 +157,16 @@ impl Reconciler {
             .replica()
             .with_state(|state| (state.quota().budget_count(), state.quota().max_budgets()));
 
-        // `changed` is `None` for a full pass, which checks all budgets. Within `RESYNC_INTERVAL` of a full pass, it is
-        // enough to check the names that have changed.
-        let mut changed = None;
-        let mut resynced_at = Instant::now();
-        if let Some(last) = &self.last
-            && last.resynced_at.elapsed() < RESYNC_INTERVAL
-        {
-            let mut names: BTreeSet<String> =
-                wanted.changed_since(&last.budgets).map(str::to_owned).collect();
-            if names.is_empty() {
-                return;
-            }
-            // If the changes might exceed the max number of budgets, make a full pass, which can delete any retired
-            // budget to make room.
-            if count + names.len() <= max {
-                names.extend(self.retired.drain(..));
-                changed = Some(names);
-                resynced_at = last.resynced_at;
-            }
-        }
+        let Some(scope) = self.next_scope(wanted, count, max) else { return };
 
         // `wanted` has all configured budgets. `desired` has those that this pass checks, and `obsolete` the names that
         // it checks and that are no longer configured.
-        let mut desired: Vec<_> = match &changed {
-            Some(names) => names.iter().filter_map(|name| wanted.get(name)).collect(),
-            None => wanted.all().collect(),
-        };
-        let mut obsolete = match changed {
-            Some(names) => names.into_iter().collect(),
-            None => names_in_quota_state(member),
+        let (mut desired, mut obsolete, resynced_at): (Vec<_>, Vec<String>, _) = match scope {
+            Scope::All { started_at } => (wanted.all().collect(), names_in_quota_state(member), started_at),
+            Scope::Changed { names, resynced_at } => {
+                let desired = names.iter().filter_map(|name| wanted.get(name)).collect();
+                (desired, names.into_iter().collect(), resynced_at)
+            }
         };
         obsolete.retain(|name| wanted.get(name).is_none());
         // Budgets are listed by ID, and get their IDs in order of creation. So create them in the order of the files.
@@ -189,6 +177,26 @@ impl Reconciler {
         let is_done = self.remove(&obsolete, surplus, member).await.is_some()
             && self.define(&desired, member).await.is_some();
         self.last = is_done.then(|| Pass { budgets: wanted.clone(), resynced_at });
+    }
+
+    /// Chooses the budgets that the next pass checks, or returns `None` if no pass is needed. The quota state has
+    /// `count` budgets, and allows `max`.
+    fn next_scope(&mut self, wanted: &BudgetTable, count: usize, max: usize) -> Option<Scope> {
+        let all = Scope::All { started_at: Instant::now() };
+        let Some(last) = &self.last else { return Some(all) };
+        if last.resynced_at.elapsed() >= RESYNC_INTERVAL {
+            return Some(all);
+        }
+        let mut names: BTreeSet<String> = wanted.changed_since(&last.budgets).map(str::to_owned).collect();
+        if names.is_empty() {
+            return None;
+        }
+        // The changes might exceed the max number of budgets. A full pass can delete any retired budget to make room.
+        if count + names.len() > max {
+            return Some(all);
+        }
+        names.extend(self.retired.drain(..));
+        Some(Scope::Changed { names, resynced_at: last.resynced_at })
     }
 
     /// Takes each budget one step further: retires it or, if it is already retired, deletes it once its spend no longer
@@ -224,7 +232,8 @@ impl Reconciler {
                     if !self.supported.sessions && (budget.is_capacity() || budget.idle_ms().is_some()) {
                         tracing::warn!("{} needs data format 8", compiled.resource);
                         continue;
-                    } else if !self.supported.overrides && !compiled.overrides.is_empty() {
+                    }
+                    if !self.supported.overrides && !compiled.overrides.is_empty() {
                         tracing::warn!("the overrides of {} need data format 7", compiled.resource);
                     }
                     // `None` leaves the budget's overrides as they are.

@@ -130,7 +130,8 @@ impl Registry {
         });
         cluster.nodes.insert(node, pod.map(str::to_owned));
 
-        if cluster.watcher.is_none_or(|watcher| watcher != node && takes_over) {
+        let replaces_watcher = takes_over && cluster.watcher != Some(node);
+        if cluster.watcher.is_none() || replaces_watcher {
             cluster.watcher = Some(node);
             cluster.epoch += 1;
         }
@@ -164,9 +165,10 @@ impl Registry {
     /// Makes a cluster the config cluster. The former one is removed if it has no nodes.
     pub fn promote(&mut self, number: ClusterNumber) {
         let former = std::mem::replace(&mut self.config, number);
-        // Keep every other cluster. Keep the former config cluster if it is also the new one, or if it has nodes.
-        self.clusters
-            .retain(|other, cluster| *other != former || former == number || !cluster.nodes.is_empty());
+        let is_former_empty = self.clusters.get(&former).is_some_and(|cluster| cluster.nodes.is_empty());
+        if former != number && is_former_empty {
+            self.clusters.remove(&former);
+        }
     }
 
     fn all(&self) -> impl Iterator<Item = (ClusterNumber, &KubernetesCluster)> {

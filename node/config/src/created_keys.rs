@@ -131,21 +131,7 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
     let revoked: BTreeSet<&str> = revoked_keys::hashes(resources).collect();
     let mut warnings = Vec::new();
     for loaded in request.loaded.iter_mut().filter(|loaded| loaded.kind == CONSUMER) {
-        // Warn if the manifest brings back a revoked key. Without revoked keys, the conversion to JSON is skipped.
-        let json = if revoked.is_empty() { Value::Null } else { loaded.to_json().into_owned() };
-        for key in json["spec"]["apiKeys"].as_array().into_iter().flatten() {
-            if let Some(hash) = key["hash"].as_str()
-                && revoked.contains(hash)
-            {
-                let name = key["name"].as_str().unwrap_or_default();
-                let secret = revoked_keys::secret_name(hash);
-                warnings.push(format!(
-                    "the key {}/{name} was deleted and stays revoked; `tollgate delete secret {secret}` \
-                     enables it again",
-                    loaded.name
-                ));
-            }
-        }
+        warn_of_revoked_keys(loaded, &revoked, &mut warnings);
 
         let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
         let Some(stored) = stored else { continue };
@@ -168,6 +154,27 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
         }
     }
     warnings
+}
+
+/// Adds a warning for each key of the Consumer `loaded` whose hash is in `revoked`.
+fn warn_of_revoked_keys(loaded: &Loaded, revoked: &BTreeSet<&str>, warnings: &mut Vec<String>) {
+    if revoked.is_empty() {
+        return;
+    }
+    let json = loaded.to_json();
+    for key in json["spec"]["apiKeys"].as_array().into_iter().flatten() {
+        if let Some(hash) = key["hash"].as_str()
+            && revoked.contains(hash)
+        {
+            let name = key["name"].as_str().unwrap_or_default();
+            let secret = revoked_keys::secret_name(hash);
+            warnings.push(format!(
+                "the key {}/{name} was deleted and stays revoked; `tollgate delete secret {secret}` \
+                 enables it again",
+                loaded.name
+            ));
+        }
+    }
 }
 
 /// Adds the created keys of `stored` to `applied`. Returns `None` if there is nothing to add.

@@ -80,7 +80,8 @@ fn provider_names<'a>(route: &'a ResourceKey, json: &'a Value) -> impl Iterator<
     backends.filter_map(|backend| provider_name(route, backend)).map(str::to_owned)
 }
 
-/// Whether no Gateway is in force, and some route can use the default one.
+/// Whether no Gateway is in force, and some route can use the default one. A new Gateway that is still held back (see
+/// [`crate::hold`]) is not in force.
 pub(super) fn needs_default_gateway(written: &ResourceMap) -> bool {
     let mut routes = ROUTE_KINDS.into_iter().flat_map(|kind| of_kind(written, kind));
     of_kind(written, "Gateway").all(|(_, stored)| stored.entry.is_new_and_held())
@@ -93,7 +94,6 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
         return None;
     }
 
-    let of_kind = |kind: &'static str| of_kind(written, kind);
     let needs_gateway = needs_default_gateway(written);
     let uses_default_class = |stored: &StoredResource| {
         can_use_defaults(stored)
@@ -102,7 +102,8 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
                 .as_ref()
                 .is_some_and(|resource| resource.json()["spec"]["gatewayClassName"] == GATEWAY_NAME)
     };
-    let needs_class = needs_gateway || of_kind("Gateway").any(|(_, stored)| uses_default_class(stored));
+    let needs_class =
+        needs_gateway || of_kind(written, "Gateway").any(|(_, stored)| uses_default_class(stored));
     let referenced = stored_references(written);
     let is_needed = |key: &ResourceKey| match &*key.kind {
         "GatewayClass" => needs_class,

@@ -1,8 +1,10 @@
 //! Turns an admin API request into an atomic set of store changes. This module does no I/O.
 //!
+//! The request is applied to a copy of the store, and the copy is compiled with `revise`. The request fails if its own
+//! resources are invalid, or if it makes others invalid.
+//!
 //! A *provider copy* is a stored copy of the resources that a node generates from an API key in its environment. It is
-//! stored while a route refers to that provider, for the nodes that lack the key. `revise` compiles a set of resources,
-//! and reports their problems.
+//! stored while a route refers to that provider, for the nodes that lack the key.
 
 use std::collections::{BTreeMap, HashSet, btree_map};
 use std::sync::Arc;
@@ -72,6 +74,26 @@ impl EditScope {
         }
     }
 
+    /// The last valid version to save with a write over `stored`. The admin API saves none, because it rejects invalid
+    /// edits. Files and Kubernetes save one, and some checks compare an edit with it, so their previews do too.
+    fn last_valid_version(
+        self,
+        stored: Option<&Arc<StoredResource>>,
+    ) -> Option<tollgate_crds::ResourceSource> {
+        let stored = stored?;
+        let previews_other_source = self == Self::AsOwner && stored.entry.source != Source::Api;
+        previews_other_source.then(|| stored.entry.active().clone())
+    }
+
+    /// Whether writing `entry` would change nothing. A preview ignores the source, the file and the line.
+    fn is_already_stored(self, stored: &StoredResource, entry: &Entry) -> bool {
+        if self == Self::AsOwner {
+            stored.entry.written.has_same_content(&entry.written)
+        } else {
+            stored.entry.written == entry.written && stored.entry.source == entry.source
+        }
+    }
+
     /// Returns the hint to append to the error for a resource that is out of scope. The hint names the commands,
     /// because `tollgate key` gets the same error and has no `--force` flag.
     fn hint(stored: &StoredResource) -> &'static str {
@@ -121,15 +143,11 @@ pub fn apply(
     for item in loaded {
         let key = key_of(&item);
         let stored = resources.get(&key);
-        // A file or Kubernetes keeps the last valid version, on which the checks of an edit depend.
-        let replaced =
-            stored.filter(|stored| scope == EditScope::AsOwner && stored.entry.source != Source::Api);
-        let good = replaced.map(|stored| stored.entry.active().clone());
         let entry = Entry {
             source: Source::Api,
             written_at_s: at_s,
             written: item.source().clone(),
-            good,
+            good: scope.last_valid_version(stored),
             hold: None,
         };
         let btree_map::Entry::Vacant(slot) = edits.actions.entry(name_of(&key)) else {
@@ -143,13 +161,7 @@ pub fn apply(
         } else if entry.encode().len() > MAX_ENTRY_BYTES {
             // The problem concerns the whole resource, so it names no field and no value.
             problems.push(item.problem("", "", format!("at most {MAX_ENTRY_BYTES} bytes")));
-        } else if stored.is_some_and(|stored| {
-            if scope == EditScope::AsOwner {
-                stored.entry.written.has_same_content(&entry.written)
-            } else {
-                stored.entry.written == entry.written && stored.entry.source == entry.source
-            }
-        }) {
+        } else if stored.is_some_and(|stored| scope.is_already_stored(stored, &entry)) {
             slot.insert(EditAction::Unchanged);
         } else {
             slot.insert(EditAction::of_write(stored, &entry, scope));
@@ -172,8 +184,8 @@ pub fn apply(
 
     // The requested resources must be valid, and must not make other resources invalid.
     let before = revise(resources, context);
-    let (next, waiting) = revise_change(resources, &mut after, context);
-    problems.extend(waiting);
+    let (next, postponed_deletions) = revise_change(resources, &mut after, context);
+    problems.extend(postponed_deletions);
     problems.extend(next.too_many_budgets(&before, context));
     // Ignore the problems that other resources had before the request.
     let known: HashSet<&Problem> = before.problems.iter().collect();
@@ -185,7 +197,7 @@ pub fn apply(
 
     if rejected(&problems).is_empty() {
         edits.warnings = problems;
-        edits.follow(after);
+        edits.align_with(after);
         Ok(edits)
     } else {
         problems.retain(|problem| problem.severity == Severity::Rejected);
@@ -199,19 +211,20 @@ impl Edits {
         self.actions.values().any(|action| *action != EditAction::Unchanged)
     }
 
-    /// Takes over the holds that a broken policy has caused in `after`, and drops the deletions that have to wait.
-    fn follow(&mut self, after: ResourceMap) {
-        self.changes.retain_mut(|change| match (&mut change.entry, after.get(&change.key)) {
-            (Some(entry), Some(stored)) => {
+    /// Updates the changes to match `after`. While a policy is broken, `revise_change` modifies `after`: it puts holds
+    /// on written resources, and restores deleted policies. See [`crate::hold`].
+    fn align_with(&mut self, after: ResourceMap) {
+        for mut change in std::mem::take(&mut self.changes) {
+            if let Some(stored) = after.get(&change.key) {
+                let Some(entry) = &mut change.entry else {
+                    // The deleted resource was restored, so drop the deletion.
+                    self.actions.insert(name_of(&change.key), EditAction::Unchanged);
+                    continue;
+                };
                 entry.hold.clone_from(&stored.entry.hold);
-                true
             }
-            (None, Some(_)) => {
-                self.actions.insert(name_of(&change.key), EditAction::Unchanged);
-                false
-            }
-            (_, None) => true,
-        });
+            self.changes.push(change);
+        }
         self.after = after;
     }
 

@@ -55,15 +55,17 @@ pub struct Entry {
     pub written: ResourceSource,
     /// The last valid version, which stays active while `written` is invalid.
     pub good: Option<ResourceSource>,
-    /// Set if `written` was stored while a broken policy did not say which requests it is for. Since data format 9.
+    /// Set if `written` must not take effect until a broken policy is fixed. Since data format 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
 }
 
-/// Marks a version of a resource that takes effect only when a broken policy is fixed. See [`crate::hold`].
+/// Holds back a version of a resource until a broken policy is fixed. A policy is *broken* if it is so invalid that
+/// nothing says which requests it applies to. See [`crate::hold`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
-    /// About the store's revision when the policy broke. A mark that is older than every broken policy has no effect.
+    /// The approximate revision of the store at which the policy broke. A hold that is older than every currently
+    /// broken policy has no effect.
     pub since: u64,
     /// The version that serves meanwhile, or `None` for a new resource.
     pub earlier: Option<ResourceSource>,

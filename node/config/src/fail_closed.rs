@@ -51,43 +51,66 @@ pub(super) fn placeholder_changes(
     settings: &CompileSettings,
     changes: &[Change],
 ) -> Vec<Change> {
-    // The tenant that a Consumer belongs to, or `None` for the platform.
-    let tenant = |key: &ResourceKey, entry: &Entry| {
-        (entry.written.file == API_SERVER && settings.is_tenant_namespace(&key.namespace))
-            .then(|| key.namespace.clone())
-    };
     // The changes to Consumers and SignIns, by key. An entry of `None` is a deletion.
-    let written: BTreeMap<_, _> = changes
+    let auth_changes: BTreeMap<_, _> = changes
         .iter()
         .filter(|change| AUTH_KINDS.contains(&&*change.key.kind))
         .map(|change| (&change.key, &change.entry))
         .collect();
-    // Deleting `nobody` is how an operator disables authentication. `unlisted` goes once it is known to stand for none.
+    // Deleting a placeholder never adds another. An operator deletes `nobody` to disable authentication, and `unlisted`
+    // is deleted once Kubernetes lists the real Consumers.
     let is_lost = |key: &ResourceKey| {
-        written.get(key).is_some_and(|entry| entry.is_none())
-            && ![PLACEHOLDER_NAME, UNLISTED_NAME].contains(&&*key.name)
+        let is_deleted = auth_changes.get(key).is_some_and(|entry| entry.is_none());
+        is_deleted && ![PLACEHOLDER_NAME, UNLISTED_NAME].contains(&&*key.name)
     };
 
-    // Start with each tenant that loses a Consumer, and strike out those that keep or gain one.
-    let lost = written.keys().filter(|key| is_lost(key));
-    let mut emptied: BTreeSet<_> =
-        lost.filter_map(|key| Some(tenant(key, &before.get(*key)?.entry))).collect();
-    let kept = AUTH_KINDS.iter().flat_map(|kind| of_kind(before, kind)).filter(|(key, _)| !is_lost(key));
-    let added = written.iter().filter_map(|(key, entry)| Some((*key, entry.as_ref()?)));
-    for (key, entry) in added.chain(kept.map(|(key, stored)| (key, &stored.entry))) {
+    // Start with each owner that loses a Consumer.
+    let mut emptied = BTreeSet::new();
+    for key in auth_changes.keys().copied() {
+        if is_lost(key)
+            && let Some(stored) = before.get(key)
+        {
+            emptied.insert(Owner::of(key, &stored.entry, settings));
+        }
+    }
+
+    // Strike out the owners that gain or keep one.
+    let written = auth_changes.iter().filter_map(|(key, entry)| Some((*key, entry.as_ref()?)));
+    let surviving = AUTH_KINDS.iter().flat_map(|kind| of_kind(before, kind)).filter(|(key, _)| !is_lost(key));
+    for (key, entry) in written.chain(surviving.map(|(key, stored)| (key, &stored.entry))) {
         if emptied.is_empty() {
             break;
         }
-        emptied.remove(&tenant(key, entry));
+        emptied.remove(&Owner::of(key, entry, settings));
+    }
+    emptied.iter().map(Owner::placeholder_change).collect()
+}
+
+/// Whom a Consumer or a SignIn belongs to. Each owner gets its own placeholder.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Owner {
+    Platform,
+    Tenant { namespace: String },
+}
+
+impl Owner {
+    fn of(key: &ResourceKey, entry: &Entry, settings: &CompileSettings) -> Self {
+        let is_from_kubernetes = entry.written.file == API_SERVER;
+        if is_from_kubernetes && settings.is_tenant_namespace(&key.namespace) {
+            Self::Tenant { namespace: key.namespace.clone() }
+        } else {
+            Self::Platform
+        }
     }
 
-    let placeholder = |tenant: &Option<String>| {
-        let placeholder = match tenant {
-            Some(namespace) => {
+    /// The change that adds this owner's placeholder Consumer.
+    fn placeholder_change(&self) -> Change {
+        let placeholder = match self {
+            Self::Tenant { namespace } => {
                 // The file name `API_SERVER` marks it as coming from Kubernetes, so that it belongs to the tenant.
                 keyless_consumer(API_SERVER, &format!("{PLACEHOLDER_NAME}, namespace: '{namespace}'"))
             }
-            None => keyless_consumer("tollgate", PLACEHOLDER_NAME),
+            Self::Platform => keyless_consumer("tollgate", PLACEHOLDER_NAME),
         };
         let entry = Entry {
             source: Source::Api,
@@ -97,8 +120,7 @@ pub(super) fn placeholder_changes(
             hold: None,
         };
         Change { key: key_of(&placeholder), expects: Expected::Any, entry: Some(entry) }
-    };
-    emptied.iter().map(placeholder).collect()
+    }
 }
 
 #[cfg(test)]

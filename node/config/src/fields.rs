@@ -19,14 +19,15 @@ pub struct FieldChange {
     pub after: Option<String>,
 }
 
-/// One place in one version: what may be shown of it, and what it really has.
+/// The value at one path in one version of a resource. `shown` has its secrets redacted, and is used for output. `real`
+/// still has them, so that a changed secret is detected.
 #[derive(Clone, Copy)]
 struct Side<'a> {
     shown: &'a Value,
     real: &'a Value,
 }
 
-/// Whether two versions describe the same resource. Their place, comments and layout may differ.
+/// Whether two versions describe the same resource. Their file, line, comments and layout may differ.
 pub fn is_equivalent(one: &ResourceSource, other: &ResourceSource) -> bool {
     if one.has_same_content(other) {
         return true;
@@ -53,6 +54,7 @@ pub fn differences(before: Option<&ResourceSource>, after: Option<&ResourceSourc
     let new = Side { shown: &shown(after), real: &real(after) };
     compare("", old, new, &mut fields);
 
+    // Also report each variable whose value has changed. The values may be secrets, so they are hidden.
     let earlier: BTreeMap<_, _> = before.into_iter().flat_map(ResourceSource::variables).collect();
     for (name, value) in after.into_iter().flat_map(ResourceSource::variables) {
         if earlier.get(name).is_some_and(|earlier| *earlier != value) {
@@ -94,6 +96,8 @@ fn compare(path: &str, old: Side<'_>, new: Side<'_>, fields: &mut Vec<FieldChang
         return;
     }
 
+    // A value may change its type, so compare it as an object, as a list and as a scalar. The steps that do not apply
+    // find nothing.
     let objects = [old.shown, new.shown].into_iter().filter_map(Value::as_object);
     for name in objects.flat_map(|object| object.keys()).collect::<BTreeSet<_>>() {
         compare(format!("{path}.{name}").trim_start_matches('.'), old.field(name), new.field(name), fields);

@@ -48,7 +48,7 @@ impl FileHistory {
         self.has_had_files
     }
 
-    /// Records the files that the node has now.
+    /// Creates the marker the first time that a file has more than blank lines, comments and document separators.
     pub(super) fn record(&mut self, files: &[FileText]) {
         let is_content = |line: &str| !(line.is_empty() || line == "---" || line.starts_with('#'));
         let mut lines = files.iter().flat_map(|file| &file.text).flat_map(|text| text.split(['\n', '\r']));

@@ -1,4 +1,9 @@
 //! Synchronizes this node's files to the store: reads them, plans the changes, writes those, and remembers the result.
+//! The file watcher calls it after each edit.
+//!
+//! A *plan* is the list of changes that makes the store match the files. Every node has its own copy of the files, and
+//! during a rollout the copies differ. So a node applies only what has changed in its own copy (see `plan::merge`), and
+//! *announces* a digest of that copy to the cluster, which tracks which version of the files is the newest.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,9 +51,9 @@ pub(super) struct FileSource {
     /// The store's state right after `loaded` was written completely, if it was. The next plan can then look only at
     /// the edited documents.
     synced: Option<Synced>,
-    /// What the cluster has yet to learn about this node's files.
+    /// An announcement of this node's files that the cluster has not stored yet.
     unannounced: Option<FilesLoaded>,
-    /// The store's revision, if this node reports that its files differ from it.
+    /// Set while this node warns that its files differ from the store: the revision that they were compared with.
     difference_at: Option<u64>,
     /// Whether some of the loaded resources are not in the store yet. The `Watcher` then calls `retry`.
     pub(super) needs_retry: bool,
@@ -205,6 +210,8 @@ impl FileSource {
         directories.retain(|path| self.loaded.iter().all(|file| *path != file.name));
         let has_only_server_lists = self.has_only_server_lists();
         let has_files = self.has_files(&view, &directories);
+        // A node with only `mcpServers` files may delete what came from files of the same names. Any other node may
+        // delete everything from files, unless it has no files itself.
         let may_delete = |stored: &StoredResource| {
             if !has_only_server_lists {
                 return has_files;
@@ -250,8 +257,9 @@ impl FileSource {
         self.paths.iter().all(is_server_list)
     }
 
-    /// A node deletes nothing if it has never had files, or if its directory is empty and no stored resource came from
-    /// it. The path may be mistyped: container runtimes create a missing mount as an empty directory.
+    /// Whether this node counts as having files, and so may delete resources. It does not if it has never had any, or
+    /// if its directory is empty and no stored resource came from it. That path may be mistyped: container runtimes
+    /// create a missing mount as an empty directory.
     fn has_files(&self, view: &StoreView, directories: &[PathBuf]) -> bool {
         let mut stored = view.resources.values();
         let is_wrong_directory = self.loaded.is_empty()
@@ -259,7 +267,8 @@ impl FileSource {
         self.history.has_had_files() && !is_wrong_directory
     }
 
-    /// Remembers the files of a plan that is stored, and tells the cluster about them.
+    /// Remembers the files of a plan that is stored, and announces them. `differing` names the resources in which the
+    /// store still differs from the files. If necessary, adds a warning about them to `plan`.
     fn remember(&mut self, Merged { loaded, has_changes, differing }: Merged, plan: &mut Plan) {
         let digest = loaded.digest;
         let has_new_text = self.history.loaded().is_none_or(|earlier| earlier.digest.text != digest.text);
@@ -267,17 +276,19 @@ impl FileSource {
         if self.has_only_server_lists() {
             return;
         }
-        // Old files do not become the newest by getting other variables.
-        let is_applied = plan.is_complete || (has_changes && (has_new_text || differing.is_empty()));
-        // Files that differ only by what cannot be read are no other version.
-        if is_applied || !differing.is_empty() {
+
+        // Applied files become the cluster's newest version. Files that differ from the store must not become the
+        // newest only because the value of a variable has changed.
+        let differs_from_store = !differing.is_empty();
+        let is_applied = plan.is_complete || (has_changes && (has_new_text || !differs_from_store));
+        // Files that are neither applied nor different only have unreadable parts. They are not a version of their own.
+        if is_applied || differs_from_store {
             self.unannounced =
                 Some(FilesLoaded { node: self.store.node_id(), digest: Some(digest), is_applied });
             self.announce();
         }
-        // If the files are not the newest, every node reports that.
-        if !differing.is_empty() && self.store.newest_files().is_none_or(|newest| newest.text == digest.text)
-        {
+        // Warn only if these are the newest files. Otherwise the publisher of every node already warns about this node.
+        if differs_from_store && self.store.newest_files().is_none_or(|newest| newest.text == digest.text) {
             plan.problems.push(self.difference_warning(&differing));
             self.difference_at = Some(self.store.view().revision);
         }
@@ -294,7 +305,7 @@ impl FileSource {
         Problem { severity: Severity::Ignored, ..rejection(resource, expected) }
     }
 
-    /// Whether this node reports a difference from a store that has changed since.
+    /// Whether the store has changed since this node warned that its files differ, so that the warning may be stale.
     pub(super) fn has_outdated_difference(&self) -> bool {
         self.difference_at.is_some_and(|revision| revision != self.store.view().revision)
     }

@@ -12,7 +12,8 @@ use super::plan::Change;
 /// The data format from which every node keeps the number when it rewrites an entry.
 pub(super) const SINCE_FORMAT: u32 = 8;
 
-/// The identity of a resource after a change. Without `secret`, no new one is assigned.
+/// Returns the identity of a resource after a change, or 0 for none. An existing resource keeps its identity. A new
+/// Consumer gets one only if `secret` is given.
 pub(super) fn assign(
     before: &ResourceMap,
     Change { key, entry, .. }: &Change,
@@ -30,7 +31,7 @@ pub(super) fn assign(
     let Some(credential) = loaded.and_then(|loaded| loaded.first_credential()) else {
         return rand::random::<u64>().max(1);
     };
-    // The audit log shows the number to people who may not see a key's hash.
+    // Use a keyed hash, because the audit log shows the number to people who must not learn the hash of an API key.
     let tag =
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), format!("identity {credential}").as_bytes());
     u64::from_be_bytes(*tag.as_ref().first_chunk().expect("a tag has 32 bytes")).max(1)

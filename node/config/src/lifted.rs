@@ -1,7 +1,8 @@
-//! Finds the edits that are valid, but that probably lift a restriction by mistake.
+//! Finds the edits that are valid, but that probably lift a restriction by mistake. This module does no I/O.
 //!
-//! In a new resource, a name that matches nothing and a blank field are only warnings. Where they replace a value that
-//! is in force, they are errors, so that the last valid version stays. This module does no I/O.
+//! There are two cases: a restriction is left blank, or a policy's `match` gets a name that matches nothing, as after a
+//! typo in a Budget's team. In a new resource, both are only warnings. If they replace a value that is in force, they
+//! become errors, so that the last valid version stays active.
 
 use serde_json::Value;
 use tollgate_crds::{Loaded, Problem, Severity};
@@ -12,18 +13,20 @@ pub(super) fn errors<'p>(
     edited: &Loaded,
     warnings: impl Iterator<Item = &'p Problem>,
 ) -> Vec<Problem> {
-    let lifts = |warning: &&Problem| {
-        if warning.is_blank_field() {
-            return !value_at(earlier, &warning.field).is_null();
-        }
-        let Some(condition) = warning.field.strip_prefix("spec.match.") else { return false };
-        let field = format!("spec.match.{}", condition.split(['.', '[']).next().unwrap_or_default());
-        warning.is_unmatched_name() && !includes(&value_at(edited, &field), &value_at(earlier, &field))
-    };
     warnings
-        .filter(lifts)
+        .filter(|warning| lifts_restriction(earlier, edited, warning))
         .map(|warning| Problem { severity: Severity::Rejected, ..warning.clone() })
         .collect()
+}
+
+fn lifts_restriction(earlier: &Loaded, edited: &Loaded, warning: &Problem) -> bool {
+    if warning.is_blank_field() {
+        return !value_at(earlier, &warning.field).is_null();
+    }
+    // Compare the whole condition: for a warning about `spec.match.team[1]`, that is `spec.match.team`.
+    let Some(condition) = warning.field.strip_prefix("spec.match.") else { return false };
+    let field = format!("spec.match.{}", condition.split(['.', '[']).next().unwrap_or_default());
+    warning.is_unmatched_name() && !includes(&value_at(edited, &field), &value_at(earlier, &field))
 }
 
 /// Whether the condition `new` matches all that `old` did. A name that is added to a list takes nothing away.

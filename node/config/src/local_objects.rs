@@ -66,32 +66,42 @@ impl ScopedResources {
             return self.of_cluster(self.local.keys().next().copied().unwrap_or(0));
         }
         let mut all = self.global.clone();
-        let slices: Vec<_> = clusters.iter().map(|cluster| slices_by_service(cluster)).collect();
-        for (key, _) in clusters.iter().flat_map(|cluster| of_kind(cluster, "Service")) {
-            let candidates = clusters.iter().zip(&slices).filter_map(|(cluster, slices)| {
-                let slices = slices.get(&(&*key.namespace, &*key.name)).map_or(&[][..], Vec::as_slice);
-                Some((cluster.get_key_value(key)?, slices))
-            });
-            // The first cluster in which the Service works wins, or else the first that has it.
-            let best = candidates
-                .min_by_key(|(service, slices)| !is_external(*service) && !slices.iter().any(is_ready));
-            if let Some((service, slices)) = best {
-                add_missing(&mut all, slices.iter().copied().chain([service]));
-            }
-        }
-
-        add_missing(&mut all, clusters.iter().flat_map(|cluster| of_kind(cluster, "InferencePool")));
-        // Each pool gets the Pods of the first cluster in which one of them is ready. The pools are read from a copy,
-        // because `all` is modified while their Pods are still borrowed.
-        let with_pools = all.clone();
-        let pods: Vec<Item<'_>> = of_kind(&with_pools, "InferencePool")
-            .filter_map(|pool| {
-                clusters.iter().map(|cluster| pods_of(pool, cluster)).find(|pods| pods.iter().any(is_ready))
-            })
-            .flatten()
-            .collect();
-        add_missing(&mut all, pods.into_iter());
+        add_services(&mut all, &clusters);
+        add_pools(&mut all, &clusters);
         all
+    }
+}
+
+/// Adds each Service with its EndpointSlices, from the first of `clusters` in which the Service works. If it works
+/// nowhere, it comes from the first cluster that has it.
+fn add_services(all: &mut ResourceMap, clusters: &[&ResourceMap]) {
+    let slices: Vec<_> = clusters.iter().map(|cluster| slices_by_service(cluster)).collect();
+    for (key, _) in clusters.iter().flat_map(|cluster| of_kind(cluster, "Service")) {
+        let candidates = clusters.iter().zip(&slices).filter_map(|(cluster, slices)| {
+            let slices = slices.get(&(&*key.namespace, &*key.name)).map_or(&[][..], Vec::as_slice);
+            Some((cluster.get_key_value(key)?, slices))
+        });
+        // `false` sorts first, and the first of equal candidates wins.
+        let best = candidates.min_by_key(|(service, slices)| {
+            let works = is_external(*service) || slices.iter().any(is_ready);
+            !works
+        });
+        if let Some((service, slices)) = best {
+            add_missing(all, slices.iter().copied().chain([service]));
+        }
+    }
+}
+
+/// Adds each InferencePool, and its Pods from the first of `clusters` in which one of them is ready.
+fn add_pools(all: &mut ResourceMap, clusters: &[&ResourceMap]) {
+    add_missing(all, clusters.iter().flat_map(|cluster| of_kind(cluster, "InferencePool")));
+    // Iterate over a copy, because the loop modifies `all`.
+    let with_pools = all.clone();
+    for pool in of_kind(&with_pools, "InferencePool") {
+        let mut pods_by_cluster = clusters.iter().map(|cluster| pods_of(pool, cluster));
+        if let Some(pods) = pods_by_cluster.find(|pods| pods.iter().any(is_ready)) {
+            add_missing(all, pods.into_iter());
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 //! - A stored resource keeps its *last valid version*, which stays active while its latest version is invalid.
 //! - A *provider copy* is a stored copy of the resources that a node generates from an API key in its environment. It
 //!   is stored while a route refers to that provider, for the nodes that lack the key.
+//! - A *hold* postpones an edit that grants new access while a policy is broken: see [`crate::hold`].
 //! - `revise` compiles a set of resources, which shows which of them are invalid.
 
 mod desired;
@@ -76,7 +77,8 @@ pub struct PlanInput<'a> {
     /// Latest modification time of the files, in Unix seconds.
     pub written_at_s: u64,
     pub context: CompileContext<'a>,
-    /// Without it, the plan makes the store match the files in full.
+    /// What the node knows about its earlier files, which limits the plan to what has changed in them. With `None`, the
+    /// plan makes the store match the files in full.
     pub past: Option<Past<'a>>,
 }
 
@@ -121,6 +123,7 @@ struct Comparison<'a> {
     /// The compilation of `resources`.
     current: Revision,
     desired: DesiredState,
+    /// Vetoes the writes and deletions that would undo newer files of other nodes. `None` allows all.
     merge: Option<Merge<'a>>,
     files: &'a PlanInput<'a>,
     plan: Plan,
@@ -170,7 +173,8 @@ impl<'a> Comparison<'a> {
             // not read all routes.
             let keeps_copy = is_provider_copy(stored)
                 && (desired.referenced.contains(&key.name) || desired.may_be_incomplete(texts));
-            if !keeps_copy && !desired.retains(key, stored, texts) {
+            let must_stay = keeps_copy || desired.retains(key, stored, texts);
+            if !must_stay {
                 if self.merge.as_mut().is_none_or(|merge| merge.may_delete(key, stored)) {
                     self.plan.after.remove(key);
                 }
@@ -194,8 +198,11 @@ impl<'a> Comparison<'a> {
     /// Returns the new entry of a resource that the files define, or `None` if the stored one stays.
     fn entry_to_write(&mut self, key: &ResourceKey, loaded: &Loaded) -> Option<Entry> {
         let stored = self.resources.get(key).map(Arc::as_ref);
-        if stored.is_some_and(|stored| stored.entry.written == *loaded.source())
-            || self.merge.as_mut().is_some_and(|merge| !merge.may_write(key, loaded, stored))
+        if stored.is_some_and(|stored| stored.entry.written == *loaded.source()) {
+            return None;
+        }
+        if let Some(merge) = &mut self.merge
+            && !merge.may_write(key, loaded, stored)
         {
             return None;
         }
@@ -218,33 +225,12 @@ impl<'a> Comparison<'a> {
     }
 
     /// Compiles the result and lists the changes. Nothing is written if there would be too many budgets.
-    fn finish(self) -> Plan {
-        let Self { resources, current, mut desired, mut merge, files, mut plan } = self;
-        let removed = deletions(resources, &plan.after);
-        let (mut next, mut waiting) = revise_change(resources, &mut plan.after, files.context);
-        let edit = mistyped_teams::Edit { before: resources, old: &current.snapshot, new: &next.snapshot };
-        let kept_teams = mistyped_teams::keep(&edit, &mut plan.after);
-        if !kept_teams.is_empty() {
-            next = revise(&plan.after, files.context);
-        }
-        for (key, warning) in kept_teams {
-            // A deletion that is put back is recorded below.
-            if let Some(merge) = &mut merge
-                && !removed.iter().any(|deletion| deletion.key == key)
-            {
-                merge.postpone(&key, resources.get(&key).map(Arc::as_ref));
-            }
-            waiting.push(warning);
-        }
-        desired.problems.extend(waiting);
-        for deletion in removed {
-            match (plan.after.get(&deletion.key), &mut merge) {
-                (None, _) => plan.changes.push(deletion),
-                (Some(stored), Some(merge)) => merge.keep(&deletion.key, stored),
-                (Some(_), None) => {}
-            }
-        }
-        plan.changes.extend(changes(resources, &plan.after, &next, |source| *source == Source::Files));
+    fn finish(mut self) -> Plan {
+        let planned_deletions = deletions(self.resources, &self.plan.after);
+        let next = self.compile_with_safeguards(&planned_deletions);
+        self.list_changes(planned_deletions, &next);
+
+        let Self { current, mut desired, mut merge, files, mut plan, .. } = self;
         if let Some(problem) = next.too_many_budgets(&current, files.context) {
             plan.changes.clear();
             merge = None;
@@ -255,10 +241,50 @@ impl<'a> Comparison<'a> {
         // Leave out the problems that the stored resources will report by themselves.
         let reported: HashSet<&Problem> = next.problems.iter().collect();
         desired.problems.retain(|problem| !reported.contains(problem));
-        let is_read = is_valid && desired.problems.is_empty() && desired.unreadable_files.is_empty();
-        let merged = merge.map(|merge| merge.finish(is_read));
-        let is_complete = is_read && merged.as_ref().is_none_or(|merged| merged.differing.is_empty());
+        let is_fully_read = is_valid && desired.problems.is_empty() && desired.unreadable_files.is_empty();
+        let merged = merge.map(|merge| merge.finish(is_fully_read));
+        let is_complete = is_fully_read && merged.as_ref().is_none_or(|merged| merged.differing.is_empty());
         Plan { is_complete, merged, problems: desired.problems, conflicts: desired.conflicts, ..plan }
+    }
+
+    /// Compiles `plan.after`. Two safeguards may first change it, and add warnings: the holds for a broken policy, and
+    /// the check for mistyped Teams. Both can restore a resource that was to be deleted.
+    fn compile_with_safeguards(&mut self, planned_deletions: &[Change]) -> Revision {
+        let resources = self.resources;
+        let context = self.files.context;
+        let (mut next, hold_warnings) = revise_change(resources, &mut self.plan.after, context);
+        self.desired.problems.extend(hold_warnings);
+
+        let edit =
+            mistyped_teams::Edit { before: resources, old: &self.current.snapshot, new: &next.snapshot };
+        let restored_teams = mistyped_teams::keep(&edit, &mut self.plan.after);
+        if !restored_teams.is_empty() {
+            next = revise(&self.plan.after, context);
+        }
+        for (key, warning) in restored_teams {
+            // `list_changes` tells the merge about the restored deletions, so only the edits are left.
+            let was_deleted = planned_deletions.iter().any(|deletion| deletion.key == key);
+            if !was_deleted && let Some(merge) = &mut self.merge {
+                merge.postpone(&key, resources.get(&key).map(Arc::as_ref));
+            }
+            self.desired.problems.push(warning);
+        }
+        next
+    }
+
+    /// Fills `plan.changes` with the deletions that no safeguard has undone, followed by the writes.
+    fn list_changes(&mut self, planned_deletions: Vec<Change>, next: &Revision) {
+        for deletion in planned_deletions {
+            let Some(restored) = self.plan.after.get(&deletion.key) else {
+                self.plan.changes.push(deletion);
+                continue;
+            };
+            if let Some(merge) = &mut self.merge {
+                merge.keep(&deletion.key, restored);
+            }
+        }
+        let writes = changes(self.resources, &self.plan.after, next, |source| *source == Source::Files);
+        self.plan.changes.extend(writes);
     }
 }
 
@@ -306,7 +332,8 @@ pub fn changes<'a>(
         let has_stale_hold = stored.entry.hold.is_some() && !next.held.contains(key);
         let existing = before.get(key);
         let changed = existing.is_none_or(|existing| !Arc::ptr_eq(existing, stored));
-        if !ours(&stored.entry.source) || !(changed || stale || has_stale_hold) {
+        let needs_write = changed || stale || has_stale_hold;
+        if !ours(&stored.entry.source) || !needs_write {
             return None;
         }
         let good = if stale { None } else { stored.entry.good.clone() };

@@ -12,11 +12,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hashbrown::HashMap;
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_crds::{ConsumerTable, Loaded, Problem, Severity};
+use tollgate_crds::{ConsumerTable, Loaded, Problem, ResourceName, Severity, Snapshot};
 use tollgate_runtime::clock;
 use tollgate_telemetry::metrics::Gauges;
-use tollgate_upstream::Upstreams;
+use tollgate_upstream::{Upstream, Upstreams};
 
 use super::defaults::{ENVIRONMENT_FILE, with_defaults};
 use super::entry::{Entry, ResourceMap, Source, StoredResource, key_of, rejection};
@@ -174,17 +175,7 @@ impl Publisher {
 
         let mut problems = [file_status.problems.clone(), view.unreadable.clone(), found].concat();
         problems.extend(self.differing_nodes.iter().map(|name| other_files_warning(name)));
-        // Reuse the resolved backends if the routes are unchanged. Revision 0 is the empty initial configuration.
-        let upstreams = if previous.revision > 0 && Arc::ptr_eq(&previous.snapshot.routes, &snapshot.routes) {
-            Arc::clone(&previous.upstreams)
-        } else {
-            let (upstreams, unusable) = self.upstreams.resolve(&snapshot);
-            for entry in &unusable {
-                tracing::error!(backend = %entry.backend, "backend is unusable: {}", entry.reason);
-            }
-            self.unusable_backends = unusable.len();
-            Arc::new(upstreams)
-        };
+        let upstreams = self.resolve_upstreams(&snapshot, &previous);
 
         log_new_problems(&problems, &previous.problems);
         // Count the resources that run on an older version, because the latest is invalid or cannot be read.
@@ -196,17 +187,7 @@ impl Publisher {
             );
         }
 
-        // `changed` has the names of the added, changed and removed budgets.
-        let budgets = &snapshot.quota.budgets;
-        let mut changed: Vec<String> =
-            budgets.changed_since(&previous.snapshot.quota.budgets).map(str::to_owned).collect();
-        // Readers wait until the quota state has followed the budgets in `changed`. The first revision has no
-        // predecessor, so only the quota state shows which budgets were removed.
-        if previous.revision == 0 {
-            changed.extend(
-                self.store.budgets_in_quota_state().into_iter().filter(|name| budgets.get(name).is_none()),
-            );
-        }
+        let changed_budgets = self.changed_budgets(&snapshot, &previous);
 
         let number = previous.revision + 1;
         #[expect(clippy::cast_precision_loss, reason = "both stay far below 2^52")]
@@ -230,13 +211,46 @@ impl Publisher {
             snapshot,
             upstreams,
             revision: number,
-            recent_budgets: previous.recent_budgets.with(changed),
+            recent_budgets: previous.recent_budgets.with(changed_budgets),
             view: Arc::clone(view),
             people: previous.people.update(&previous.view.resources, &view.resources),
             disabled: previous.disabled.update(&previous.view.resources, &view.resources),
             written_at_s: written.unwrap_or_else(|| clock::unix_ms() / 1_000),
             problems,
         });
+    }
+
+    /// Returns the runtime state of each backend. Reuses that of `previous` if the routes are unchanged.
+    fn resolve_upstreams(
+        &mut self,
+        snapshot: &Snapshot,
+        previous: &ActiveConfig,
+    ) -> Arc<HashMap<ResourceName, Arc<Upstream>>> {
+        // Revision 0 is the empty initial configuration.
+        if previous.revision > 0 && Arc::ptr_eq(&previous.snapshot.routes, &snapshot.routes) {
+            return Arc::clone(&previous.upstreams);
+        }
+        let (upstreams, unusable) = self.upstreams.resolve(snapshot);
+        for entry in &unusable {
+            tracing::error!(backend = %entry.backend, "backend is unusable: {}", entry.reason);
+        }
+        self.unusable_backends = unusable.len();
+        Arc::new(upstreams)
+    }
+
+    /// The names of the added, changed and removed budgets. `wait_until_reconciled` waits until the quota state has
+    /// these changes.
+    fn changed_budgets(&self, snapshot: &Snapshot, previous: &ActiveConfig) -> Vec<String> {
+        let budgets = &snapshot.quota.budgets;
+        let mut changed: Vec<String> =
+            budgets.changed_since(&previous.snapshot.quota.budgets).map(str::to_owned).collect();
+        // The first revision has no predecessor, so only the quota state shows which budgets were removed.
+        if previous.revision == 0 {
+            changed.extend(
+                self.store.budgets_in_quota_state().into_iter().filter(|name| budgets.get(name).is_none()),
+            );
+        }
+        changed
     }
 }
 
@@ -263,26 +277,30 @@ fn log_new_problems(problems: &[Problem], known: &[Problem]) {
 /// Whether the files have resources, and all of them are of `NON_ROUTING_KINDS`. Routes are then generated from the
 /// environment as if there were no files. An unreadable file counts as defining routes.
 pub fn omits_routing(files: &[PathBuf]) -> bool {
-    let mut count = 0;
-    let no_routing = read_files(files).into_iter().all(|file| {
+    // Only the kinds matter, so every environment variable gets a dummy value.
+    let dummy_variable = |_name: &str| Some("0".to_owned());
+    let mut has_resources = false;
+    for file in read_files(files) {
         let Ok(text) = file.text else { return false };
-        // Only the kinds matter, so every environment variable gets a dummy value.
-        let dummy_variable = |_name: &str| Some("0".to_owned());
-        tollgate_crds::documents(&file.path.display().to_string(), &text).all(|document| {
+        let name = file.path.display().to_string();
+        for document in tollgate_crds::documents(&name, &text) {
             // There may be very many Consumers and Budgets, so recognize them without parsing.
             if document.text.lines().any(|line| matches!(line, "kind: Consumer" | "kind: Budget")) {
-                count += 1;
-                return true;
+                has_resources = true;
+                continue;
             }
             let (resources, problems) = document.parse(&dummy_variable);
-            count += resources.len();
-            // An invalid resource counts too. Its problem names it as `Kind namespace/name`.
-            let named = problems.iter().map(|problem| problem.resource.split(' ').next().unwrap_or_default());
-            let mut kinds = resources.iter().map(|resource| resource.kind).chain(named);
-            kinds.all(|kind| NON_ROUTING_KINDS.contains(&kind))
-        })
-    });
-    no_routing && count > 0
+            has_resources |= !resources.is_empty();
+            // An invalid resource may define routing too. Its problem names it as `Kind namespace/name`.
+            let invalid_kinds =
+                problems.iter().map(|problem| problem.resource.split(' ').next().unwrap_or_default());
+            let mut kinds = resources.iter().map(|resource| resource.kind).chain(invalid_kinds);
+            if kinds.any(|kind| !NON_ROUTING_KINDS.contains(&kind)) {
+                return false;
+            }
+        }
+    }
+    has_resources
 }
 
 /// Parses manifests that were generated from the environment.

@@ -42,8 +42,8 @@ pub fn infrastructure(resources: &ResourceMap) -> impl Iterator<Item = Item<'_>>
     gaps.flat_map(|gap| resources.range::<_, ResourceKey>(gap))
 }
 
-/// What differs between two maps, in the order of keys. If one was made from the other, the time is proportional to
-/// that.
+/// The resources that differ between two maps, in the order of keys. If one map was derived from the other, this takes
+/// time proportional to the number of differences.
 pub fn differences<'a>(
     before: &'a ResourceMap,
     after: &'a ResourceMap,

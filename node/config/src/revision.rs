@@ -37,7 +37,7 @@ pub struct CompileContext<'a> {
     pub settings: &'a CompileSettings,
     /// An earlier compilation to start from. It only saves time, and does not affect the result.
     pub(crate) baseline: &'a Baseline,
-    /// A number above all revisions of the store so far. `None` while the cluster may have nodes that know no holds.
+    /// A number above all revisions of the store so far. `None` until all nodes support [`crate::hold`].
     pub(crate) next_revision: Option<u64>,
 }
 
@@ -104,101 +104,135 @@ struct SelectedVersion<'h> {
     version: Arc<Loaded>,
 }
 
-/// Compiles the next revision. Starts from the latest versions, and lets resources fall back in three steps: those that
-/// are invalid on their own, tenants' edits that take something from another namespace, and then all other rejected
-/// ones. Finally holds back what a broken policy may cover, and leaves out the budgets that conflict with the quota
-/// state.
+/// Compiles the next revision. Starts from the latest versions, and replaces those that must not take effect.
 pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision {
-    let Baseline { irregular, mut attempt, .. } = context.baseline.update(resources, context);
-    // First, the resources that are invalid on their own. `attempt` already has their last valid versions (see
-    // `first_choice`), so they are only counted. `selected` collects every resource that has a last valid version,
-    // invalid or not, because only those can fall back below.
-    let mut problems = Vec::new();
-    let mut invalid = BTreeSet::new();
-    let mut fallbacks = 0;
-    let mut selected = Vec::new();
-    for (key, stored) in &irregular {
-        problems.extend(stored.problems.iter().cloned());
-        if !stored.is_valid() {
-            if stored.good.is_some() {
-                fallbacks += 1;
-            }
-            invalid.insert(name_of(key));
-        }
-        if stored.good.is_some()
-            && let Some(version) = first_choice(stored)
-        {
-            selected.push(SelectedVersion { stored, version });
-        }
-    }
-
-    // Second, the edits that are valid but harmful, such as a tenant's that takes something from another namespace.
-    // `found` always has the problems of the current `attempt`, while `problems` collects those to report.
-    let mut found = attempt.problems();
-    let mut references = attempt.compilation.snapshot().references;
-    let mut harmful = takeovers(&attempt, &selected, &found, context);
-    harmful.extend(lifted_restrictions(&selected, &found));
-    // A warning that has become an error is reported once.
-    problems.retain(|problem| {
-        !problem.is_blank_field()
-            || !harmful.contains(&Problem { severity: Severity::Rejected, ..problem.clone() })
-    });
-    // Switches the named resources to their last valid versions, compiles again, and updates `found`.
-    let mut swap = |names: &BTreeSet<String>, found: &mut Vec<Problem>| {
-        let swaps = fall_back(&mut selected, names);
-        if !swaps.is_empty() {
-            fallbacks += swaps.len();
-            attempt = attempt.update(&swaps, context);
-            *found = attempt.problems();
-            references.extend(&attempt.compilation.snapshot().references);
-        }
-    };
-    swap(&rejected(&harmful), &mut found);
-    invalid.extend(rejected(&harmful));
-    problems.extend(harmful.into_iter().chain(found.iter().cloned()));
-    // Third, the remaining rejected resources, one dependency layer at a time. For example, restoring a Backend may
-    // make the routes to it valid again.
-    for layer in 0..LAYERS {
-        let of_layer = found.iter().filter(|problem| layer_of_resource(&problem.resource) == layer);
-        let of_layer = rejected(of_layer);
-        swap(&of_layer, &mut found);
-        invalid.extend(of_layer);
-    }
+    let Baseline { irregular, attempt, .. } = context.baseline.update(resources, context);
+    let mut draft = Draft::new(&irregular, attempt);
+    draft.undo_harmful_edits(context);
+    draft.undo_rejected_edits(context);
 
     let mut broken_policies: Vec<_> =
-        attempt.compilation.blanket_refusals().iter().map(|one| key_of(one)).collect();
+        draft.attempt.compilation.blanket_refusals().iter().map(|one| key_of(one)).collect();
     broken_policies.extend(hold::held_broken_gateways(&irregular));
-    let compiled = |stored: &StoredResource| match selected.iter().find(|one| one.stored == stored) {
-        Some(one) => Some(Arc::clone(&one.version)),
-        None => first_choice(stored),
-    };
-    let substitutions = hold::substitutions(&broken_policies, &irregular, context.settings, compiled);
-    if !substitutions.replacements.is_empty() {
-        attempt = attempt.update(&substitutions.replacements, context);
-        references.extend(&attempt.compilation.snapshot().references);
-        problems.extend(substitutions.warnings);
-    }
+    let held = draft.apply_holds(&broken_policies, &irregular, context);
 
-    // Leave out the budgets that still conflict with the quota state.
+    let Draft { mut attempt, problems, invalid, fallbacks, references, .. } = draft;
     let has_deferred_budget = !attempt.conflicts.is_empty();
     if has_deferred_budget {
-        let omitted = rejected(attempt.conflicts.values()).into_iter();
-        let omitted =
-            omitted.map(|name| Replacement { old: attempt.compilation.find(&name).cloned(), new: None });
-        attempt = attempt.update(&omitted.collect::<Vec<_>>(), context);
+        attempt = attempt.without_conflicting_budgets(context);
     }
-    let snapshot = attempt.compilation.snapshot();
-    let problems = deduplicate(problems);
     Revision {
-        snapshot,
-        problems,
+        snapshot: attempt.compilation.snapshot(),
+        problems: deduplicate(problems),
         invalid,
         fallbacks,
         references,
         has_deferred_budget,
         irregular,
         broken_policies,
-        held: substitutions.held,
+        held,
+    }
+}
+
+/// A revision in progress. The last four fields become those of the [`Revision`].
+struct Draft<'h> {
+    attempt: Attempt,
+    /// The problems of the current `attempt`. A fallback makes some disappear here, but they stay in `problems`.
+    attempt_problems: Vec<Problem>,
+    /// The resources that can fall back, because they have a last valid version.
+    selected: Vec<SelectedVersion<'h>>,
+    problems: Vec<Problem>,
+    invalid: BTreeSet<String>,
+    fallbacks: usize,
+    references: ReferenceSet,
+}
+
+impl<'h> Draft<'h> {
+    /// Records the resources that are invalid on their own. `attempt` already has their last valid versions: see
+    /// `first_choice`.
+    fn new(irregular: &'h ResourceMap, attempt: Attempt) -> Self {
+        let mut draft = Self {
+            attempt_problems: attempt.problems(),
+            references: attempt.compilation.snapshot().references,
+            attempt,
+            selected: Vec::new(),
+            problems: Vec::new(),
+            invalid: BTreeSet::new(),
+            fallbacks: 0,
+        };
+        for (key, stored) in irregular {
+            draft.problems.extend(stored.problems.iter().cloned());
+            if !stored.is_valid() {
+                if stored.good.is_some() {
+                    draft.fallbacks += 1;
+                }
+                draft.invalid.insert(name_of(key));
+            }
+            if stored.good.is_some()
+                && let Some(version) = first_choice(stored)
+            {
+                draft.selected.push(SelectedVersion { stored, version });
+            }
+        }
+        draft
+    }
+
+    /// Rejects the edits that are valid but harmful: see `takeovers` and `lifted_restrictions`.
+    fn undo_harmful_edits(&mut self, context: CompileContext<'_>) {
+        let mut harmful = takeovers(&self.attempt, &self.selected, &self.attempt_problems, context);
+        harmful.extend(lifted_restrictions(&self.selected, &self.attempt_problems));
+        // Drop the warnings that have become errors, so that each is reported once.
+        self.problems.retain(|problem| {
+            let is_now_error = problem.is_blank_field()
+                && harmful.contains(&Problem { severity: Severity::Rejected, ..problem.clone() });
+            !is_now_error
+        });
+        self.reject(rejected(&harmful), context);
+        self.problems.extend(harmful);
+        self.problems.extend(self.attempt_problems.iter().cloned());
+    }
+
+    /// Lets the resources that the compiler has rejected fall back, one dependency layer at a time. For example,
+    /// restoring a Backend may make the routes to it valid again.
+    fn undo_rejected_edits(&mut self, context: CompileContext<'_>) {
+        for layer in 0..LAYERS {
+            let in_layer =
+                self.attempt_problems.iter().filter(|problem| layer_of_resource(&problem.resource) == layer);
+            let names = rejected(in_layer);
+            self.reject(names, context);
+        }
+    }
+
+    /// Marks the named resources as invalid, and compiles again with their last valid versions.
+    fn reject(&mut self, names: BTreeSet<String>, context: CompileContext<'_>) {
+        let swaps = fall_back(&mut self.selected, &names);
+        if !swaps.is_empty() {
+            self.fallbacks += swaps.len();
+            self.attempt = self.attempt.update(&swaps, context);
+            self.attempt_problems = self.attempt.problems();
+            self.references.extend(&self.attempt.compilation.snapshot().references);
+        }
+        self.invalid.extend(names);
+    }
+
+    /// Replaces the versions that wait for a broken policy: see [`crate::hold`]. Returns the held resources.
+    fn apply_holds(
+        &mut self,
+        broken_policies: &[ResourceKey],
+        irregular: &ResourceMap,
+        context: CompileContext<'_>,
+    ) -> BTreeSet<ResourceKey> {
+        let compiled = |stored: &StoredResource| match self.selected.iter().find(|one| one.stored == stored) {
+            Some(one) => Some(Arc::clone(&one.version)),
+            None => first_choice(stored),
+        };
+        let substitutions = hold::substitutions(broken_policies, irregular, context.settings, compiled);
+        if !substitutions.replacements.is_empty() {
+            self.attempt = self.attempt.update(&substitutions.replacements, context);
+            self.references.extend(&self.attempt.compilation.snapshot().references);
+            self.problems.extend(substitutions.warnings);
+        }
+        substitutions.held
     }
 }
 
@@ -210,9 +244,9 @@ pub fn revise_change(
     context: CompileContext<'_>,
 ) -> (Revision, Vec<Problem>) {
     let revision = revise(after, context);
-    // Without an earlier configuration, nobody is served yet, so a broken policy refuses all requests.
     let mut policies = revision.broken_policies.clone();
     policies.extend(hold::broken_first_gateways(before, after));
+    // Without an earlier configuration, nobody is served yet, so a broken policy may refuse all requests.
     let can_contain = !policies.is_empty() && !before.is_empty();
     match context.next_revision {
         Some(since) if can_contain => {
@@ -290,6 +324,13 @@ impl Attempt {
             ))
         });
         Self { conflicts: conflicts.collect(), compilation }
+    }
+
+    /// Compiles again without the budgets that conflict with the quota state.
+    fn without_conflicting_budgets(&self, context: CompileContext<'_>) -> Self {
+        let remove = |name: String| Replacement { old: self.compilation.find(&name).cloned(), new: None };
+        let removals: Vec<_> = rejected(self.conflicts.values()).into_iter().map(remove).collect();
+        self.update(&removals, context)
     }
 
     fn problems(&self) -> Vec<Problem> {

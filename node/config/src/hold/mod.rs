@@ -1,8 +1,10 @@
-//! Keeps a broken policy from stopping callers who are already served.
+//! Keeps a broken policy from stopping clients that are already served.
 //!
-//! A policy is *broken* here if it is invalid, has no last valid version, and nothing readable says which requests it
-//! is for. Compiled as it is, it would refuse all requests. If the store had a configuration before, it is *held*
-//! instead, and so is all access that is granted until it is fixed:
+//! A policy is *broken* if it is invalid, has no last valid version, and is too damaged to tell which requests it
+//! applies to. Compiled as it is, it would refuse all requests. Ignoring it would leave new clients without the limit
+//! that it was meant to set. So if the store had a configuration before, existing access stays and new access waits.
+//!
+//! A version of a resource that waits is *held*: its entry has a [`Hold`], which names the version to serve instead.
 //!
 //! | Change while a policy is broken | Effect |
 //! | --- | --- |
@@ -14,7 +16,7 @@
 //!
 //! An invalid Gateway counts as such a policy if it would displace the default Gateway.
 //!
-//! [`contain`] marks the held entries when a change is planned, so all nodes agree on them, also after a restart.
+//! [`contain`] sets the holds when a change is planned, so all nodes agree on them, also after a restart.
 //! [`substitutions`] chooses their versions when the store is compiled. This module does no I/O.
 
 mod widening;
@@ -39,7 +41,9 @@ const ROUTE_KINDS: [&str; 3] = ["AIGatewayRoute", "HTTPRoute", "MCPRoute"];
 /// A broken policy that is held.
 struct Broken {
     key: ResourceKey,
+    /// The revision at which the policy broke.
     since: u64,
+    /// Whether the policy belongs to a tenant, and so can apply only within its own namespace.
     is_tenant: bool,
 }
 
@@ -55,7 +59,7 @@ struct Changed {
 pub(crate) struct Breakage<'a> {
     /// The broken policies after the change.
     pub(crate) policies: &'a [ResourceKey],
-    /// The number for new marks.
+    /// The revision that the change will have. It becomes `Hold::since` for the policies that it breaks.
     pub(crate) since: u64,
     pub(crate) settings: &'a CompileSettings,
 }
@@ -65,12 +69,12 @@ pub(crate) struct Breakage<'a> {
 pub(crate) struct Substitutions {
     pub(crate) replacements: Vec<Replacement>,
     pub(crate) warnings: Vec<Problem>,
-    /// The entries whose mark still has an effect.
+    /// The entries whose hold still has an effect. Other holds are stale, and may be removed.
     pub(crate) held: BTreeSet<ResourceKey>,
 }
 
-/// Marks the entries of `after` that must wait for a broken policy, and puts back the policies that must stay. Returns
-/// a warning for each of those.
+/// Sets a hold on each entry of `after` that must wait for a broken policy. Also restores the deleted policies that a
+/// broken one may be meant to replace, and returns a warning for each of those.
 pub(crate) fn contain(before: &ResourceMap, after: &mut ResourceMap, breakage: Breakage<'_>) -> Vec<Problem> {
     let changes = differences(before, after).map(|difference| Changed {
         key: difference.key.clone(),
@@ -81,14 +85,14 @@ pub(crate) fn contain(before: &ResourceMap, after: &mut ResourceMap, breakage: B
     let (policies, others): (Vec<_>, Vec<_>) =
         changes.iter().partition(|change| breakage.policies.contains(&change.key));
     for policy in policies {
-        mark(after, &policy.key, hold_of_policy(policy, &changes, breakage.since));
+        set_hold(after, &policy.key, hold_of_policy(policy, &changes, breakage.since));
     }
 
     let broken = broken_policies(breakage.policies, after, breakage.settings);
     let mut warnings = Vec::new();
     for change in others {
         if change.after.is_some() {
-            mark(after, &change.key, hold_of_grant(change, &broken));
+            set_hold(after, &change.key, hold_of_grant(change, &broken));
         } else if let Some(deleted) = &change.before
             && !deleted.entry.is_new_and_held()
             && let Some(policy) = broken.iter().find(|policy| may_replace(&policy.key, &change.key))
@@ -102,39 +106,45 @@ pub(crate) fn contain(before: &ResourceMap, after: &mut ResourceMap, breakage: B
     warnings
 }
 
-/// The mark of a broken policy that a change writes.
+/// The hold for a broken policy that a change writes. `since` is the revision of that change.
 fn hold_of_policy(policy: &Changed, changes: &[Changed], since: u64) -> Option<Hold> {
     let Some(before) = &policy.before else {
-        // If it is a broken policy under a new name, what that has held stays held.
+        // The new policy may be a renamed one that was already broken. It then inherits the old `since`, so that the
+        // access which is held because of the old name stays held.
         let deleted =
             changes.iter().filter(|other| other.after.is_none() && may_replace(&policy.key, &other.key));
         let inherited = deleted.filter_map(|other| Some(other.before.as_ref()?.entry.hold.as_ref()?.since));
         return Some(Hold { since: inherited.min().unwrap_or(since), earlier: None });
     };
+    // The policy was already broken and held.
     if before.entry.hold.is_some() {
         return before.entry.hold.clone();
     }
+    // The policy has only moved, so this change has not broken it.
     if before.entry.written.has_same_content(&policy.after.as_ref()?.entry.written) {
         return None;
     }
     Some(Hold { since, earlier: Some(before.entry.active().clone()) })
 }
 
-/// The mark of any other resource that a change writes. It has one if it grants access that a policy may be meant for.
+/// The hold for any other resource that a change writes. It gets one if it grants new access that a broken policy may
+/// have been meant to restrict.
 fn hold_of_grant(change: &Changed, broken: &[Broken]) -> Option<Hold> {
     let covering = || broken.iter().filter(|policy| policy.may_cover(&change.key));
     let since = covering().map(|policy| policy.since).max()?;
     let Some(before) = &change.before else {
-        // A new policy only restricts.
+        // A new resource is held, unless it is a policy, which can only restrict access.
         let is_policy = MATCHING_KINDS.contains(&&*change.key.kind);
         return if is_policy { None } else { Some(Hold { since, earlier: None }) };
     };
+    // If the resource is already held, the same earlier version keeps serving.
     if let Some(hold) = &before.entry.hold
         && covering().any(|policy| policy.since <= hold.since)
     {
         return Some(Hold { since, earlier: hold.earlier.clone() });
     }
 
+    // An edit is held only if it widens access.
     let earlier = before.entry.active();
     let written = change.after.as_ref()?.written.as_ref()?;
     if earlier.has_same_content(written.source()) || !widens(&load(earlier)?, written) {
@@ -143,7 +153,7 @@ fn hold_of_grant(change: &Changed, broken: &[Broken]) -> Option<Hold> {
     Some(Hold { since, earlier: Some(earlier.clone()) })
 }
 
-fn mark(resources: &mut ResourceMap, key: &ResourceKey, hold: Option<Hold>) {
+fn set_hold(resources: &mut ResourceMap, key: &ResourceKey, hold: Option<Hold>) {
     if let Some(stored) = resources.get(key)
         && stored.entry.hold != hold
     {
@@ -173,7 +183,8 @@ pub(crate) fn held_broken_gateways(resources: &ResourceMap) -> impl Iterator<Ite
     held.map(|(key, _)| key.clone())
 }
 
-/// Those of `policies` that are marked. Any other had no earlier configuration, and refuses all requests.
+/// Returns the broken `policies` that have a hold. One without a hold was part of the first configuration, and refuses
+/// all requests.
 fn broken_policies(
     policies: &[ResourceKey],
     resources: &ResourceMap,
@@ -194,20 +205,23 @@ impl Broken {
         let kind = key.kind.as_str();
         let is_same_namespace = key.namespace == self.key.namespace;
         if self.is_tenant && !is_same_namespace {
-            false
-        } else if AUTH_KINDS.contains(&kind) {
-            true
-        } else if MATCHING_KINDS.contains(&&*self.key.kind) {
-            // Another policy of its kind may have been narrowed to make room for it.
-            ROUTE_KINDS.contains(&kind) || kind == self.key.kind
-        } else {
-            is_same_namespace && (ROUTE_KINDS.contains(&kind) || kind == "Gateway")
+            return false;
         }
+        // A Consumer or a SignIn admits clients, which any policy may be meant for.
+        if AUTH_KINDS.contains(&kind) {
+            return true;
+        }
+        if MATCHING_KINDS.contains(&&*self.key.kind) {
+            // Another policy of the same kind may have been narrowed to leave some requests to the broken one.
+            return ROUTE_KINDS.contains(&kind) || kind == self.key.kind;
+        }
+        // The policy has targets, which are routes or Gateways in its own namespace.
+        is_same_namespace && (ROUTE_KINDS.contains(&kind) || kind == "Gateway")
     }
 }
 
-/// Chooses the versions of the held resources. `irregular` has all entries with a mark, and `compiled` returns the
-/// version of an entry that is compiled so far.
+/// Chooses the versions that serve in place of the held ones. `policies` are the broken policies, `irregular` includes
+/// all entries with a hold, and `compiled` returns the version of an entry that is compiled so far.
 pub(crate) fn substitutions(
     policies: &[ResourceKey],
     irregular: &ResourceMap,
@@ -225,8 +239,10 @@ pub(crate) fn substitutions(
         let substitute = if policies.contains(key) {
             earlier
         } else {
+            // The hold is stale if the policies that caused it are all fixed.
             let holds = |policy: &&Broken| policy.since <= hold.since && policy.may_cover(key);
             let Some(policy) = broken.iter().find(holds) else { continue };
+            // A later edit has taken the new access back, so the current version can serve. The hold stays.
             if earlier.as_ref().is_some_and(|earlier| !widens(earlier, &current)) {
                 found.held.insert(key.clone());
                 continue;

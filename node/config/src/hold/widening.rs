@@ -1,4 +1,7 @@
 //! Tells whether an edit of a resource grants more access, and builds a Consumer that has only its earlier access.
+//!
+//! While a policy is broken, the parent module holds back such *widening* edits, and lets all others take effect.
+//! `limitedTo` is the field in which a Consumer, an API key or a Team restricts its access.
 
 use serde_json::Value;
 use tollgate_crds::{Loaded, ResourceSource};
@@ -22,6 +25,7 @@ pub(super) fn widens(old: &Loaded, new: &Loaded) -> bool {
     let adds_to =
         |field: &str| items(&new_spec[field]).any(|item| !items(&old_spec[field]).any(|old| old == item));
     match new.kind {
+        // The edit widens access if undoing its widening parts changes anything.
         CONSUMER => with_earlier_access(old_spec, new_spec) != *new_spec,
         "AIGatewayRoute" | "HTTPRoute" => {
             let known = route_matches(old_spec);
@@ -36,6 +40,7 @@ pub(super) fn widens(old: &Loaded, new: &Loaded) -> bool {
         }
         "Gateway" => adds_to("listeners"),
         "SignIn" => old_spec["issuer"] != new_spec["issuer"],
+        // A policy whose `match` changes may stop applying to some requests.
         _ => old_spec["match"] != new_spec["match"],
     }
 }
@@ -70,6 +75,7 @@ fn with_earlier_access(old: &Value, new: &Value) -> Value {
     spec
 }
 
+/// Puts the `limitedTo` of `old` back into `new`, if `new` allows more.
 fn keep_limits(old: &Value, new: &mut Value) {
     if !is_within(&new["limitedTo"], &old["limitedTo"]) {
         copy_field(old, new, "limitedTo");
@@ -79,10 +85,12 @@ fn keep_limits(old: &Value, new: &mut Value) {
 /// Whether the `limitedTo` in `new`, or a part of it, allows nothing that `old` forbids.
 fn is_within(new: &Value, old: &Value) -> bool {
     match old {
+        // There was no restriction.
         Value::Null => true,
         Value::Object(fields) => fields.iter().all(|(name, old)| is_within(&new[name], old)),
         // An empty list allows everything.
         Value::Array(patterns) if patterns.is_empty() => true,
+        // The new list must not be empty, and an old pattern must match each of its items.
         Value::Array(patterns) => {
             items(new).next().is_some()
                 && items(new).all(|one| patterns.iter().any(|old| is_within(one, old)))

@@ -1,6 +1,7 @@
 //! Converts the servers of all `mcpServers` files to Backends and to one MCPRoute.
 //!
-//! A *released* node is one that still runs an earlier release during a rolling upgrade.
+//! The manifests are stored for the whole cluster, so they must also work on a *released* node: one that still runs an
+//! earlier release during a rolling upgrade.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -35,20 +36,9 @@ impl Converter {
         let mut text = String::new();
         for server in servers {
             let (objects, reference) = convert(&server);
-            // One invalid reference would make the shared route invalid. So first parse this server's manifests with a
-            // trial route that has only its reference.
             let manifests = documents(&objects);
-            let trial = manifests.clone() + &route(std::slice::from_ref(&reference));
-            // The trial needs no file name and no variables.
-            let (_, trial_problems) = tollgate_crds::parse("", &trial, &|_| None);
-            let error = match trial_problems.into_iter().next() {
-                Some(problem) => Some(EntryError::new(problem.field, problem.expected)),
-                None if !self.names.insert(server.name.clone()) => {
-                    Some(EntryError::new("", "a unique name, ignoring case and punctuation"))
-                }
-                None => None,
-            };
-            if let Some(error) = error {
+            let checked = validate(&manifests, &reference).and_then(|()| self.claim_name(&server.name));
+            if let Err(error) = checked {
                 problems.push(error.into_problem(&server.name, server.location));
             } else {
                 text += &manifests;
@@ -58,9 +48,30 @@ impl Converter {
         (text, problems)
     }
 
+    /// Records that a server has this name. Fails if an earlier server has it.
+    fn claim_name(&mut self, name: &str) -> Result<(), EntryError> {
+        if self.names.insert(name.to_owned()) {
+            Ok(())
+        } else {
+            Err(EntryError::new("", "a unique name, ignoring case and punctuation"))
+        }
+    }
+
     /// The manifest of the route, or nothing if there is no server.
     pub(crate) fn finish(self) -> String {
         if self.references.is_empty() { String::new() } else { route(&self.references) }
+    }
+}
+
+/// Parses one server's manifests with a trial route that has only its reference. One invalid reference would otherwise
+/// make the shared route invalid.
+fn validate(manifests: &str, reference: &Value) -> Result<(), EntryError> {
+    let trial = manifests.to_owned() + &route(std::slice::from_ref(reference));
+    // The trial needs no file name and no variables.
+    let (_, problems) = tollgate_crds::parse("", &trial, &|_| None);
+    match problems.into_iter().next() {
+        Some(problem) => Err(EntryError::new(problem.field, problem.expected)),
+        None => Ok(()),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::files::{FileError, read_text};
 pub(super) struct Variables<'a> {
     workspace: PathBuf,
     /// Whether the file is in an editor's directory, such as `.vscode`.
-    is_editors: bool,
+    is_in_editor_directory: bool,
     /// VS Code's `inputs`.
     inputs: &'a Value,
     environment: &'a dyn Fn(&str) -> Option<String>,
@@ -45,18 +45,18 @@ impl<'a> Variables<'a> {
     ) -> Self {
         let mut workspace = std::path::absolute(file).unwrap_or_default();
         workspace.pop();
-        let is_editors =
+        let is_in_editor_directory =
             [".vscode", ".cursor", ".gemini", ".roo"].iter().any(|editor| workspace.ends_with(editor));
-        if is_editors {
+        if is_in_editor_directory {
             workspace.pop();
         }
-        Self { workspace, is_editors, inputs, environment, from_file: BTreeMap::new() }
+        Self { workspace, is_in_editor_directory, inputs, environment, from_file: BTreeMap::new() }
     }
 
     /// The directory in which a server starts, given its entry's `cwd`. An editor starts its servers in the workspace,
     /// so for an editor's file `cwd` is relative to that.
     pub(super) fn working_directory(&self, cwd: Option<String>) -> Option<PathBuf> {
-        if self.is_editors {
+        if self.is_in_editor_directory {
             Some(self.workspace.join(cwd.unwrap_or_default()))
         } else {
             cwd.map(PathBuf::from)

@@ -52,7 +52,7 @@ pub(super) struct DesiredState {
     pub(super) rejected_resources: BTreeSet<String>,
     /// The providers that routes refer to.
     pub(super) referenced: BTreeSet<String>,
-    /// Whether all nodes can hold a broken policy. See [`crate::hold`].
+    /// Whether all nodes support holds, which keep a broken policy from refusing all requests. See [`crate::hold`].
     pub(super) can_hold: bool,
 }
 
@@ -71,37 +71,35 @@ impl DesiredState {
             Err(reason) => (Vec::new(), vec![unreadable(file, &reason.to_string())]),
         };
 
-        let is_from_file = |stored: &Arc<StoredResource>| stored.entry.written.file == file.name;
-        // A Budget, Guardrail or Team without a readable name would refuse everybody on nodes that cannot hold it. If
-        // the file has loaded before, skip it then, so that the file's last valid version stays active.
-        let is_unnamed = |resource: &Arc<Loaded>| {
-            ["Budget", "Guardrail", "Team"].contains(&resource.kind) && resource.name.name.is_empty()
+        let stored_keys = || {
+            resources.iter().filter(|(_, stored)| stored.entry.written.file == file.name).map(|(key, _)| key)
         };
-        if !self.can_hold && loaded.iter().any(is_unnamed) && resources.values().any(is_from_file) {
-            loaded.retain(|resource| !is_unnamed(resource));
+        // Without holds, a Budget, Guardrail or Team without a readable name would refuse all requests. If the file has
+        // loaded before, skip such a resource, so that the file's last valid version stays active.
+        if !self.can_hold
+            && loaded.iter().any(|resource| is_unnamed_policy(resource))
+            && stored_keys().next().is_some()
+        {
+            loaded.retain(|resource| !is_unnamed_policy(resource));
         }
+
         // A file that had a Consumer or a SignIn (`AUTH_KINDS`) and is now empty may be half written, so it counts as
         // unreadable.
         let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
-        if is_empty
-            && resources.iter().any(|(key, stored)| AUTH_KINDS.contains(&&*key.kind) && is_from_file(stored))
-        {
+        if is_empty && stored_keys().any(|key| AUTH_KINDS.contains(&&*key.kind)) {
             found.push(unreadable(file, "an empty file"));
         }
 
-        // The names of the resources that the problems in `found` reject.
-        let rejected = rejected(&found);
-        if !rejected.is_empty() {
-            let stored =
-                resources.iter().filter(|(_, stored)| is_from_file(stored)).map(|(key, _)| name_of(key));
-            let names: BTreeSet<String> =
-                stored.chain(loaded.iter().map(|resource| name_of(&key_of(resource)))).collect();
-            // A problem that names no known resource may belong to any resource of the file.
-            if !rejected.is_subset(&names) {
+        // A problem that names no known resource may belong to any resource of the file, so all of them must stay.
+        let rejected_names = rejected(&found);
+        if !rejected_names.is_empty() {
+            let mut known_names: BTreeSet<String> = stored_keys().map(name_of).collect();
+            known_names.extend(loaded.iter().map(|resource| name_of(&key_of(resource))));
+            if !rejected_names.is_subset(&known_names) {
                 self.unreadable_files.insert(file.name.clone());
             }
         }
-        self.rejected_resources.extend(rejected);
+        self.rejected_resources.extend(rejected_names);
         // For an `mcpServers` file, `server_list` has the problems of the servers that were skipped.
         self.problems.extend(found.into_iter().chain(file.server_list.iter().flatten().cloned()));
         for resource in loaded {
@@ -128,7 +126,9 @@ impl DesiredState {
         // An empty file, or the manifests of a Deployment, are more likely a wrong path than a wish to delete
         // everything.
         let is_unrelated = are_all_read && self.resources.keys().all(|key| CORE_KINDS.contains(&&*key.kind));
-        if unknown_path.is_none() && !is_unrelated && !files.texts.iter().any(is_partly_parsed) {
+        let looks_mistaken =
+            unknown_path.is_some() || is_unrelated || files.texts.iter().any(is_partly_parsed);
+        if !looks_mistaken {
             return;
         }
 
@@ -208,7 +208,8 @@ impl DesiredState {
         }
     }
 
-    /// Adds a Guardrail under another name, because `first` has its own. Leaving it out would leave requests unguarded.
+    /// If `duplicate` is a Guardrail, adds it under an unused name, because `first` already has its name. Dropping it
+    /// would leave requests unguarded.
     fn add_renamed(&mut self, duplicate: &Loaded, first: Option<&Loaded>) {
         if let Some(copy) =
             duplicate.renamed_guardrail(first, |copy| !self.resources.contains_key(&key_of(copy)))
@@ -291,6 +292,10 @@ impl DesiredState {
             || self.rejected_resources.contains(&name_of(key))
             || texts.iter().any(in_unreadable_dir)
     }
+}
+
+fn is_unnamed_policy(resource: &Loaded) -> bool {
+    ["Budget", "Guardrail", "Team"].contains(&resource.kind) && resource.name.name.is_empty()
 }
 
 /// Returns a rejected placeholder route that claims the models of `duplicate`. The store cannot hold two routes with

@@ -1,8 +1,12 @@
 //! Limits a plan to what has changed in this node's own files, so that old files never undo newer ones.
 //!
-//! The node remembers a digest of each resource that it has loaded. It writes a resource only if that digest changes,
-//! and deletes only resources that it had. A node that remembers nothing makes the store match its files, unless the
-//! cluster already knows them. This module does no I/O.
+//! Every node loads its own copy of the files, and during a rollout the copies differ. So a plan is a three-way merge
+//! of the files as they are now, the files as this node loaded them last, and the store. The node writes a resource
+//! only if it has changed in its files, and deletes only resources that it had. A node that remembers no files makes
+//! the store match them, unless the cluster already knows them. This module does no I/O.
+//!
+//! The node remembers each resource as a [`Digest`] of two hashes. `text` covers the exact text. `content` ignores
+//! comments and layout, but includes the values of variables. A resource's `id` is a hash of its key.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -27,8 +31,8 @@ pub(crate) struct LoadedFiles {
     pub(crate) digest: Digest,
     /// The resources that the files define, and those that are kept because their definition cannot be read.
     present: Digests,
-    /// The versions that have left the files after the cluster had already replaced them. If such a version
-    /// returns, as when a half-written file is completed, it is still not news.
+    /// Versions that this node's files once had, and that newer files of other nodes have replaced. If such a version
+    /// returns, as when a half-written file is completed, it must not count as an edit.
     outdated: Digests,
 }
 
@@ -39,7 +43,7 @@ pub struct Past<'a> {
     pub(crate) key: &'a hmac::Key,
     /// `None` if the node has never loaded files in this cluster.
     pub(crate) loaded: Option<&'a LoadedFiles>,
-    /// Where the files with this digest stand among the cluster's versions.
+    /// Tells whether the files with this digest are new to the cluster, its newest version, or an older one.
     pub(crate) standing: &'a dyn Fn(Digest) -> Standing,
     /// Whether the node may delete a resource at all.
     pub(crate) may_delete: &'a dyn Fn(&StoredResource) -> bool,
@@ -61,9 +65,10 @@ pub(super) struct Merge<'a> {
     past: Past<'a>,
     standing: Standing,
     result: Merged,
-    /// The resources that the plan deletes in the very version that the node had loaded.
+    /// The IDs of the resources that the plan deletes, and whose stored version was the one that this node had loaded.
     deleted: BTreeSet<u64>,
-    /// The resources that the plan overwrites although the cluster had already replaced the node's version.
+    /// The IDs of the resources that the plan writes, and whose stored version was not the one that this node had
+    /// loaded.
     overwritten: BTreeSet<u64>,
 }
 
@@ -95,7 +100,7 @@ impl<'a> Merge<'a> {
             loaded.present.insert(past.id(key), digest);
             // A provider copy comes from the environment, in which nodes with the same files may differ.
             if resource.source().file != ENVIRONMENT_FILE {
-                // The combination does not depend on the order of the documents.
+                // XOR makes the total independent of the order of the documents, and lets `of_difference` take one out.
                 loaded.digest.text ^= digest.text;
                 loaded.digest.content ^= digest.content;
             }
@@ -109,7 +114,7 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Whether to write a resource that the files define, and that the store does not have exactly so.
+    /// Decides whether to write a resource that the files define differently from the store, and records the decision.
     pub(super) fn may_write(
         &mut self,
         key: &ResourceKey,
@@ -121,68 +126,82 @@ impl<'a> Merge<'a> {
             return true;
         }
         let id = self.past.id(key);
-        let is_news = self.is_news(id, stored);
+        let is_edit = self.is_edit(id, stored);
+        // A provider copy is also written if it is missing, and never counts as a difference.
         if defined.source().file == ENVIRONMENT_FILE {
-            return is_news || stored.is_none();
+            return is_edit || stored.is_none();
         }
-        if !is_news {
+        if !is_edit {
             self.result.differing.push(name_of(key));
             return false;
         }
-        if stored.is_none_or(|stored| !self.has_loaded(id, stored)) {
+        let replaces_own_version = stored.is_some_and(|stored| self.has_loaded(id, stored));
+        if !replaces_own_version {
             self.overwritten.insert(id);
         }
         self.result.has_changes = true;
         true
     }
 
-    /// Whether the files' version of a resource has yet to take effect.
-    fn is_news(&self, id: u64, stored: Option<&StoredResource>) -> bool {
-        let defined = self.result.loaded.present.get(&id);
-        match (self.standing, self.past.loaded) {
-            (Standing::Superseded, _) => false,
-            (_, Some(earlier)) => {
-                // If the cluster has gone past this node's version, a new comment or layout does not bring it back.
-                let is_current = stored.is_some_and(|stored| self.has_loaded(id, stored));
-                let is_same = |known: &Digest| {
-                    defined.is_some_and(
-                        |new| if is_current { new == known } else { new.content == known.content },
-                    )
-                };
-                !earlier.present.get(&id).is_some_and(is_same)
-                    && !earlier.outdated.get(&id).is_some_and(is_same)
-            }
-            // Another node has applied this text, so only the variables of a new node can be news.
-            (Standing::Newest, None) => {
-                stored.map(|stored| self.past.digest(&stored.entry.written).text)
-                    == defined.map(|digest| digest.text)
-            }
-            (Standing::Unordered | Standing::New, None) => true,
+    /// Whether the files' version of a resource is an edit that has yet to take effect, and not an old version.
+    fn is_edit(&self, id: u64, stored: Option<&StoredResource>) -> bool {
+        if self.standing == Standing::Superseded {
+            return false;
         }
+        let defined = self.result.loaded.present.get(&id);
+
+        let Some(earlier) = self.past.loaded else {
+            // This node remembers no files. If another node has already applied the same text, only the values of
+            // variables can be new, and those count only if the store still has that text.
+            if self.standing == Standing::Newest {
+                let stored_text = stored.map(|stored| self.past.digest(&stored.entry.written).text);
+                return stored_text == defined.map(|digest| digest.text);
+            }
+            return true;
+        };
+
+        // While the store has this node's version, any change of the text is an edit. Once the cluster has replaced
+        // that version, only a change of content is, so that a new comment does not bring the old version back.
+        let store_has_own_version = stored.is_some_and(|stored| self.has_loaded(id, stored));
+        let is_same = |known: &Digest| {
+            let Some(defined) = defined else { return false };
+            if store_has_own_version { defined == known } else { defined.content == known.content }
+        };
+        let was_loaded_before =
+            earlier.present.get(&id).is_some_and(is_same) || earlier.outdated.get(&id).is_some_and(is_same);
+        !was_loaded_before
     }
 
-    /// Whether to delete a stored resource that the files do not define.
+    /// Decides whether to delete a stored resource that the files do not define, and records the decision.
     pub(super) fn may_delete(&mut self, key: &ResourceKey, stored: &StoredResource) -> bool {
         if !(self.past.may_delete)(stored) {
             self.keep(key, stored);
             return false;
         }
         let id = self.past.id(key);
-        let has_loaded = self.has_loaded(id, stored);
-        let is_news = match (self.standing, self.past.loaded) {
-            (Standing::Superseded, _) | (Standing::Newest, None) => false,
-            (Standing::Newest | Standing::Unordered, Some(_)) => self.earlier(id).is_some(),
-            // The deletion of an old version leaves a newer one alone, unless it revokes keys.
-            (Standing::New, Some(_)) => has_loaded || (key.kind == CONSUMER && self.earlier(id).is_some()),
-            (Standing::Unordered | Standing::New, None) => true,
+        let store_has_own_version = self.has_loaded(id, stored);
+        let was_in_files = self.earlier(id).is_some();
+        let remembers_files = self.past.loaded.is_some();
+        let should_delete = match self.standing {
+            // Old files delete nothing.
+            Standing::Superseded => false,
+            // Without a memory, files that the cluster does not know replace what the store has.
+            Standing::Unordered | Standing::New if !remembers_files => true,
+            Standing::Newest | Standing::Unordered => was_in_files,
+            // Removing an old version from the files leaves a newer stored one alone. A Consumer is the exception,
+            // because deleting it revokes keys.
+            Standing::New => store_has_own_version || (was_in_files && key.kind == CONSUMER),
         };
-        if is_news {
+
+        if should_delete {
             self.result.has_changes = true;
-            self.deleted.extend(has_loaded.then_some(id));
+            if store_has_own_version {
+                self.deleted.insert(id);
+            }
         } else if !is_provider_copy(stored) {
             self.result.differing.push(name_of(key));
         }
-        is_news
+        should_delete
     }
 
     /// Whether the store has the text of a resource that this node has loaded last.
@@ -215,14 +234,16 @@ impl<'a> Merge<'a> {
     pub(super) fn finish(mut self, is_complete: bool) -> Merged {
         let loaded = &mut self.result.loaded;
         loaded.outdated.clear();
-        // New files that agree with the store prove nothing: they may be the first half of old ones.
+        // The outdated versions can be forgotten once the files match the store. That does not hold for files that are
+        // new to the cluster, because they may be the first half of old files that are still being written.
         let is_in_step = is_complete && self.result.differing.is_empty() && self.standing != Standing::New;
         if let Some(earlier) = self.past.loaded
             && !is_in_step
         {
+            // An earlier version is outdated if the cluster had replaced it before it left the files.
             let is_outdated = |id: &u64| {
-                self.overwritten.contains(id)
-                    || !(loaded.present.contains_key(id) || self.deleted.contains(id))
+                let has_left_files = !loaded.present.contains_key(id);
+                self.overwritten.contains(id) || (has_left_files && !self.deleted.contains(id))
             };
             let replaced = earlier.present.iter().filter(|(id, _)| is_outdated(id));
             let outdated = replaced.chain(&earlier.outdated).map(|(id, digest)| (*id, *digest)).collect();
@@ -231,6 +252,7 @@ impl<'a> Merge<'a> {
         self.result
     }
 
+    /// The digest of a resource in the files that this node loaded last.
     fn earlier(&self, id: u64) -> Option<Digest> {
         self.past.loaded?.present.get(&id).copied()
     }

@@ -1,4 +1,7 @@
-//! Keeps a Team whose name an edit has probably mistyped. The edit would lift the limits of its team.
+//! Keeps a Team whose name an edit has probably mistyped.
+//!
+//! A Team resource sets limits for the Consumers that name its team. If an edit turns `research` into `reserach`, the
+//! Consumers of `research` would silently lose those limits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,13 +35,14 @@ pub(super) fn keep(
 
     let mut warnings = Vec::new();
     for (key, stored) in changed {
+        // Find the team name that this resource defined before the edit.
         let mut valid = old.teams.all().filter(|(_, team)| !team.is_invalid);
         let found = valid
             .find(|(_, team)| team.resource.name == key.name && team.resource.namespace == key.namespace);
         let Some((name, _)) = found else { continue };
-        let is_unbound =
+        let loses_limits =
             in_use.contains(name.as_str()) && new.teams.get(name).is_none_or(|team| team.is_invalid);
-        if !is_unbound {
+        if !loses_limits {
             continue;
         }
         let Some((similar, _)) =

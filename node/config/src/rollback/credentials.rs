@@ -36,7 +36,7 @@ pub(super) struct LiveCredentials<'a> {
     people: &'a People,
     /// The keys of the Consumers that the rollback changes, by [`key_identity`]. A key may have moved among them.
     keys: BTreeMap<String, Value>,
-    /// The same for the values of [`SUBJECT_FIELDS`].
+    /// The current values of [`SUBJECT_FIELDS`] in those Consumers, as JSON text.
     subjects: BTreeSet<String>,
     /// The names of the Secrets that hold credentials of clients. Finding them reads all Consumers.
     client_secrets: Lazy<'a, BTreeSet<String>>,
@@ -102,6 +102,8 @@ impl<'a> LiveCredentials<'a> {
         Some(old.clone())
     }
 
+    /// Like `restrict`, for a Consumer. Leaves out the API keys and subjects that are not valid now, and keeps the
+    /// current expiry of each key that has one.
     fn restrict_consumer(
         &self,
         key: &ResourceKey,
@@ -137,7 +139,8 @@ impl<'a> LiveCredentials<'a> {
             }
             manifest.keys.push(restored);
         }
-        if manifest.keys.len() < written.len() {
+        let has_dropped_key = manifest.keys.len() < written.len();
+        if has_dropped_key {
             self.keep_successors(key, spec, &mut manifest);
         }
         for field in SUBJECT_FIELDS {
@@ -157,7 +160,8 @@ impl<'a> LiveCredentials<'a> {
         Some(manifest.into_source())
     }
 
-    /// Keeps the declared keys that have replaced removed ones, so that undoing a rotation does not leave no key.
+    /// Adds the keys that the current manifest declares and the old one lacks. After a key rotation, the old key is not
+    /// restored, so the Consumer would otherwise be left without any.
     fn keep_successors(&self, key: &ResourceKey, old_spec: &Value, manifest: &mut ConsumerManifest) {
         let Some(current) = active(self.resources, key) else { return };
         let created = ConsumerManifest::read(current).map(|current| current.created).unwrap_or_default();

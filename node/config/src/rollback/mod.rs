@@ -1,11 +1,11 @@
 //! Computes the change that undoes revisions. It is applied like any other change, and becomes a new revision.
 //!
-//! Credentials only move forward: see `credentials`. A resource that a file or Kubernetes owns cannot be changed here,
-//! so it becomes a step for the operator. This module does no I/O.
+//! A rollback never revives a credential: see `credentials`. A resource that a file or Kubernetes owns cannot be
+//! changed here, so it becomes a step for the operator. This module does no I/O.
 
 mod credentials;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_cluster::state::resources::{Resource, ResourceKey};
 use tollgate_cluster::state::revisions::ChangeSource;
@@ -70,6 +70,7 @@ pub fn plan(
     resources: &ResourceMap,
     people: &People,
 ) -> Result<Rollback, RollbackError> {
+    // The old entry of each resource, or `None` if the rollback should delete it.
     let mut wanted = BTreeMap::new();
     for (key, version) in old_versions(history, target)? {
         let open =
@@ -82,7 +83,7 @@ pub fn plan(
     for (key, old) in &wanted {
         let current = resources.get(*key).map(|stored| &stored.entry);
         let Some(owner) = current.or(old.as_ref()) else { continue };
-        // A provider copy follows the routes that refer to it.
+        // Skip the resources that are generated from the environment: they come and go with the routes that use them.
         if owner.written.file == ENVIRONMENT_FILE || credentials::is_protected(key) {
             continue;
         }
@@ -121,7 +122,7 @@ impl Rollback {
     }
 }
 
-/// The resources that the revisions have changed, as they were before.
+/// The resources that the revisions have changed, as they were before. `None` is a resource that did not exist.
 fn old_versions(
     history: &History,
     target: Target,
@@ -134,7 +135,7 @@ fn old_versions(
     later.retain(|revision| !is_about_keys(revision));
 
     if let Target::After(_) = target {
-        // The oldest revision comes last, so its versions remain.
+        // `later` is newest first, so for each key the version from before the oldest revision ends up in the map.
         let changes = later.iter().flat_map(|revision| &revision.changes);
         return Ok(changes.map(|change| (change.key, change.before)).collect());
     }
@@ -142,21 +143,33 @@ fn old_versions(
         return Err(RollbackError::Keys(number));
     }
     let versions: BTreeMap<_, _> = named.changes.iter().map(|change| (change.key, change.before)).collect();
-    // A later change would be lost, unless it has itself been undone.
-    let mut current = BTreeMap::new();
-    for revision in &later {
-        for change in revision.changes.iter().filter(|change| versions.contains_key(change.key)) {
-            current.entry(change.key).or_insert((revision.number, change.after));
+    check_not_changed_again(history, &named, &later)?;
+    Ok(versions)
+}
+
+/// Fails if undoing `named` would lose a change of one of the `later` revisions, which are newest first. A later change
+/// does no harm if it has itself been undone.
+fn check_not_changed_again(
+    history: &History,
+    named: &PastRevision<'_>,
+    later: &[PastRevision<'_>],
+) -> Result<(), RollbackError> {
+    // For each resource of `named`: the last revision that changed it, and the version that this left.
+    let keys: BTreeSet<&ResourceKey> = named.changes.iter().map(|change| change.key).collect();
+    let mut last_changes = BTreeMap::new();
+    for revision in later {
+        for change in revision.changes.iter().filter(|change| keys.contains(change.key)) {
+            last_changes.entry(change.key).or_insert((revision.number, change.after));
         }
     }
     for change in &named.changes {
-        if let Some((later, now)) = current.get(change.key)
-            && !is_same(history, change.key, change.after, *now)
+        if let Some((number, current)) = last_changes.get(change.key)
+            && !is_same(history, change.key, change.after, *current)
         {
-            return Err(RollbackError::ChangedAgain { resource: name_of(change.key), later: *later });
+            return Err(RollbackError::ChangedAgain { resource: name_of(change.key), later: *number });
         }
     }
-    Ok(versions)
+    Ok(())
 }
 
 fn is_same(history: &History, key: &ResourceKey, one: Option<&Resource>, other: Option<&Resource>) -> bool {

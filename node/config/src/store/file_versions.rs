@@ -1,4 +1,6 @@
-//! Reads and updates the cluster's list of the files that its nodes have.
+//! Reads and updates the cluster's record of which version of the configuration files each node has.
+//!
+//! The cluster uses the record to keep a node with old files from undoing newer ones: see `plan::merge`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +18,7 @@ impl Store {
         self.member.node.replica().with_state(|state| read(state.file_versions()))
     }
 
-    /// Where these files stand for this node.
+    /// Whether the files with this digest are new to the cluster, its newest version, or an older one.
     pub(crate) fn standing_of_files(&self, digest: Digest) -> Standing {
         self.with_file_versions(|versions| versions.standing(self.node_id(), digest))
     }
@@ -34,7 +36,7 @@ impl Store {
         })
     }
 
-    /// Tells the cluster which files this node has. Returns whether it knows now.
+    /// Tells the cluster which files this node has. Returns whether the cluster has recorded them.
     pub(crate) async fn announce_files(&self, loaded: FilesLoaded, timeout: Duration) -> bool {
         let is_known = self.with_file_versions(|versions| {
             versions.of_node(loaded.node) == loaded.digest

@@ -50,7 +50,8 @@ impl Store {
 impl History {
     /// The revisions, newest first.
     pub fn newest_first(&self) -> impl Iterator<Item = PastRevision<'_>> {
-        // What a revision has written is what the next one has replaced, or else what the store has now.
+        // A revision stores only the old version of each resource. Its new version is the old version in the next
+        // revision that changed the resource, which `replaced_later` has. If there is none, the store still has it.
         let mut replaced_later = BTreeMap::new();
         self.revisions.iter().rev().map(move |revision| {
             let changes = revision.changes.iter().map(|change| {
