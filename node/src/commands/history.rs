@@ -13,7 +13,7 @@ use super::times::format_time;
 use super::{fail, print, report};
 use crate::settings::{History, QueryArgs, Rollback};
 
-/// The exit status of a rollback that a file or Kubernetes has to complete.
+/// The exit status of a rollback that is incomplete, because some resources must be changed in a file or in Kubernetes.
 const INCOMPLETE: u8 = 3;
 /// How many changes of a revision the list names.
 const MAX_NAMED: usize = 3;
@@ -50,7 +50,10 @@ fn show_revision(number: u64, query_args: &QueryArgs) -> Result<String, String> 
     let page = |page: usize| fetch::<Revision>(&query_args.target, &format!("{PATH}/{number}?page={page}"));
     let mut revision = page(1)?;
     for next in 2.. {
-        let more = if revision.changes.len() < revision.total { page(next)?.changes } else { Vec::new() };
+        if revision.changes.len() >= revision.total {
+            break;
+        }
+        let more = page(next)?.changes;
         if more.is_empty() {
             break;
         }

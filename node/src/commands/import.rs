@@ -38,7 +38,7 @@ fn import(LitellmArgs { config, database, output, ignore_allowed_ips }: &Litellm
     let name =
         output.as_ref().map_or_else(|| "standard output".to_owned(), |path| path.display().to_string());
     let written = match output {
-        // The manifests hold the keys that the configuration holds.
+        // Only the owner may read the file, because it has any API keys that the imported configuration has.
         Some(path) => {
             let file = File::options().write(true).create_new(true).mode(0o600).open(path);
             file.and_then(|mut file| file.write_all(manifests.as_bytes()))
@@ -50,8 +50,8 @@ fn import(LitellmArgs { config, database, output, ignore_allowed_ips }: &Litellm
 }
 
 fn validate(name: &str, manifests: &str) -> Result<(), String> {
-    // An unset variable without a default gets its own name as a placeholder, so that validation can go on. Only those
-    // of the master key can be unset, and the report names them.
+    // An unset variable without a default gets its own name as a placeholder, so that validation can go on. Only the
+    // variables of LiteLLM's master key can be unset, and the import's report names them.
     let variable = |name: &str| {
         let placeholder = || manifests.contains(&format!("${{{name}}}")).then(|| name.to_owned());
         std::env::var(name).ok().filter(|value| !value.is_empty()).or_else(placeholder)
@@ -68,7 +68,8 @@ fn validate(name: &str, manifests: &str) -> Result<(), String> {
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Rejected).count();
     if errors > 0 {
         return Err(format!("wrote {count} resources to {name}, with {errors} problems to fix"));
-    } else if budgets > MAX_BUDGETS {
+    }
+    if budgets > MAX_BUDGETS {
         return Err(format!(
             "wrote {budgets} Budgets to {name}, but a cluster holds {MAX_BUDGETS}: merge equal ones with `per`"
         ));

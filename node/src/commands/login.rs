@@ -1,4 +1,5 @@
-//! `tollgate login` and `tollgate logout`. The browser returns the provider's code to a loopback port (RFC 8252).
+//! `tollgate login` and `tollgate logout`. The user signs in at the identity provider in a browser, which returns the
+//! authorization code to a loopback port (RFC 8252). The node then exchanges that code for a session.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, TcpListener};
@@ -89,25 +90,32 @@ async fn receive_code(listener: TcpListener, state: String) -> Result<String, St
             Some(result) = results.recv() => return result,
             accepted = listener.accept() => accepted.map_err(|error| error.to_string())?,
         };
-        let sender = sender.clone();
-        let state = state.clone();
-        // Browsers also open connections that they never use.
-        tokio::spawn(async move {
-            // The result is sent only after the connection has closed, so that the browser gets its page first.
-            let result = std::sync::OnceLock::new();
-            let service = hyper::service::service_fn(|request: http::Request<_>| {
-                let found = read_code(request.uri(), &state).map(|found| result.get_or_init(|| found));
-                let text =
-                    if found.is_some() { "Return to your terminal. You can close this page.\n" } else { "" };
-                std::future::ready(Ok::<_, Infallible>(http::Response::new(text.to_owned())))
-            });
-            let mut server = hyper::server::conn::http1::Builder::new();
-            let _disconnected =
-                server.keep_alive(false).serve_connection(TokioIo::new(stream), service).await;
-            if let Some(result) = result.into_inner() {
-                let _ended = sender.send(result).await;
-            }
-        });
+        // Each connection has its own task, because browsers also open connections that they never use.
+        tokio::spawn(serve_browser(stream, state.clone(), sender.clone()));
+    }
+}
+
+/// Serves one connection. If its request has this `state`, sends the code or the error to `results`. That happens only
+/// after the connection has closed, so that the browser gets its page first.
+async fn serve_browser(
+    stream: tokio::net::TcpStream,
+    state: String,
+    results: mpsc::Sender<Result<String, String>>,
+) {
+    let result = std::sync::OnceLock::new();
+    let service = hyper::service::service_fn(|request: http::Request<_>| {
+        let text = if let Some(code) = read_code(request.uri(), &state) {
+            let _the_first_result_counts = result.set(code);
+            "Return to your terminal. You can close this page.\n"
+        } else {
+            ""
+        };
+        std::future::ready(Ok::<_, Infallible>(http::Response::new(text.to_owned())))
+    });
+    let mut server = hyper::server::conn::http1::Builder::new();
+    let _disconnected = server.keep_alive(false).serve_connection(TokioIo::new(stream), service).await;
+    if let Some(result) = result.into_inner() {
+        let _ended = results.send(result).await;
     }
 }
 

@@ -17,7 +17,7 @@ use crate::settings::{
     AddBackendArgs, AdminArgs, FieldArgs, FormArgs, QueryArgs, RotateBackendArgs, RouteArgs,
 };
 
-/// The field of a secret whose flag names none.
+/// The field that `--secret-env` and `--secret-file` set if their argument has no `FIELD=`.
 const DEFAULT_SECRET: &str = "api_key";
 
 pub(super) fn presets(query_args: &QueryArgs) -> ExitCode {
@@ -37,6 +37,7 @@ pub(super) fn add(args: &AddBackendArgs) -> Result<String, String> {
     let AddBackendArgs { backend, preset, fields, models, all_models, update, no_test, form, target } = args;
     let values = read_values(fields)?;
     let mut models = models.clone();
+    // The connection test also lists the provider's models, for `--all-models` or to check those that were named.
     if !no_test {
         let name = update.then(|| backend.clone());
         let request =
@@ -101,7 +102,7 @@ pub(super) fn remove(backend: &str, form: &FormArgs, target: &AdminArgs) -> Resu
     submit(target, form, providers::REMOVE_PATH, &request)
 }
 
-/// Sets the backends of a name.
+/// Routes the model `name` to the backends in `--to`, and then to each `--fallback` in order.
 pub(super) fn route(name: &str, args: &RouteArgs) -> Result<String, String> {
     let mut targets = args.to.clone();
     for (priority, fallback) in (1..).zip(&args.fallback) {
@@ -115,7 +116,7 @@ pub(super) fn route(name: &str, args: &RouteArgs) -> Result<String, String> {
     )
 }
 
-/// Lists the names that contain `search`, with one row for each of their backends.
+/// Lists the model names that contain `search`, with one row for each of their backends.
 pub(super) fn list_routes(search: &str, query_args: &QueryArgs) -> ExitCode {
     show(query_args, &format!("{}?search={}", routing::PATH, escape_query(search)), |list: &RoutingList| {
         let mut rows = Vec::new();

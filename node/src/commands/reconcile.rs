@@ -85,7 +85,7 @@ fn describe(AccountReport { account, since, until, .. }: &AccountReport, compari
     text
 }
 
-/// Says what became of the bill's rows, and names those that were not matched.
+/// Says how much of the bill was matched to models, and lists the unrecognized and the excluded charges.
 fn describe_rows(Comparison { rows, currencies, .. }: &Comparison) -> String {
     let Rows { unrecognized, excluded, .. } = rows;
     let [bill, matched, unknown, left_out] =
@@ -139,13 +139,13 @@ fn format_table(Comparison { amounts: total, lines, .. }: &Comparison) -> String
             dollars(recorded),
             dollars(billed.saturating_sub(recorded)),
         ];
-        let mark = if is_approximate { "~" } else { "" };
+        let prefix = if is_approximate { "~" } else { "" };
         for cause in &causes {
             let amount = difference(amounts, cause);
             cells.push(if rounded(amount) == 0 {
                 String::new()
             } else {
-                format!("{mark}{}", dollars(amount))
+                format!("{prefix}{}", dollars(amount))
             });
         }
         Value::from(cells)

@@ -65,6 +65,7 @@ pub(crate) fn apply(settings: &Apply) -> ExitCode {
 }
 
 pub(crate) fn diff(Diff { files, prune, query_args }: &Diff) -> ExitCode {
+    // `prune` says which stored resources count as deleted if the files lack them.
     let query = if *prune {
         "?prune=all"
     } else if files.iter().any(|path| path.is_dir()) {
@@ -191,11 +192,12 @@ fn fetch_list(target: &AdminArgs, path: &str) -> Result<Vec<ResourceStatus>, Str
         all.extend(resources);
         if page * PAGE_RESOURCES >= total {
             break;
-        } else if std::io::stderr().is_terminal() {
+        }
+        if std::io::stderr().is_terminal() {
             eprintln!("{} of {total} resources", all.len());
         }
     }
-    // A resource that is created meanwhile moves another one to the next page.
+    // A resource that is created meanwhile moves another one to the next page, where it is listed a second time.
     all.dedup_by(|one, other| {
         one.kind == other.kind && one.namespace == other.namespace && one.name == other.name
     });

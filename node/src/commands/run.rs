@@ -47,8 +47,8 @@ pub(crate) fn run(mut settings: Box<Run>) -> ExitCode {
     }
 }
 
-/// Sends the panics of other threads through the log, because the default hook would wait for its reader. A panic of
-/// the main thread ends the process, so it is printed after the buffered lines.
+/// Sends the panics of other threads through the log, because the default hook blocks if nobody reads stderr. A
+/// panic of the main thread ends the process, so it is printed after the buffered lines.
 fn log_panics(log: NodeLog) {
     let main_thread = std::thread::current().id();
     let print = std::panic::take_hook();
@@ -67,7 +67,8 @@ fn log_panics(log: NodeLog) {
     }));
 }
 
-/// The wrapping key comes first, so that a wrong one changes nothing.
+/// Loads the wrapping key, which encrypts the node's secrets on disk, and the admin token. The key is checked first, so
+/// that a start with a wrong one changes no files.
 fn load_secrets(settings: &mut Run) -> Result<(), Box<dyn Error>> {
     let data = settings.data()?;
     let wrapping =
@@ -98,8 +99,8 @@ fn filter() -> Result<Targets, String> {
         Ok(_) | Err(_) => {
             let quiet = [("openraft", Level::ERROR), ("chitchat", Level::WARN), ("sled", Level::WARN)];
             let all = Targets::new().with_default(LevelFilter::INFO).with_targets(quiet);
-            // These also return the errors that they log. openraft's are for calls that meet a stopped Raft, which is
-            // normal in a shutdown; its core logs the cause of any other stop.
+            // These modules also return the errors that they log. The two of openraft log calls to a stopped Raft,
+            // which are normal in a shutdown. Its core logs the cause of any other stop.
             let redundant = ["kube_client", "openraft::raft::raft_inner", "openraft::raft::stream_append"];
             Ok(all.with_targets(redundant.map(|target| (target, LevelFilter::OFF))))
         }

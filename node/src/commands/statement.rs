@@ -1,4 +1,8 @@
 //! `tollgate statement`: divides a month's cost among the teams, in whole cents that add up to it.
+//!
+//! The cost comes from the providers' bills if an account or a billing export is given, and otherwise from the ledger.
+//! This file collects those bills and formats the result. `tollgate_finance::statement` divides them into *parts*, one
+//! for each team and account.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -12,7 +16,7 @@ use tollgate_admin_types::tokens::Me;
 use tollgate_crds::{CLIENT_IDENTITY, Role};
 use tollgate_finance::currency::{Currency, Money};
 use tollgate_finance::reconcile::invoice::{date_of, format_dollars, today};
-use tollgate_finance::reconcile::report::{ShareKind, TeamUsage};
+use tollgate_finance::reconcile::report::{Comparison, ShareKind, TeamUsage};
 use tollgate_finance::statement::{Bill, Line, Part, Settings, Statement};
 use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::selector::matches_name;
@@ -32,7 +36,8 @@ fn statement(args: &StatementArgs) -> Result<String, String> {
         None => date_of(today()).first_of_month().saturating_sub(1.month()),
     };
     let has_invoice = args.invoice.account.is_some() || !args.invoice.files.is_empty();
-    let bills = if has_invoice { invoiced(args, first)? } else { vec![recorded(args, first)?] };
+    let bills =
+        if has_invoice { bills_of_providers(args, first)? } else { vec![bill_of_ledger(args, first)?] };
     let settings = Settings {
         currency: args.currency.clone(),
         rates: args.invoice.rate.iter().cloned().collect(),
@@ -58,7 +63,7 @@ fn statement(args: &StatementArgs) -> Result<String, String> {
 }
 
 /// Returns one bill for each provider account, with the amount that the provider has billed.
-fn invoiced(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
+fn bills_of_providers(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
     let target = &args.query_args.target;
     let (_, result) = bills::compare(target, &args.invoice, &Period::Month(first))?;
     bills::check_compared(&result)?;
@@ -71,25 +76,7 @@ fn invoiced(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
     for one in result.accounts {
         let Some(comparison) = one.comparison else { continue };
         let account = one.account;
-        // `open_from` is the first day to which the provider may still add usage. ISO dates compare as strings.
-        if comparison.open_from < end {
-            print_warning(&format!(
-                "{account}: the provider has not closed the days from {}",
-                comparison.open_from
-            ));
-        }
-        if !comparison.rows.unrecognized.is_empty() {
-            let amount = format_dollars(comparison.rows.unrecognized_nano_usd);
-            print_warning(&format!(
-                "{account}: {amount} USD are unrecognized; `tollgate reconcile` names these charges"
-            ));
-        }
-        if !comparison.rows.excluded.is_empty() {
-            let amount = format_dollars(comparison.rows.excluded_nano_usd);
-            report(&sanitize(&format!(
-                "tollgate: note: {account}: {amount} USD are excluded, and not in this statement"
-            )));
-        }
+        warn_of_incomplete_bill(&account, &comparison, &end);
         // A node of version 0.2.0 does not name the backends.
         are_backends_known &= comparison.teams.is_empty() || !comparison.backends.is_empty();
         for backend in &comparison.backends {
@@ -104,22 +91,51 @@ fn invoiced(args: &StatementArgs, first: Date) -> Result<Vec<Bill>, String> {
             accounts.join(", ")
         ));
     }
-    // The statement does not depend on this check, so it may fail.
+    // The statement does not depend on this check, so an error from the ledger is ignored.
     if are_backends_known && let Ok(ledger) = read_ledger(target, first) {
-        let paid = ledger.rows.iter().filter(|row| row.cost_nano_usd > 0);
-        let mut without_bill: Vec<&str> = paid.map(|row| column(row, "backend")).collect();
-        without_bill.retain(|backend| !accounts_by_backend.contains_key(*backend));
-        without_bill.sort_unstable();
-        without_bill.dedup();
-        if !without_bill.is_empty() {
-            report(&format!("tollgate: note: no bill covers the usage of {}", without_bill.join(", ")));
-        }
+        note_backends_without_bill(&ledger, &accounts_by_backend);
     }
     Ok(all)
 }
 
+/// Warns if an account's bill may still grow, or has charges that are unrecognized or excluded. `end` is the first day
+/// after the month.
+fn warn_of_incomplete_bill(account: &str, comparison: &Comparison, end: &str) {
+    // `open_from` is the first day to which the provider may still add usage. ISO dates compare as strings.
+    if comparison.open_from.as_str() < end {
+        print_warning(&format!(
+            "{account}: the provider has not closed the days from {}",
+            comparison.open_from
+        ));
+    }
+    if !comparison.rows.unrecognized.is_empty() {
+        let amount = format_dollars(comparison.rows.unrecognized_nano_usd);
+        print_warning(&format!(
+            "{account}: {amount} USD are unrecognized; `tollgate reconcile` names these charges"
+        ));
+    }
+    if !comparison.rows.excluded.is_empty() {
+        let amount = format_dollars(comparison.rows.excluded_nano_usd);
+        report(&sanitize(&format!(
+            "tollgate: note: {account}: {amount} USD are excluded, and not in this statement"
+        )));
+    }
+}
+
+/// Names the backends that have a cost in the ledger, but that no account's bill covers.
+fn note_backends_without_bill(ledger: &LedgerReport, accounts_by_backend: &BTreeMap<String, Vec<String>>) {
+    let paid = ledger.rows.iter().filter(|row| row.cost_nano_usd > 0);
+    let mut without_bill: Vec<&str> = paid.map(|row| column(row, "backend")).collect();
+    without_bill.retain(|backend| !accounts_by_backend.contains_key(*backend));
+    without_bill.sort_unstable();
+    without_bill.dedup();
+    if !without_bill.is_empty() {
+        report(&format!("tollgate: note: no bill covers the usage of {}", without_bill.join(", ")));
+    }
+}
+
 /// Returns one bill whose amount is `--total`, or else the cost in the ledger.
-fn recorded(args: &StatementArgs, first: Date) -> Result<Bill, String> {
+fn bill_of_ledger(args: &StatementArgs, first: Date) -> Result<Bill, String> {
     let target = &args.query_args.target;
     if args.total.is_some() && !sees_all_usage(target)? {
         return Err("--total needs the role admin or read-only, because others see only a part of the usage"
@@ -254,6 +270,7 @@ fn format_table(month: &str, statement: &Statement) -> String {
 
     let kinds = ShareKind::ALL.map(|kind| (kind.name(), statement.cents_of(kind)));
     let mut totals: Vec<_> = kinds.into_iter().filter(|(_, cents)| *cents != 0).collect();
+    // The subtotal of a single kind would only repeat the total.
     if totals.len() == 1 {
         totals.clear();
     }

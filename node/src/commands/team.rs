@@ -60,7 +60,7 @@ fn team_table(list: &TeamList) -> String {
 
 fn describe_limit(TeamLimit { limit, every, overrides, .. }: &TeamLimit) -> String {
     let period = every.as_ref().map(|every| format!("/{every}")).unwrap_or_default();
-    // An override that ends applies before one that does not.
+    // The override for the whole team that applies now. One with an end takes precedence over one without.
     let in_force = overrides.iter().filter(|one| one.user.is_none()).max_by_key(|one| one.until_ms);
     let others = match (in_force, overrides.len()) {
         (Some(own), _) => {
@@ -104,7 +104,7 @@ fn set(args: &SetTeamArgs) -> Result<String, String> {
     submit(target, form, api::PATH, &body)
 }
 
-/// Returns `entries` with `changes`, of which an empty value removes its entry. `None` if there are no changes.
+/// Applies `changes` to `entries`. An empty value removes its entry. Returns `None` if there are no changes.
 fn updated(
     mut entries: BTreeMap<String, String>,
     changes: &[(String, String)],

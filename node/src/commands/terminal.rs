@@ -25,7 +25,7 @@ pub(super) fn fail(reason: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Uses the escapes of JSON and YAML, so that strings in those formats keep their values.
+/// Replaces control characters with escapes such as `\u001b`, so that JSON and YAML strings keep their values.
 fn escaped(text: &str) -> Cow<'_, str> {
     let is_unsafe = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
     if !text.contains(is_unsafe) {
@@ -34,7 +34,8 @@ fn escaped(text: &str) -> Cow<'_, str> {
     let mut result = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
-        if is_unsafe(c) && !(c == '\r' && chars.peek() == Some(&'\n')) {
+        let starts_crlf = c == '\r' && chars.peek() == Some(&'\n');
+        if is_unsafe(c) && !starts_crlf {
             let _infallible = write!(result, "\\u{:04x}", u32::from(c));
         } else {
             result.push(c);

@@ -10,12 +10,13 @@ use tollgate_crds::{Loaded, Problem, Severity, Snapshot};
 use super::fail;
 use crate::settings::Validate;
 
-/// Returns the configuration of files, the number of their resources, and their problems.
+/// Compiles `files` as a node would. Returns the configuration, the number of resources, and the problems.
 pub(super) fn compile(files: &[PathBuf]) -> Result<(Snapshot, usize, Vec<Problem>), String> {
     let mut resources = Vec::new();
     let mut problems = Vec::new();
     for file in config::read_files(files) {
         let name = file.path.display().to_string();
+        // `server_list` has the problems of an `mcpServers` file.
         problems.extend(file.server_list.into_iter().flatten());
         match file.text {
             Ok(text) => {
@@ -34,7 +35,7 @@ pub(super) fn compile(files: &[PathBuf]) -> Result<(Snapshot, usize, Vec<Problem
     Ok((snapshot, count, tollgate_crds::without_consequences(problems)))
 }
 
-/// Adds a copy of each Guardrail whose name is taken, as a node does.
+/// If a Guardrail has the name of an earlier one, adds a copy of it under a free name, as a node does.
 fn add_renamed_guardrails(resources: &mut Vec<Loaded>) {
     let is_same = |one: &Loaded, other: &Loaded| one.kind == other.kind && one.name == other.name;
     for index in 0..resources.len() {
