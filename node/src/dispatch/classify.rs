@@ -95,6 +95,8 @@ impl Target {
     }
 }
 
+/// Finds the request's listener and target. A path is first matched against the model APIs. A CORS preflight, or a rule
+/// of an HTTPRoute or MCPRoute, may then take its place.
 pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified {
     let request = &incoming.request;
     let target = model_endpoint(request);
@@ -110,30 +112,31 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
     let cors = cors::allowed_origin(config, listener, route.as_ref(), request.headers());
 
     let mut mcp_errors = None;
-    // The tuple's second value is `None` without a matching rule, and otherwise that rule's optional MCP endpoint.
-    let target = match (&cors, route.as_ref().map(|route| &route.rule.mcp)) {
-        (Some(cors), _) if cors::is_preflight(request.method(), request.headers()) => {
-            Ok(Target::Preflight(Box::new(cors.preflight_response())))
+    let target = if let Some(cors) = &cors
+        && cors::is_preflight(request.method(), request.headers())
+    {
+        Ok(Target::Preflight(Box::new(cors.preflight_response())))
+    } else if let Some(route) = &route {
+        match &route.rule.mcp {
+            // The rule has no MCP endpoint, so it is an HTTPRoute's.
+            None => Ok(Target::Http),
+            Some(McpEndpoint::ResourceMetadata(json)) => {
+                Ok(Target::McpMetadata(MetadataDocument::resource(json, incoming)))
+            }
+            Some(McpEndpoint::IssuerMetadata(jwks)) => {
+                Ok(Target::McpMetadata(MetadataDocument::Issuer(Box::new(jwks.clone()))))
+            }
+            Some(McpEndpoint::Servers(route)) => {
+                mcp_errors = Some(ErrorFormat::new(route, incoming));
+                let origin = if cors.is_some() { Ok(()) } else { tollgate_mcp::check_origin(incoming) };
+                origin.map(|()| Target::Mcp)
+            }
         }
-        // No CORS policy allows the origin, so a WebSocket handshake must not come from another one.
-        (None, None) if matches!(target, Ok(Target::WebSocket(_))) => {
-            websocket::check_origin(request.headers()).and(target)
-        }
-        // No HTTPRoute or MCPRoute takes the request.
-        (_, None) => target,
-        // The matching rule has no MCP endpoint, so it is an HTTPRoute's.
-        (_, Some(None)) => Ok(Target::Http),
-        (_, Some(Some(McpEndpoint::ResourceMetadata(json)))) => {
-            Ok(Target::McpMetadata(MetadataDocument::resource(json, incoming)))
-        }
-        (_, Some(Some(McpEndpoint::IssuerMetadata(jwks)))) => {
-            Ok(Target::McpMetadata(MetadataDocument::Issuer(Box::new(jwks.clone()))))
-        }
-        (_, Some(Some(McpEndpoint::Servers(route)))) => {
-            mcp_errors = Some(ErrorFormat::new(route, incoming));
-            let origin = if cors.is_some() { Ok(()) } else { tollgate_mcp::check_origin(incoming) };
-            origin.map(|()| Target::Mcp)
-        }
+    } else if cors.is_none() && matches!(target, Ok(Target::WebSocket(_))) {
+        // No CORS policy allows the origin, so a WebSocket handshake must come from the gateway's own.
+        websocket::check_origin(request.headers()).and(target)
+    } else {
+        target
     };
     Classified { listener, target, dialect, cors, mcp_errors }
 }
@@ -178,7 +181,7 @@ fn http_route<B>(
 fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
     let method = request.method();
     let path = request.uri().path();
-    let (anthropic, rest) = match path.strip_prefix("/anthropic") {
+    let (is_anthropic, rest) = match path.strip_prefix("/anthropic") {
         Some(rest) if rest.starts_with('/') => (true, rest),
         Some(_) | None => (false, path),
     };
@@ -207,39 +210,39 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
 
     // Remove the remaining prefixes, so that `/openai/v1/responses` and `/v1/responses` both become `/responses`.
     let rest = strip_version(if is_azure(rest) { &rest[AZURE_PREFIX.len()..] } else { rest });
-    let (google, rest) = match strip_google(rest) {
+    let (is_google, rest) = match strip_google(rest) {
         Some(rest) => (true, rest),
         None => (false, strip_version(rest)),
     };
-    let dialect = if anthropic { Some(Dialect::Anthropic) } else { google.then_some(Dialect::Gemini) };
+    let dialect = if is_anthropic { Some(Dialect::Anthropic) } else { is_google.then_some(Dialect::Gemini) };
 
-    // The paths with the guard `dialect.is_none()` are OpenAI's, so they do not exist under Anthropic's or Google's
-    // prefix.
+    // OpenAI's paths do not exist under Anthropic's or Google's prefix.
+    let is_openai = dialect.is_none();
     let post = |endpoint: Endpoint| (Method::POST, Target::Model(endpoint.into()));
     let (expected, target) = match rest {
-        "/chat/completions" if dialect.is_none() => post(Endpoint::ChatCompletions),
-        "/completions" if dialect.is_none() => post(Endpoint::Completions),
-        "/embeddings" if dialect.is_none() => post(Endpoint::Embeddings),
-        "/responses" if dialect.is_none() && is_websocket(request) => {
+        "/chat/completions" if is_openai => post(Endpoint::ChatCompletions),
+        "/completions" if is_openai => post(Endpoint::Completions),
+        "/embeddings" if is_openai => post(Endpoint::Embeddings),
+        "/responses" if is_openai && is_websocket(request) => {
             (Method::GET, Target::WebSocket(websocket::Api::Responses))
         }
-        "/realtime" if dialect.is_none() => (Method::GET, Target::WebSocket(websocket::Api::Realtime)),
-        "/responses" if dialect.is_none() => post(Endpoint::Responses),
-        "/responses/input_tokens" if dialect.is_none() => post(Endpoint::InputTokens),
-        "/responses/compact" if dialect.is_none() => post(Endpoint::Compact),
-        "/moderations" if dialect.is_none() => post(Endpoint::Moderations),
-        "/images/generations" if dialect.is_none() => post(Endpoint::ImageGenerations),
-        "/tokenize" if dialect.is_none() => post(Endpoint::Tokenize),
-        "/audio/speech" if dialect.is_none() => post(Endpoint::Speech),
-        "/audio/transcriptions" if dialect.is_none() => post(Endpoint::Transcriptions),
-        "/audio/translations" if dialect.is_none() => post(Endpoint::Translations),
-        "/images/edits" if dialect.is_none() => post(Endpoint::ImageEdits),
-        "/images/variations" if dialect.is_none() => post(Endpoint::ImageVariations),
-        "/cachedContents" if method == Method::POST && !anthropic => post(Endpoint::CreateCache),
-        "/interactions" if !anthropic => post(Endpoint::Interactions),
-        "/decisions" if dialect.is_none() => post(Endpoint::Decisions),
-        "/messages" if !google => post(Endpoint::Messages),
-        "/messages/count_tokens" if !google => post(Endpoint::CountTokens),
+        "/realtime" if is_openai => (Method::GET, Target::WebSocket(websocket::Api::Realtime)),
+        "/responses" if is_openai => post(Endpoint::Responses),
+        "/responses/input_tokens" if is_openai => post(Endpoint::InputTokens),
+        "/responses/compact" if is_openai => post(Endpoint::Compact),
+        "/moderations" if is_openai => post(Endpoint::Moderations),
+        "/images/generations" if is_openai => post(Endpoint::ImageGenerations),
+        "/tokenize" if is_openai => post(Endpoint::Tokenize),
+        "/audio/speech" if is_openai => post(Endpoint::Speech),
+        "/audio/transcriptions" if is_openai => post(Endpoint::Transcriptions),
+        "/audio/translations" if is_openai => post(Endpoint::Translations),
+        "/images/edits" if is_openai => post(Endpoint::ImageEdits),
+        "/images/variations" if is_openai => post(Endpoint::ImageVariations),
+        "/cachedContents" if method == Method::POST && !is_anthropic => post(Endpoint::CreateCache),
+        "/interactions" if !is_anthropic => post(Endpoint::Interactions),
+        "/decisions" if is_openai => post(Endpoint::Decisions),
+        "/messages" if !is_google => post(Endpoint::Messages),
+        "/messages/count_tokens" if !is_google => post(Endpoint::CountTokens),
         "/key/info" => (Method::GET, Target::KeyInfo),
         "/models" => (Method::GET, Target::Models { dialect, query: ModelQuery::List }),
         "/model/info" => (Method::GET, Target::Models { dialect, query: ModelQuery::Info }),
@@ -248,7 +251,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
                 return object_endpoint(request, Some(Dialect::Gemini), rest);
             }
             Some(model_id) => match gemini_target(model_id) {
-                Some(target) if !anthropic => (Method::POST, Target::Model(target)),
+                Some(target) if !is_anthropic => (Method::POST, Target::Model(target)),
                 // Without one of Google's verbs, the path asks for the description of one model.
                 Some(_) | None => (
                     Method::GET,

@@ -36,9 +36,9 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
 
     let settings = listener.map(|listener| &config.snapshot.listeners[listener]);
     // A listener's configured health check always applies. The default path applies only if no route serves it.
+    let is_unknown_path = matches!(target, Err(Refusal::UnknownPath { .. }));
     if health::is_configured(settings, &incoming.request)
-        || (matches!(target, Err(Refusal::UnknownPath { .. }))
-            && health::is_check(health::DEFAULT_PATH, &incoming.request))
+        || (is_unknown_path && health::is_check(health::DEFAULT_PATH, &incoming.request))
     {
         return health::respond(gateway);
     }
@@ -86,7 +86,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     let is_refused = result.is_err();
     // The connection is closed if the client has too many, or if a long body was refused before it was read.
     let closes = matches!(result, Err(Refusal::Full(Full { resource: Resource::Connections, .. })))
-        || (has_long_body && result.is_err() && context.request_bytes == 0);
+        || (has_long_body && is_refused && context.request_bytes == 0);
     let dialect = adapter.as_ref().and_then(|adapter| adapter.error_dialect()).unwrap_or(dialect);
     let mut response = result.unwrap_or_else(|refusal| match mcp_errors {
         Some(format) => format.render(refusal, &mut context).map(ResponseBody::from_bytes),
@@ -120,6 +120,7 @@ fn check_node_serves(gateway: &Gateway, config: &ActiveConfig) -> Result<(), Ref
     if gateway.member.node.probation().is_unconfirmed() {
         return Err(Refusal::Unconfirmed);
     }
+    // Revision 0 means that no configuration has been loaded yet.
     if config.revision == 0 {
         return Err(Refusal::NoConfiguration);
     }

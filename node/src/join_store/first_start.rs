@@ -1,5 +1,8 @@
-//! Decides whether a node with an empty data directory founds the cluster or joins it. To *claim* the store is to
-//! create its `founder` file.
+//! Decides whether a node with an empty data directory founds a new cluster or joins the existing one.
+//!
+//! The node polls the join store (`--join-store`), a directory or bucket that all machines share. If the store has a
+//! join token and addresses, the node joins. If it stays empty, the node tries to *claim* it, by atomically creating
+//! its `founder` file with a random text. The node whose text is in that file founds the cluster.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -21,8 +24,8 @@ const OWN_CLAIM: &str = "founder";
 /// cluster, that cluster fills it again sooner.
 const CLAIM_AFTER: Duration = CHECK_INTERVAL.saturating_mul(2);
 
-/// The store of a node that is starting. If a founder drops it, its start has failed, and another machine may found
-/// the cluster instead.
+/// The join store of a node that is starting. If a founder drops this before it calls `maintain`, its start has failed.
+/// The claim is then given up, so that another machine can found the cluster.
 pub(crate) struct OpenStore {
     store: Arc<JoinStore>,
     data: PathBuf,
@@ -31,7 +34,9 @@ pub(crate) struct OpenStore {
 
 /// What a node with an empty data directory does.
 pub(crate) enum FirstStart {
+    /// Found a new cluster.
     Found,
+    /// Join the cluster through one of these addresses.
     Join { token: JoinToken, addresses: Vec<String> },
 }
 
@@ -59,14 +64,14 @@ impl OpenStore {
     /// Keeps the store current, on a thread of its own, until the member is dropped.
     pub(crate) fn maintain(mut self, member: Weak<Member>) -> Result<(), String> {
         self.is_founding = false;
-        // With this file, a data directory that loses only its identity would found a second cluster.
+        // If this file stayed, a data directory that later lost only its identity would found a second cluster.
         let _absent_after_a_restart = fs::remove_file(self.data.join(OWN_CLAIM));
         Arc::clone(&self.store).maintain(member)
     }
 
     /// Lets another machine found the cluster. Blocks.
     fn give_up_founding(&self) -> io::Result<()> {
-        // The marker comes first. Without it, this disk would run a second cluster at its next start.
+        // First mark this node as removed. Otherwise its disk would run a second cluster at the next start.
         if NodeIdentity::exists_in(&self.data) {
             fs::File::create(self.data.join(REMOVED_MARKER))?.sync_all()?;
             fs::File::open(&self.data)?.sync_all()?;

@@ -43,6 +43,7 @@ impl JoinStore {
     /// Opens the store. A directory must exist, so that a typo does not give each machine a store of its own.
     pub(crate) fn open(location: &str) -> Result<Arc<Self>, String> {
         let failed = |error| format!("--join-store: {error}");
+        // This only checks that the location exists.
         Store::open(location).map_err(failed)?;
         let store = create_directory(location).map_err(failed)?;
         Ok(Arc::new(Self { location: location.to_owned(), store }))
@@ -52,6 +53,7 @@ impl JoinStore {
     pub(crate) async fn seeds(self: &Arc<Self>) -> Vec<String> {
         let this = Arc::clone(self);
         let read = timeout(MEMBER_START_TIMEOUT, spawn_blocking(move || this.addresses())).await;
+        // A timeout, a panic and a read error all give no addresses.
         if let Ok(Ok(Ok(addresses))) = read { addresses } else { Vec::new() }
     }
 

@@ -1,4 +1,8 @@
 //! Keeps the join store current while a node runs, and writes again what has been deleted from it.
+//!
+//! The join store (`--join-store`) is a shared directory or bucket, in which new machines find the cluster. The leader
+//! writes the nodes' addresses there, and the node that has the current join token writes that token. A node that is
+//! cut off from the cluster writes neither, and contacts the stored addresses instead.
 
 use std::io;
 use std::net::ToSocketAddrs as _;
@@ -17,13 +21,13 @@ use super::{
 /// The pause after an error, and between two searches for other nodes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What this node has written to the store.
+/// What this node has written to the store, so that it writes only changes.
 #[derive(Default)]
 struct Published {
     has_founder: bool,
     token: Option<String>,
     addresses: Vec<String>,
-    /// When the store was last compared with this.
+    /// When the store was last checked for lost files.
     checked_at: Option<Instant>,
     has_warned_of_no_token: bool,
 }
@@ -58,6 +62,7 @@ impl JoinStore {
             self.store.put_if_absent(FOUNDER, format!("cluster {cluster}").into())?;
             published.has_founder = true;
         }
+        // This node is cut off, so it looks for the other nodes at the stored addresses.
         if member.partition_reason().is_some() {
             let addresses = self.addresses()?;
             let resolved = addresses.iter().filter_map(|address| address.to_socket_addrs().ok()?.next());
@@ -65,6 +70,13 @@ impl JoinStore {
             return Ok(RETRY_INTERVAL);
         }
 
+        self.publish(member, published)?;
+        Ok(POLL_INTERVAL)
+    }
+
+    /// Writes the addresses and the token if they have changed, unless the store belongs to another cluster. Blocks.
+    fn publish(&self, member: &Member, published: &mut Published) -> io::Result<()> {
+        let cluster = member.node.name().cluster;
         let token = current_token(member)?.map(|token| token.to_string());
         let addresses = if member.node.is_leader() { serving_addresses(member) } else { Vec::new() };
         let has_new_token = token.is_some() && token != published.token;
@@ -85,7 +97,7 @@ impl JoinStore {
             self.store.put(TOKEN, token.clone().into())?;
         }
         published.token = token;
-        Ok(POLL_INTERVAL)
+        Ok(())
     }
 
     /// Makes `update` write again what has been deleted from the store. Blocks.
@@ -100,6 +112,7 @@ impl JoinStore {
             published.addresses.clear();
         }
         let lacks_token = self.text(TOKEN)?.is_none();
+        // At the first check, this node has not tried to publish its token yet.
         let cannot_write_token = lacks_token && published.token.is_none() && !is_first_check;
         if cannot_write_token && !published.has_warned_of_no_token {
             tracing::warn!(

@@ -10,7 +10,7 @@ const LONG_BODY_BYTES: u64 = 128 * 1024;
 /// hyper doubles its read buffer whenever a read fills it, and keeps it for the whole response. It is 16 KiB after the
 /// first read, so a read of one byte less never fills it.
 const SHORT_READ_BYTES: u64 = 16 * 1024 - 1;
-/// A longer write is not only HTTP/2's pings and settings, even with the overhead of TLS.
+/// The max size of a write that has only HTTP/2's pings and settings, including TLS overhead. Longer ones carry data.
 const MAX_CONTROL_BYTES: usize = 256;
 
 /// Shared by all tasks of one connection. No other data depends on these values, so relaxed ordering is sufficient.
