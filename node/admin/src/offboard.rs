@@ -1,7 +1,8 @@
-//! Ends a person's access.
+//! Offboards a user, which ends all their access, or undoes that.
 //!
-//! One record makes every node refuse all of the user's credentials. Their keys and tokens are then deleted too, so
-//! that none works again if the user is admitted again.
+//! One stored record makes every node refuse all of the user's credentials. Their keys and tokens are then deleted too,
+//! so that none works again after an undo. A *service* key or token is one that the user created for something other
+//! than their own use. It stays, and is only listed in the response, unless the request sets `revoke_service_keys`.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -9,12 +10,12 @@ use serde_json::json;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::offboard::{Credentials, OffboardRequest, OffboardResult};
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_config::created_keys::{ConsumerManifest, ORIGINS};
+use tollgate_config::created_keys::{ConsumerManifest, KeyOrigin, ORIGINS};
 use tollgate_config::entry::{ResourceMap, Source};
 use tollgate_config::records::Record;
 use tollgate_config::resource_map::of_kind;
 use tollgate_config::revoked_keys;
-use tollgate_crds::{ResourceSource, Snapshot};
+use tollgate_crds::{Consumer, ResourceSource, Snapshot};
 use tollgate_identity::person;
 use tollgate_runtime::clock;
 
@@ -48,16 +49,16 @@ pub(super) async fn offboard(
     let record = |_: &ResourceMap, _: &Snapshot| {
         let people = &admin.gateway.config.latest().people;
         let is_offboarded = people.check_user(user).is_err();
-        let manifest = match (undo, is_offboarded) {
-            (false, _) => Some(people.offboarding(user, clock::unix_ms())),
-            (true, true) => people.readmission(user),
-            (true, false) => None,
-        };
-        manifest
-            .map(|manifest| vec![manifest])
-            .ok_or_else(|| ApiError::not_found(format!("{user} is not offboarded")))
+        if !undo {
+            return Ok(vec![people.offboarding(user, clock::unix_ms())]);
+        }
+        let readmission = if is_offboarded { people.readmission(user) } else { None };
+        match readmission {
+            Some(manifest) => Ok(vec![manifest]),
+            None => Err(ApiError::not_found(format!("{user} is not offboarded"))),
+        }
     };
-    let write = async || {
+    let write_record = async || {
         let result = change(&admin, &ChangeRequest::Edit(&record), ChangeOptions::DEFAULT, &operator).await;
         result.map_err(with_advice)
     };
@@ -70,14 +71,14 @@ pub(super) async fn offboard(
         // Only a check, which writes nothing: it fails for a user who is not offboarded, whose keys must stay.
         record(&ResourceMap::new(), &admin.gateway.config.latest().snapshot)?;
     } else {
-        write().await?;
+        write_record().await?;
     }
 
     let mut credentials = revoke_keys(&request, &admin, &operator).await?;
     let mut warnings = Vec::new();
     delete_tokens(&request, &admin, &operator, &mut credentials, &mut warnings).await?;
     if undo {
-        write().await?;
+        write_record().await?;
     }
 
     if !is_known && warnings.is_empty() && credentials.is_empty() {
@@ -94,7 +95,7 @@ pub(super) async fn offboard(
     Ok(Json(OffboardResult { user: user.clone(), offboarded: !undo, credentials, warnings, revocation }))
 }
 
-/// The warning about a name that no known user has. It may be that of a Consumer.
+/// The warning for a name that no known user has. It points out if the operator gave a Consumer's name instead.
 fn matches_nobody(snapshot: &Snapshot, user: &str) -> String {
     let warning = format!("no key, token or recent request has the user `{user}`, so nothing was revoked");
     let mut consumers = snapshot.consumers.all();
@@ -122,6 +123,12 @@ fn with_advice(error: ApiError) -> ApiError {
 
 fn is_user(request: &OffboardRequest, name: Option<&str>) -> bool {
     name.is_some_and(|name| name.to_lowercase() == request.user)
+}
+
+/// Whether the user created a token while they were an admin.
+fn is_token_creator(request: &OffboardRequest, creator: &Creator) -> bool {
+    let Creator::Admin(name) = creator else { return false };
+    is_user(request, name.as_deref())
 }
 
 /// Revokes the user's keys, and lists the service keys that stay.
@@ -168,19 +175,8 @@ fn key_changes(
             let name = keys::short_name(record);
             let key = record.key.to_string();
             let origin = manifest.as_ref().and_then(|manifest| manifest.origins.get(name));
-            // A key is personal if it is in the user's own Consumer, or if its origin says that the user created it for
-            // themselves. Any other key that the user created is a service key. Keys that others created are skipped.
-            let is_personal = match origin {
-                _ if is_own => true,
-                Some(origin) if is_user(request, origin.by.as_deref()) => origin.is_personal,
-                Some(_) | None => continue,
-            };
-            // The user, as an admin, created this key in another person's Consumer. It belongs to that person and
-            // stays.
-            if !is_personal && person::is_own_consumer(consumer) {
-                continue;
-            }
-            if !is_personal && !request.revoke_service_keys {
+            let Some(purpose) = key_purpose(request, consumer, origin) else { continue };
+            if purpose == KeyPurpose::Service && !request.revoke_service_keys {
                 found.service_keys.push(key);
                 continue;
             }
@@ -205,6 +201,36 @@ fn key_changes(
     manifests
 }
 
+/// What the offboarded user has a key for.
+#[derive(PartialEq, Eq)]
+enum KeyPurpose {
+    Personal,
+    Service,
+}
+
+/// Classifies a key of `consumer`. `None` if the key is not the user's, so that offboarding ignores it.
+fn key_purpose(
+    request: &OffboardRequest,
+    consumer: &Consumer,
+    origin: Option<&KeyOrigin>,
+) -> Option<KeyPurpose> {
+    if is_user(request, consumer.user.as_deref()) {
+        return Some(KeyPurpose::Personal);
+    }
+    let origin = origin?;
+    if !is_user(request, origin.by.as_deref()) {
+        return None;
+    }
+    if origin.is_personal {
+        return Some(KeyPurpose::Personal);
+    }
+    // The user, as an admin, created this key in another person's Consumer. It belongs to that person.
+    if person::is_own_consumer(consumer) {
+        return None;
+    }
+    Some(KeyPurpose::Service)
+}
+
 /// Deletes the user's tokens, and lists the service tokens that stay. A token from a file or Kubernetes gets a warning.
 async fn delete_tokens(
     request: &OffboardRequest,
@@ -219,9 +245,7 @@ async fn delete_tokens(
         let name = stored_token::short_name(&token.name);
         let key = stored_token::key(&token.name);
         let is_own = is_user(request, token.grant.user.as_deref());
-        if !is_own
-            && !matches!(Creator::of(&config, token), Creator::Admin(user) if is_user(request, user.as_deref()))
-        {
+        if !is_own && !is_token_creator(request, &Creator::of(&config, token)) {
             continue;
         }
 

@@ -21,7 +21,7 @@ pub const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(2);
 pub const MAX_LIST_BYTES: usize = MAX_ENTRY_BYTES / 3;
 /// How often a node checks whether an import is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The pauses after failures double from the first to the second.
+/// After a failure, the retry delay starts here and doubles up to `MAX_RETRY_DELAY`.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 const MAX_RETRY_DELAY: Duration = Duration::from_hours(1);
 /// The author of the changes in the history and the audit log.

@@ -17,7 +17,8 @@ use super::{Admin, shared_token};
 pub(super) const SESSION_COOKIE: &str = "tollgate_session";
 /// The text that tokens from `tollgate token create` start with.
 pub(super) const TOKEN_PREFIX: &str = "tollgate-admin-";
-/// Another site cannot make a browser send this header, because the admin API allows no cross-origin requests.
+/// Protects cookie sessions against CSRF. Another site cannot make a browser send this header, because the admin API
+/// allows no cross-origin requests.
 const CSRF_HEADER: &str = "x-requested-with";
 /// How long self-service keys and tokens last, unless the SignIn says otherwise. It limits how long a person who has
 /// left the organization keeps access.
@@ -205,22 +206,22 @@ impl Principal {
         &self,
         ActiveConfig { people, snapshot, .. }: &ActiveConfig,
     ) -> Result<(), ApiError> {
-        let check = || {
-            let Some(user) = &self.grant.user else { return Ok(()) };
-            match self.person() {
-                Some(person) => people.check_session(person)?,
-                None => people.check_user(user)?,
-            }
-            match (&self.credential, &snapshot.sign_in) {
-                (Credential::Token { .. }, Some(sign_in)) => {
-                    // The callback says whether the token acts for a person. If it does not, a user who has never
-                    // signed in passes the check.
-                    people.check_confirmed(sign_in, user, clock::unix_ms(), || self.person().is_some())
-                }
-                _ => Ok(()),
-            }
+        let Some(user) = &self.grant.user else { return Ok(()) };
+        let not_offboarded = match self.person() {
+            Some(person) => people.check_session(person),
+            None => people.check_user(user),
         };
-        check().map_err(|reason| ApiError::unauthorized(reason.to_string()))
+        not_offboarded.map_err(|reason| ApiError::unauthorized(reason.to_string()))?;
+
+        if let Credential::Token { .. } = &self.credential
+            && let Some(sign_in) = &snapshot.sign_in
+        {
+            // If the token does not act for a person, a user who has never signed in passes the check.
+            let acts_for_person = || self.person().is_some();
+            let confirmed = people.check_confirmed(sign_in, user, clock::unix_ms(), acts_for_person);
+            confirmed.map_err(|reason| ApiError::unauthorized(reason.to_string()))?;
+        }
+        Ok(())
     }
 
     /// The user who is recorded as the creator of the caller's keys and tokens. For a token without a user, it is the

@@ -1,6 +1,8 @@
-//! Pseudonymizes a person in the ledger and in the logs of all nodes. The names are in the request body, and are
-//! written neither to the audit log nor to the Raft log. Those get keyed hashes, by which a node that was away changes
-//! its logs when it returns.
+//! Replaces a person's names with pseudonyms in the ledger and in the logs of all nodes, and erases their logged
+//! prompts and responses. Without `confirm`, the request is a preview that changes nothing.
+//!
+//! The names arrive in the request body, and are written neither to the audit log nor to the Raft log. The Raft log
+//! gets an *erasure*: keyed hashes of the names, by which a node that was away changes its logs when it returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +11,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::pseudonymize::{PseudonymizeReport, PseudonymizeRequest};
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
+use tollgate_crds::Snapshot;
 use tollgate_identity::person::full_consumer_name;
 use tollgate_ledger::archiver::Findings;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
@@ -59,24 +62,11 @@ pub(super) async fn pseudonymize(
 
     let history = &admin.gateway.history;
     let config = admin.gateway.config.latest();
-    // `person` collects what belongs to the person. `claim_consumer` adds a Consumer if it is theirs, and returns
-    // whether it is.
+    // `person` collects what belongs to the person, and which of the names have matched anything.
     let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
     let pseudonyms: BTreeMap<_, _> =
         names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
-    // A person who signs in may have incidents, but neither a Consumer nor ledger rows. Their incidents are under the
-    // Consumer name that is derived from their user name.
-    for name in pseudonyms.keys().filter(|name| name.contains('@') || config.snapshot.sign_in.is_some()) {
-        person.claim_consumer(&full_consumer_name(name), name);
-    }
-    let consumers = config.snapshot.consumers.all();
-    let mut configured = Vec::new();
-    for consumer in consumers {
-        if person.claim_consumer(&consumer.full_name, consumer.user.as_deref().unwrap_or_default()) {
-            configured.push(consumer.full_name.clone());
-            person.note_names([&consumer.full_name, "", consumer.user.as_deref().unwrap_or_default(), ""]);
-        }
-    }
+    let configured = claim_consumers(&mut person, pseudonyms.keys(), &config.snapshot);
 
     // Without `confirm`, this is a preview that only counts what would change.
     let Findings { rows, segments, unreadable } = if confirm {
@@ -94,7 +84,7 @@ pub(super) async fn pseudonymize(
 
     let mut unmatched: Vec<&String> =
         pseudonyms.keys().filter(|name| !person.matched_names.contains(*name)).collect();
-    // The ledger has end users only if a budget distinguishes them.
+    // The ledger has end users only if a budget distinguishes them, so the request log is searched too.
     unmatched.retain(|name| !requests::has_end_user(history, name));
 
     let mut missed = Missed { unreached, stopped: BTreeSet::new() };
@@ -107,8 +97,10 @@ pub(super) async fn pseudonymize(
         store_erasure(history, &person, asked_ms, &mut missed);
     }
 
-    // The counts do not tell which name has matched, unless no other has.
-    let has_changed_logs = incidents > Some(0) || logs.is_some_and(|logs| logs.requests + logs.content > 0);
+    // The nodes report only counts, not which name matched. If they changed something and no name has matched
+    // elsewhere, any of the names may be right, so none gets a warning.
+    let has_changed_logs =
+        incidents.is_some_and(|count| count > 0) || logs.is_some_and(|logs| logs.requests + logs.content > 0);
     if has_changed_logs && unmatched.len() == pseudonyms.len() {
         unmatched.clear();
     }
@@ -129,6 +121,31 @@ pub(super) async fn pseudonymize(
         configured,
         out_of_scope: OUT_OF_SCOPE.map(str::to_owned).into(),
     }))
+}
+
+/// Adds the person's Consumers to `person`. Returns the names of those that are in the configuration.
+fn claim_consumers<'a>(
+    person: &mut Pseudonymizer,
+    names: impl Iterator<Item = &'a String>,
+    snapshot: &Snapshot,
+) -> Vec<String> {
+    // A person who signs in may have incidents, but neither a Consumer nor ledger rows. Their incidents are under the
+    // Consumer name that is derived from their user name.
+    for name in names.filter(|name| name.contains('@') || snapshot.sign_in.is_some()) {
+        person.claim_consumer(&full_consumer_name(name), name);
+    }
+
+    let mut configured = Vec::new();
+    for consumer in snapshot.consumers.all() {
+        let user = consumer.user.as_deref().unwrap_or_default();
+        let is_theirs = person.claim_consumer(&consumer.full_name, user);
+        if is_theirs {
+            configured.push(consumer.full_name.clone());
+            // The empty names are the key and the end user, which a Consumer does not have.
+            person.note_names([&consumer.full_name, "", user, ""]);
+        }
+    }
+    configured
 }
 
 /// Records the operation before it begins, because it may be interrupted.
@@ -152,8 +169,10 @@ fn audit(history: &History, operator: String, pseudonyms: &BTreeMap<String, Stri
 /// must be repeated for them.
 fn store_erasure(history: &History, person: &Pseudonymizer, asked_ms: u64, missed: &mut Missed) {
     if history.can_store_erasures() {
-        let Err(error) = history.store_erasure(person, asked_ms) else { return };
-        missed.unreached.push(format!("the logs of nodes that return later: {error}"));
+        match history.store_erasure(person, asked_ms) {
+            Ok(()) => return,
+            Err(error) => missed.unreached.push(format!("the logs of nodes that return later: {error}")),
+        }
     }
     for name in std::mem::take(&mut missed.stopped) {
         missed.unreached.push(format!("the logs of node {name}: it is stopped"));
@@ -194,7 +213,8 @@ fn change_logs(
     Ok(changes)
 }
 
-/// The results of this node and of the others. `what` names the data of a node that fails.
+/// Sends `request` to the other nodes, and returns their results together with `local`, this node's. Nodes that are
+/// stopped or fail are added to `missed`, where `what` names the data that stayed unchanged.
 fn on_all_nodes<T: DeserializeOwned>(
     history: &History,
     (request, local): (&LedgerRequest, Result<T, HistoryError>),

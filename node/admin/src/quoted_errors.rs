@@ -18,7 +18,7 @@ const AUDIT_INTERVAL: Duration = Duration::from_hours(1);
 #[derive(Default)]
 pub(super) struct Readers(Mutex<HashMap<String, Instant>>);
 
-/// Changes the `messages` that the principal may not read whole. They are hidden too if the read cannot be audited.
+/// Removes the quotes from `messages`, unless the principal may read content and the read is recorded in the audit log.
 pub(super) fn hide<'m>(
     admin: &Admin,
     principal: &Principal,
@@ -26,15 +26,21 @@ pub(super) fn hide<'m>(
     messages: impl Iterator<Item = &'m mut String>,
 ) {
     let quoting: Vec<_> = messages.filter_map(|message| Some((quotes::hide(message)?, message))).collect();
-    if quoting.is_empty() || (principal.grant.read_content && audit(admin, operator)) {
+    if quoting.is_empty() {
         return;
+    }
+    if principal.grant.read_content {
+        let is_audited = audit(admin, operator);
+        if is_audited {
+            return;
+        }
     }
     for (hidden, message) in quoting {
         *message = hidden;
     }
 }
 
-/// Returns whether the read is in the audit log. Blocks.
+/// Records the read in the audit log, unless a recent entry covers it. Returns `false` if that fails. Blocks.
 fn audit(admin: &Admin, operator: &str) -> bool {
     let readers = || admin.caches.readers.0.lock().unwrap_or_else(PoisonError::into_inner);
     readers().retain(|_, audited| audited.elapsed() < AUDIT_INTERVAL);

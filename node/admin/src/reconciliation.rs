@@ -1,4 +1,7 @@
-//! Compares the ledger with providers' reports, or with billing exports. Any node can serve these endpoints.
+//! Reconciliation: compares the cost in the ledger with what providers have billed. Any node can serve these endpoints.
+//!
+//! The bill is either a *report*, fetched from a provider's billing API with the credential in a BillingAccount, or an
+//! *export*, a billing file that the operator uploads. [`tollgate_finance::reconcile`] does the comparison itself.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -65,16 +68,9 @@ pub(super) async fn with_reports(
     let all = config.snapshot.billing_accounts.iter();
     let accounts: Vec<_> = all.filter(|account| matches_name(pattern, &account.name.to_string())).collect();
 
-    // A BillingAccount that is rejected, and has no good version, is reported with its problem.
-    let mut invalid = BTreeMap::new();
-    for problem in config.problems.iter().filter(|problem| problem.severity == Severity::Rejected) {
-        if let Some(name) = problem.resource.strip_prefix("BillingAccount ")
-            && matches_name(pattern, name)
-            && !accounts.iter().any(|account| account.name.to_string() == name)
-        {
-            invalid.insert(name.to_owned(), problem.to_string());
-        }
-    }
+    let mut invalid = rejected_accounts(&config.problems, pattern);
+    // A rejected account whose last good version still serves is compared like any other.
+    invalid.retain(|name, _| !accounts.iter().any(|account| account.name.to_string() == *name));
     if accounts.is_empty() && invalid.is_empty() {
         return Err(ApiError::not_found(format!(
             "no BillingAccount matches `{pattern}`; apply one, or compare with a billing export"
@@ -89,6 +85,19 @@ pub(super) async fn with_reports(
     Ok(Json(Reconciliation { accounts, missing_regions }))
 }
 
+/// The problem of each rejected BillingAccount that matches `pattern`, by the account's name.
+fn rejected_accounts(problems: &[Problem], pattern: &str) -> BTreeMap<String, String> {
+    let mut rejected = BTreeMap::new();
+    for problem in problems.iter().filter(|problem| problem.severity == Severity::Rejected) {
+        if let Some(name) = problem.resource.strip_prefix("BillingAccount ")
+            && matches_name(pattern, name)
+        {
+            rejected.insert(name.to_owned(), problem.to_string());
+        }
+    }
+    rejected
+}
+
 /// Compares the ledger with the billing exports in the request body.
 pub(super) async fn with_exports(
     AdminRequest { admin, uri, body, .. }: AdminRequest,
@@ -100,7 +109,7 @@ pub(super) async fn with_exports(
         .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))?;
     let missing_regions = refresh(&admin).await?;
     let config = admin.gateway.config.latest();
-    let left_out = keep_model_providers(&mut exports, &config.snapshot.bill_rules)?;
+    let dropped_note = drop_excluded_exports(&mut exports, &config.snapshot.bill_rules)?;
     let named: Vec<_> = names.iter().flat_map(|names| names.split(',')).map(NamedBackend::parse).collect();
     // A backend without a provider describes one provider's export, so it cannot apply to several.
     let max_exports = if named.iter().any(|backend| backend.provider.is_none()) { 1 } else { MAX_EXPORTS };
@@ -120,32 +129,40 @@ pub(super) async fn with_exports(
     }
 
     let accounts = exports.into_iter().map(|mut export| {
-        // Compare the days that are both requested and in the export. If requested days are missing, add a note.
-        let [first, end] = export.days;
         let scope = scope_of(&mut export, &named, &config.snapshot);
-        let days = since.unwrap_or(0).max(first)..until.unwrap_or(Day::MAX).min(end);
-        let covered = coverage(first..end);
-        if days.is_empty() {
-            return Err(ApiError::bad_request(format!("the period has no day of the export: {covered}")));
-        }
-
-        let is_shortened = since.is_some_and(|since| since < first)
-            || until.is_some_and(|until| end < until.min(today() + 1));
-        if is_shortened {
-            export.invoice.notes.push(covered);
-        }
-
-        export.invoice.notes.extend(left_out.clone());
+        let days = days_to_compare(&mut export, since, until)?;
+        export.invoice.notes.extend(dropped_note.clone());
 
         let name = format!("{} {}", export.provider, export.accounts.join(", "));
         Ok(reconciler.check(name.trim(), &scope, &checked(days)?, Ok(export.invoice)))
     });
-    let mut accounts = accounts.collect::<Result<Vec<_>, _>>()?;
+    let mut accounts = accounts.collect::<Result<Vec<_>, ApiError>>()?;
     note_invalid_mappings(&mut accounts, &config.problems);
     Ok(Json(Reconciliation { accounts, missing_regions }))
 }
 
-/// One entry of the parameter `backend`.
+/// The days that are both requested and in the export. Adds a note to the export if it lacks requested days.
+fn days_to_compare(
+    export: &mut Export,
+    since: Option<Day>,
+    until: Option<Day>,
+) -> Result<Range<Day>, ApiError> {
+    let [first, end] = export.days;
+    let days = since.unwrap_or(0).max(first)..until.unwrap_or(Day::MAX).min(end);
+    let covered = coverage(first..end);
+    if days.is_empty() {
+        return Err(ApiError::bad_request(format!("the period has no day of the export: {covered}")));
+    }
+
+    let starts_late = since.is_some_and(|since| since < first);
+    let ends_early = until.is_some_and(|until| end < until.min(today() + 1));
+    if starts_late || ends_early {
+        export.invoice.notes.push(covered);
+    }
+    Ok(days)
+}
+
+/// One entry of the parameter `backend`: `NAME`, or `PROVIDER=NAME` to apply it only to that provider's export.
 struct NamedBackend {
     /// Text in the name of the provider, in lower case.
     provider: Option<String>,
@@ -189,26 +206,41 @@ fn scope_of(export: &mut Export, named: &[NamedBackend], snapshot: &Snapshot) ->
 }
 
 /// Drops the exports whose charges are all excluded, even with the operator's rules. Returns a note that names them.
-fn keep_model_providers(exports: &mut Vec<Export>, rules: &[BillRule]) -> Result<Option<String>, ApiError> {
-    let has_charges = !exports.is_empty();
-    let lacks_models = |export: &mut Export| {
-        export.invoice.lines.iter_mut().all(|line| {
-            line.apply_first(rules);
-            line.is_excluded
-        }) && !export.invoice.lines.is_empty()
-    };
-    let dropped: Vec<String> = exports.extract_if(.., lacks_models).map(|export| export.provider).collect();
+fn drop_excluded_exports(exports: &mut Vec<Export>, rules: &[BillRule]) -> Result<Option<String>, ApiError> {
+    let mut dropped = Vec::new();
+    for mut export in std::mem::take(exports) {
+        if is_wholly_excluded(&mut export, rules) {
+            dropped.push(export.provider);
+        } else {
+            exports.push(export);
+        }
+    }
+    if dropped.is_empty() {
+        return Ok(None);
+    }
+
     let names = dropped[..dropped.len().min(MAX_EXPORTS)].join(", ");
-    if has_charges && exports.is_empty() {
+    if exports.is_empty() {
         return Err(ApiError::bad_request(format!(
             "none of the rows of {names} is a charge for an AI service"
         )));
     }
-    Ok((!dropped.is_empty())
-        .then(|| format!("all rows of {names} are excluded, because none is for a model")))
+    Ok(Some(format!("all rows of {names} are excluded, because none is for a model")))
 }
 
-/// Repeats the problems of BillMappings in each comparison, because a rule that does not apply moves money.
+/// Whether the export has lines, and all are excluded. Applies `rules` to the lines, up to the first that is included.
+fn is_wholly_excluded(export: &mut Export, rules: &[BillRule]) -> bool {
+    for line in &mut export.invoice.lines {
+        line.apply_first(rules);
+        if !line.is_excluded {
+            return false;
+        }
+    }
+    !export.invoice.lines.is_empty()
+}
+
+/// Adds the problems of BillMappings to the notes of each comparison, because a rule that is not applied changes the
+/// amounts.
 fn note_invalid_mappings(accounts: &mut [AccountReport], problems: &[Problem]) {
     let is_invalid = |problem: &&Problem| problem.resource.starts_with("BillMapping ");
     for comparison in accounts.iter_mut().filter_map(|account| account.comparison.as_mut()) {

@@ -201,7 +201,7 @@ fn leased<'a>(
     // A node's leases belong to its sessions. A group's belong to the session that has the group's id. Each tuple in
     // `sessions` starts with the session and its node.
     let node_sessions =
-        sessions.into_iter().filter(|(_, of, ..)| nodes.contains(&of.0)).map(|(session, ..)| session);
+        sessions.into_iter().filter(|(_, owner, ..)| nodes.contains(&owner.0)).map(|(session, ..)| session);
     let mut sums = BTreeMap::new();
     for session in node_sessions.chain(groups.map(|group| group.id)) {
         replica.with_state(|state| add(&mut sums, state.quota().outstanding(session)));

@@ -1,4 +1,9 @@
-//! What an operator does after a node has founded a cluster by accident, or has run with a wrong clock.
+//! Two repairs that need an operator's confirmation.
+//!
+//! - A newly founded cluster stops serving if members of another cluster contact it, because it may have been founded
+//!   by accident. [`confirm`] declares it intended.
+//! - Cluster time only moves forward, so a node with a wrong clock can leave it far ahead. [`repair_time`] sets it
+//!   back.
 
 use http::StatusCode;
 use tollgate_admin_types::error::ApiError;

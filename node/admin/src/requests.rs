@@ -1,4 +1,7 @@
 //! Searches the request logs of all nodes.
+//!
+//! Each node keeps its own log. A search goes to all of them, and their results are merged into one page, newest first.
+//! A page's `next` is a cursor, the time and ID of its oldest request, which the client sends back as `before`.
 
 use std::cmp::Reverse;
 
@@ -87,11 +90,10 @@ fn fill_page(
         list.requests.extend(requests);
         list.next = next;
         list.unanswered = unanswered;
-        if !has_lost_some
-            || list.next.is_none()
-            || list.requests.len() >= limit
-            || !list.unanswered.is_empty()
-        {
+        let is_page_short = has_lost_some && list.requests.len() < limit;
+        let can_continue = list.next.is_some() && list.unanswered.is_empty();
+        let searches_again = is_page_short && can_continue;
+        if !searches_again {
             break;
         }
         search.limit = MAX_RESULTS;
@@ -159,6 +161,7 @@ fn merge(responses: Vec<PeerResponse<Found>>, limit: usize) -> RequestList {
         if let Some(why) = found.incomplete {
             list.unanswered.push(UnansweredNode { node, name: name.clone(), why });
         }
+        // A request that was handed over has an origin: the node that served it.
         let mut origins = found.origins.into_iter();
         for request in found.requests {
             let node_name = origins.next().flatten().map_or_else(|| name.clone(), |origin| origin.name);
@@ -166,7 +169,7 @@ fn merge(responses: Vec<PeerResponse<Found>>, limit: usize) -> RequestList {
         }
     }
     list.requests.sort_by_cached_key(|found| Reverse(position(&found.request)));
-    // Two nodes have the same file while it is handed over, or if the confirmation of that was lost.
+    // Two nodes have the same log file during a handover, or if its confirmation was lost, so duplicates are dropped.
     list.requests.dedup_by_key(|found| position(&found.request));
     let has_more = !cutoffs.is_empty() || list.requests.len() > limit;
 

@@ -24,8 +24,9 @@ const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// What to test.
 pub(super) struct Subject<'a> {
     pub(super) backend: &'a Backend,
-    /// Replaces the backend's credential.
+    /// If set, this is tested instead of the backend's saved credential.
     pub(super) credential: Option<Credential>,
+    /// Whether to connect directly or through a proxy.
     pub(super) egress: Egress,
     /// The headers that the configuration adds to the backend's requests.
     pub(super) headers: HeaderMap,
@@ -168,7 +169,8 @@ impl Reply {
     }
 }
 
-/// Opens one connection, because only the connector's own error tells the causes apart.
+/// Opens and drops one connection before any request is sent. Only the connector's own error tells a TLS failure from
+/// an unreachable host.
 async fn open(transport: &TransportConfig, origin: &str) -> Result<(), Failure> {
     let unusable = |reason| Cause::Tls.because(format!("The TLS settings are not usable: {reason}."));
     let mut connector = Connector::new(transport).map_err(unusable)?;
@@ -185,6 +187,8 @@ async fn open(transport: &TransportConfig, origin: &str) -> Result<(), Failure> 
     Err(Cause::Tls.because(format!("Cannot connect securely to {origin}: {reason}.{hint}")))
 }
 
+/// Chooses how requests authenticate. `credential` takes precedence over the backend's own. The order is then AWS
+/// signatures, an access token (Google, Azure or OpenAI), and the backend's API key.
 async fn authenticate(
     backend: &Backend,
     credential: Option<Credential>,

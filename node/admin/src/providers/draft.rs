@@ -1,4 +1,8 @@
-//! Turns the values of a preset's fields into resources, in their shortest form. This module does no I/O.
+//! Turns a filled-in provider form into resources, in their shortest form. This module does no I/O.
+//!
+//! A *preset* is a kind of provider, such as Bedrock, and defines the form's fields. A *draft* is the unsaved result:
+//! an AIServiceBackend and, for AWS and Google credentials, a BackendSecurityPolicy with its Secret. A draft is either
+//! stored ([`Draft::manifests`]) or compiled for a connection test ([`Draft::compile`]).
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,7 +24,7 @@ pub(super) const BACKEND: &str = "AIServiceBackend";
 pub(super) const POLICY: &str = "BackendSecurityPolicy";
 pub(super) const SECRET: &str = "Secret";
 
-/// The operations whose URL people paste instead of the base URL.
+/// These path endings are removed from a base URL, because people often paste an operation's full URL instead.
 const OPERATIONS: [&str; 6] =
     ["/chat/completions", "/completions", "/responses", "/messages", "/embeddings", "/models"];
 
@@ -63,9 +67,9 @@ impl Credential {
             })?;
             return Ok(Some(Self::Google { file: file.clone(), account }));
         }
-        let api_key = word(values, API_KEY)?;
-        let session_token = word(values, SESSION_TOKEN)?.map(Sensitive::new);
-        match (word(values, ACCESS_KEY_ID)?, word(values, SECRET_ACCESS_KEY)?) {
+        let api_key = credential_field(values, API_KEY)?;
+        let session_token = credential_field(values, SESSION_TOKEN)?.map(Sensitive::new);
+        match (credential_field(values, ACCESS_KEY_ID)?, credential_field(values, SECRET_ACCESS_KEY)?) {
             (None, None) if session_token.is_none() => Ok(api_key.map(Self::ApiKey)),
             (Some(access_key_id), Some(secret)) if api_key.is_none() => {
                 let secret_access_key = Sensitive::new(secret);
@@ -107,7 +111,7 @@ impl Credential {
 }
 
 impl Draft {
-    /// `values` must be [`filled`].
+    /// Validates the form's values, and builds the resources. `values` must have passed through [`filled`].
     pub(super) fn new(preset: Preset, name: &ResourceName, values: &FieldValues) -> Result<Self, Failure> {
         check_fields(preset, values)?;
         let url = values.get(URL).map(|url| BaseUrl::parse(url)).transpose()?;
@@ -126,6 +130,8 @@ impl Draft {
             return Ok(draft);
         }
 
+        // Without an API key, a cloud provider needs a policy. It names a Secret if a credential was entered, and
+        // otherwise the node's own cloud identity is used.
         let (kind, field, mut settings) = match preset {
             Preset::Named(_) | Preset::Url | Preset::Azure => return Ok(draft),
             Preset::Bedrock => ("AWSCredentials", "awsCredentials", json!({"region": values[REGION]})),
@@ -185,9 +191,12 @@ impl BaseUrl {
         if scheme != "http" && scheme != "https" {
             return Err(invalid("The URL must begin with http:// or https://."));
         }
-        // Azure's portal shows URLs that end with the API version.
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, "api-version="));
-        if !query.starts_with("api-version=") || rest.contains(['@', '#']) {
+        // The only query allowed is the API version, which ends the URLs in Azure's portal. It is dropped.
+        let (rest, has_other_query) = match rest.split_once('?') {
+            Some((rest, query)) => (rest, !query.starts_with("api-version=")),
+            None => (rest, false),
+        };
+        if has_other_query || rest.contains(['@', '#']) {
             return Err(invalid(
                 "The URL must have no user name, query or fragment. Enter a key in its own field.",
             ));
@@ -195,7 +204,8 @@ impl BaseUrl {
         let uri: Uri = format!("{scheme}://{rest}").parse().map_err(|_| invalid("The URL is not valid."))?;
         let authority = uri.authority().filter(|authority| !authority.host().is_empty());
         let authority = authority.ok_or_else(|| invalid("The URL has no host."))?;
-        if authority.as_str() != authority.host() && authority.port_u16().is_none_or(|port| port == 0) {
+        let has_port = authority.as_str() != authority.host();
+        if has_port && authority.port_u16().is_none_or(|port| port == 0) {
             return Err(invalid("The URL's port must be from 1 to 65535."));
         }
         if is_link_local(authority.host()) {
@@ -242,12 +252,13 @@ fn check_fields(preset: Preset, values: &FieldValues) -> Result<(), Failure> {
     Err(cause.because(format!("{} ({}) is required.", missing.label, missing.name)))
 }
 
+/// The spec for a provider that Tollgate knows by name. It has a `url` only if that differs from the default.
 fn named_spec(provider: &Provider, url: Option<BaseUrl>) -> Value {
     let mut spec = json!({"provider": provider.name()});
     let Some(BaseUrl { origin, mut path }) = url else { return spec };
     let default = format!("{}{}", provider.default_url.unwrap_or_default(), provider.suffix);
     if path.is_empty() {
-        // The path follows the scheme's two slashes and the host.
+        // Use the default URL's path, such as `/v1` in `https://api.openai.com/v1`.
         path = default.splitn(4, '/').nth(3).map(|path| format!("/{path}")).unwrap_or_default();
     } else if !path.ends_with(provider.suffix) {
         path += provider.suffix;
@@ -260,7 +271,7 @@ fn named_spec(provider: &Provider, url: Option<BaseUrl>) -> Value {
 }
 
 fn azure_spec(url: Option<BaseUrl>, values: &FieldValues) -> Result<Value, Failure> {
-    // The schema has fixed paths, and the portal's URLs name a deployment or a project.
+    // Only the origin is kept. The schema has fixed paths, while the portal's URLs name a deployment or a project.
     let mut spec = json!({"url": url.map(|url| url.origin), "schema": {"name": "AzureOpenAI"}});
     if values.contains_key(API_VERSION) {
         spec["schema"]["version"] = identifier(values, API_VERSION)?.into();
@@ -292,7 +303,8 @@ fn vertex_spec(
     Ok(json!({"url": cloud_endpoint(url, public, credential)?, "schema": {"name": schema}}))
 }
 
-/// The node's own identity is a saved secret, so it goes only to the cloud's public endpoint.
+/// The origin to call: the entered URL, or else the cloud's `public` endpoint. Without a credential, the node's own
+/// cloud identity is used, and a form may send that only to the public endpoint.
 fn cloud_endpoint(
     url: Option<BaseUrl>,
     public: String,
@@ -320,8 +332,9 @@ fn identifier<'a>(values: &'a FieldValues, field: &str) -> Result<&'a str, Failu
     Ok(value)
 }
 
-/// A part of a credential that must fit into a header, and into a line of an AWS credentials file.
-fn word(values: &FieldValues, field: &str) -> Result<Option<String>, Failure> {
+/// Reads one field of a credential, without a pasted `Bearer `. It must fit into a header, and into a line of an AWS
+/// credentials file.
+fn credential_field(values: &FieldValues, field: &str) -> Result<Option<String>, Failure> {
     let Some(value) = values.get(field) else { return Ok(None) };
     let value = value.strip_prefix("Bearer ").unwrap_or(value).trim();
     if !value.is_ascii() || HeaderValue::from_str(value).is_err() {

@@ -1,6 +1,9 @@
-//! The resources that add, update, rotate or remove a provider. This module does no I/O.
+//! Computes the resources that add, update, rotate or remove a provider. This module does no I/O.
 //!
-//! A saved credential stays with its address: a change of any other field needs the credential again.
+//! A provider is an AIServiceBackend. Its credential is either the backend's own `apiKey`, or a BackendSecurityPolicy
+//! that targets the backend and usually names a Secret. Several backends can share a policy or a Secret.
+//!
+//! A saved credential is never sent to a new address: a change of any other field needs the credential entered again.
 
 use serde_json::Value;
 use tollgate_admin_types::error::ApiError;
@@ -39,6 +42,7 @@ struct Policy {
     object: Value,
 }
 
+/// Adds a provider under a name that is not in use.
 pub(super) fn add(
     current: Current<'_>,
     name: &ResourceName,
@@ -49,10 +53,13 @@ pub(super) fn add(
     }
     let preset = request.preset.as_deref().ok_or_else(|| ApiError::bad_request("expected a preset"))?;
     let apply = Draft::new(Preset::named(preset)?, name, &filled(&request.values))?.manifests(name);
+    // The first manifest is the backend, and the rest are its credential.
     current.check_unused(name, &apply[1..], &[])?;
     Ok(Written { apply, delete: Vec::new() })
 }
 
+/// Updates a provider. A change of only the credential is a rotation. Any other change rebuilds the connection fields
+/// and the credential's resources, and keeps the rest of the backend.
 pub(super) fn update(
     current: Current<'_>,
     name: &ResourceName,
@@ -62,7 +69,8 @@ pub(super) fn update(
     let mut object = current.written(&key(BACKEND, name))?;
     let backend = current.backend(name)?;
     let values = filled(&request.values);
-    let Some(Moved { preset, values }) = moved(backend, request.preset.as_deref(), &values)? else {
+    let Some(NewSettings { preset, values }) = new_settings(backend, request.preset.as_deref(), &values)?
+    else {
         let has_credential = values.keys().any(|field| is_credential(field));
         if has_credential {
             return rotate(current, name, &values, routes);
@@ -77,6 +85,7 @@ pub(super) fn update(
     spec.extend(draft.spec.as_object().cloned().unwrap_or_default());
     object["spec"] = spec.into();
     let mut apply = draft.manifests(name);
+    // The first manifest is the draft's bare backend, which the merged one replaces.
     apply[0] = object;
 
     // A shared policy would go on sending its credential, now to the new address.
@@ -88,10 +97,13 @@ pub(super) fn update(
     }
     let mut delete = current.own_credentials(name);
     current.check_unused(name, &apply[1..], &delete)?;
-    delete.retain(|old| !apply.iter().any(|new| new["kind"] == old.kind && old.name == name.name));
+    let is_overwritten =
+        |old: &ResourceKey| old.name == name.name && apply.iter().any(|new| new["kind"] == old.kind);
+    delete.retain(|old| !is_overwritten(old));
     Ok(Written { apply, delete })
 }
 
+/// Replaces a provider's credential where it is stored: in the backend's `apiKey`, or in its policy's Secret.
 pub(super) fn rotate(
     current: Current<'_>,
     name: &ResourceName,
@@ -131,18 +143,21 @@ pub(super) fn rotate(
 
     let mut secret = current.written(&secret_key)?;
     let field = credential.secret_key();
+    // The old value may be in `data`, or come from an environment variable that an annotation names.
     remove_field(&mut secret, "/data", field);
     remove_field(&mut secret, "/metadata/annotations", &format!("substitution.aigw.run/env/{field}"));
     secret["stringData"][field] = credential.secret_text().into();
     Ok(Written { apply: vec![secret], delete: Vec::new() })
 }
 
+/// Deletes a provider and the credential that only it uses, and takes it out of the routes.
 pub(super) fn remove(
     current: Current<'_>,
     name: &ResourceName,
     routes: &mut Editor<'_>,
 ) -> Result<Written, ApiError> {
     let backend = key(BACKEND, name);
+    // Fails if the backend is missing or not editable.
     current.written(&backend)?;
     routes.remove_backend(name)?;
     let mut delete = current.own_credentials(name);
@@ -151,21 +166,22 @@ pub(super) fn remove(
 }
 
 /// All fields of a provider whose settings a request changes.
-pub(super) struct Moved {
+pub(super) struct NewSettings {
     pub(super) preset: Preset,
     pub(super) values: FieldValues,
 }
 
-/// Returns `None` if `preset` and `values` change at most the backend's credential. Otherwise the result has no part of
-/// the saved credential, and it is an error if `values` has none in its place.
-pub(super) fn moved(
+/// Merges the form's `values` into the backend's saved settings. Returns `None` if at most the credential changes.
+/// The result never has the saved credential, so this fails if the backend has one and `values` has no new one.
+pub(super) fn new_settings(
     backend: &Backend,
     preset: Option<&str>,
     values: &FieldValues,
-) -> Result<Option<Moved>, ApiError> {
+) -> Result<Option<NewSettings>, ApiError> {
     let saved_preset = Preset::of(backend);
     let preset = preset.map(Preset::named).transpose()?.or(saved_preset);
     let mut saved = presets::settings(backend);
+    // The form shows the URL redacted, and may send it back like that.
     let is_saved = |field: &str, value: &str| match saved.get(field) {
         Some(old) if field == URL => is_same_url(old, value) || tollgate_crds::redact_url(old) == value,
         old => old.is_some_and(|old| old == value),
@@ -183,7 +199,7 @@ pub(super) fn moved(
             "Enter the credential again: a saved one is used only with the address and settings that it was saved with.",
         ));
     }
-    // A cloud's public endpoint follows from its region.
+    // A cloud's public endpoint is derived from the region, which may have changed, so the saved one is dropped.
     let is_cloud = matches!(preset, Preset::Bedrock | Preset::Vertex | Preset::VertexClaude);
     let is_public =
         |url: &String| url.ends_with(".googleapis.com") || url.starts_with("https://bedrock-runtime.");
@@ -192,7 +208,7 @@ pub(super) fn moved(
     }
     let mut all = if is_same_preset { saved } else { values.clone() };
     all.extend(changed);
-    Ok(Some(Moved { preset, values: all }))
+    Ok(Some(NewSettings { preset, values: all }))
 }
 
 /// Fails unless `credential` is of the kind that the backend has.
@@ -239,7 +255,8 @@ impl<'a> Current<'a> {
         self.policies().filter(|policy| policy.targets(backend)).collect()
     }
 
-    /// The policies that are for this backend alone, and the Secrets of its name that only they use.
+    /// The policies that target only this backend. Also the Secret with the backend's name, if only those policies use
+    /// it.
     fn own_credentials(self, backend: &ResourceName) -> Vec<ResourceKey> {
         let is_own = |policy: &Policy| policy.targets(backend) && policy.target_count() == 1;
         let (own, others): (Vec<_>, Vec<_>) = self.policies().partition(is_own);

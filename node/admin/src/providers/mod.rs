@@ -1,5 +1,5 @@
 //! The endpoints that list, test, add, rotate and remove providers. A provider is an AIServiceBackend, with the
-//! resources of its credential.
+//! resources of its credential. A *preset* is a kind of provider, such as Bedrock, and defines the fields of its form.
 //!
 //! ```text
 //! preset + values ─ draft ─▶ resources ─┬─ edit ──▶ forms::submit
@@ -30,7 +30,7 @@ use tollgate_routing::health::State;
 
 use self::client::Subject;
 use self::draft::{BACKEND, Credential, Draft, filled};
-use self::edit::{Current, Moved};
+use self::edit::{Current, NewSettings};
 pub(super) use self::presets::origin;
 use self::presets::{Preset, URL};
 use super::admin_request::AdminRequest;
@@ -45,10 +45,11 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Provi
     let health = ClusterHealth::read(&admin, &config);
 
     let mut providers = BTreeMap::new();
-    // The names of all other backends have their kind as a prefix.
+    // Only AIServiceBackends are providers. Backends of other kinds are named `kind/name`.
     for backend in config.snapshot.backends.iter().filter(|backend| !backend.name.name.contains('/')) {
         providers.insert(backend.name.clone(), describe(backend, &health));
     }
+    // Add where each stored provider comes from. One that the snapshot lacks was rejected.
     for (key, stored) in of_kind(&config.view.resources, BACKEND) {
         let name = ResourceName::new(&key.namespace, &key.name);
         let provider = providers.entry(name).or_insert_with(|| ProviderStatus {
@@ -76,7 +77,8 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Provi
     Json(ProviderList { providers: providers.into_values().collect(), presets })
 }
 
-/// Handles `/v1/providers/test`.
+/// Handles `/v1/providers/test`. It tests a new provider, a saved one with changed settings, or a saved one as it is,
+/// optionally with another credential.
 pub(super) async fn test(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<ConnectionTest> {
     let ConnectionTestRequest { preset, name, namespace, values } = body.json().await?;
     let config = admin.gateway.config.latest();
@@ -88,7 +90,7 @@ pub(super) async fn test(AdminRequest { admin, body, .. }: AdminRequest) -> Json
 
     let current = Current { resources: &config.view.resources, snapshot: &config.snapshot };
     let backend = current.backend(&forms::resource_name(namespace.as_deref(), &name))?;
-    if let Some(Moved { preset, values }) = edit::moved(backend, preset.as_deref(), &values)? {
+    if let Some(NewSettings { preset, values }) = edit::new_settings(backend, preset.as_deref(), &values)? {
         return Ok(Json(test_new(&config, preset, &values).await));
     }
     let credential = match Credential::read(&values) {
@@ -98,6 +100,7 @@ pub(super) async fn test(AdminRequest { admin, body, .. }: AdminRequest) -> Json
     if let Some(credential) = &credential {
         edit::check_kind(backend, credential)?;
     }
+    // Send the headers that the first route to this backend would add.
     let mut candidates = config.snapshot.routes.rules().iter().flat_map(|rule| &rule.candidates);
     let candidate = candidates.find(|candidate| candidate.backend.name == backend.name);
     let headers = candidate.into_iter().flat_map(|candidate| candidate.headers.set.iter().cloned()).collect();
@@ -152,7 +155,7 @@ pub(super) async fn remove(
     routing::submit(&admin, uri.query(), &operator, &form).await
 }
 
-/// Describes a backend as one from the environment. The caller corrects that for those that are stored.
+/// Describes a compiled backend. Its `source` is the environment until [`list`] finds a stored resource for it.
 fn describe(backend: &Backend, health: &ClusterHealth) -> ProviderStatus {
     let mut values = presets::settings(backend);
     if let Some(url) = values.get_mut(URL) {

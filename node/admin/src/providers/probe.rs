@@ -1,4 +1,7 @@
 //! Tests a provider's connection and credential by listing its models. No request of a test is billed.
+//!
+//! Each API has its own function. Where a list is missing, or does not check the credential, the test posts `{}` to a
+//! real operation: a validation error then shows that the URL and the credential were accepted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,12 +31,21 @@ struct ListFormat {
     items: &'static str,
     /// The field with an item's name.
     name: &'static str,
-    /// The field with the token of the next page, and the query parameter that takes it.
-    next: Option<(&'static str, &'static str)>,
+    /// `None` if only the first page is read.
+    next: Option<Paging>,
+}
+
+/// How an API continues a list.
+#[derive(Clone, Copy)]
+struct Paging {
+    /// The response field with the token of the next page.
+    field: &'static str,
+    /// The query parameter that takes the token.
+    parameter: &'static str,
 }
 
 const OPENAI_LIST: ListFormat = ListFormat { items: "data", name: "id", next: None };
-const GOOGLE_PAGES: Option<(&str, &str)> = Some(("nextPageToken", "pageToken"));
+const GOOGLE_PAGES: Option<Paging> = Some(Paging { field: "nextPageToken", parameter: "pageToken" });
 
 pub(super) async fn run(subject: Subject<'_>) -> ConnectionTest {
     let timed_out =
@@ -87,8 +99,8 @@ async fn list(subject: Subject<'_>) -> Listed {
         }
         // Cohere, "List Models", which version 2 of its API lacks.
         (Schema::Cohere, _) => {
-            let format =
-                ListFormat { items: "models", name: "name", next: Some(("next_page_token", "page_token")) };
+            let next = Some(Paging { field: "next_page_token", parameter: "page_token" });
+            let format = ListFormat { items: "models", name: "name", next };
             let path = format!("{}/v1/models?page_size=1000", prefix("").trim_end_matches("/v2"));
             pages(&client, &path, &format).await.map(Some)
         }
@@ -104,11 +116,14 @@ async fn openai(client: &Client<'_>, prefix: &str) -> Listed {
     if listed.as_ref().is_err_and(|failure| failure.cause == Cause::NotFound) {
         return Err(wrong_path(client, prefix).await);
     }
-    // llama.cpp lists its models for anybody (`public_endpoints` in its server), and checks the key elsewhere.
-    let has_list = matches!(listed, Ok(Some(_)));
-    if has_list
-        && (!client.has_credential() || client.get_without_credential(&models).await?.status.is_success())
-    {
+    if !matches!(listed, Ok(Some(_))) {
+        return listed;
+    }
+    // A list that anybody can read says nothing about the key, so the chat operation checks it. llama.cpp has such a
+    // list (`public_endpoints` in its server).
+    let is_list_public =
+        !client.has_credential() || client.get_without_credential(&models).await?.status.is_success();
+    if is_list_public {
         let reply = client.post_nothing(&chat).await?;
         if reply.status == StatusCode::UNAUTHORIZED {
             return Err(refusal(client, &chat, &reply));
@@ -146,8 +161,8 @@ async fn wrong_path(client: &Client<'_>, prefix: &str) -> Failure {
     Cause::NotFound.because(format!("The server has no OpenAI-compatible API at {}. {advice}", url(prefix)))
 }
 
-/// Requests name a deployment. Only the data plane's version 2022-12-01 lists them for an API key ("Deployments -
-/// List"). Where that is gone, the catalog of base models ("Models - List") still checks the key.
+/// Lists Azure's deployments, which requests name instead of models. Only API version 2022-12-01 lists them for an API
+/// key ("Deployments - List"). Where that is gone, the catalog of base models ("Models - List") still checks the key.
 async fn azure(client: &Client<'_>) -> Listed {
     let deployments = "/openai/deployments?api-version=2022-12-01";
     let reply = client.get(deployments).await?;
@@ -182,7 +197,7 @@ async fn bedrock(mut client: Client<'_>) -> Listed {
 
     let mut models =
         names(&client, path, &reply, &ListFormat { items: "modelSummaries", name: "modelId", next: None })?;
-    let next = Some(("nextToken", "nextToken"));
+    let next = Some(Paging { field: "nextToken", parameter: "nextToken" });
     let profiles = ListFormat { items: "inferenceProfileSummaries", name: "inferenceProfileId", next };
     // Profiles need a permission of their own.
     models.extend(pages(&client, "/inference-profiles?maxResults=1000", &profiles).await.unwrap_or_default());
@@ -223,7 +238,7 @@ async fn pages(client: &Client<'_>, path: &str, format: &ListFormat) -> Result<V
     for _ in 0..MAX_PAGES {
         let reply = client.get(&page).await?;
         all.extend(names(client, path, &reply, format)?);
-        let Some((field, parameter)) = format.next else { break };
+        let Some(Paging { field, parameter }) = format.next else { break };
         let body = reply.json();
         let Some(token) = body[field].as_str().filter(|token| !token.is_empty()) else { break };
         let token: String = form_urlencoded::byte_serialize(token.as_bytes()).collect();
@@ -232,16 +247,19 @@ async fn pages(client: &Client<'_>, path: &str, format: &ListFormat) -> Result<V
     Ok(all)
 }
 
+/// The model names in one page of a list. Fails if the reply is an error or no list.
 fn names(
     client: &Client<'_>,
     path: &str,
     reply: &Reply,
     format: &ListFormat,
 ) -> Result<Vec<String>, Failure> {
+    if !reply.status.is_success() {
+        return Err(refusal(client, path, reply));
+    }
     let body = reply.json();
     // Together AI sends a bare list. Ollama sends null if it has no model.
     let items = match body.get(format.items).unwrap_or(&body) {
-        _ if !reply.status.is_success() => return Err(refusal(client, path, reply)),
         Value::Array(items) => items.as_slice(),
         Value::Null if body.is_object() => &[],
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Object(_) => {

@@ -44,9 +44,8 @@ pub(super) async fn is_partitioned(admin: &Admin) -> bool {
 pub(super) async fn confirm(admin: &Admin, revision: u64) -> RevocationReport {
     let own = peers::wait_for_revision(&admin.gateway.config, revision);
     let results = ask_all(admin, &RevocationRequest::Confirm(revision), own).await;
-    // A regional group renews leases until its grant permit ends. A lost group may only be partitioned, so it counts
-    // too.
-    // When the nodes of a partitioned region run out of leases, and so stop serving the key under strict budgets.
+    // When the nodes of a partitioned region run out of leases, and so stop serving the key under strict budgets. A
+    // regional group renews leases until its grant permit ends. A lost group may only be partitioned, so it counts too.
     let leases_end_ms = |region: &str| {
         admin.gateway.member.node.replica().with_state(|state| {
             let groups = state.quota().groups().values().filter(|group| group.region == region);
