@@ -1,4 +1,5 @@
-//! Submits a form of the admin API, and prints the change that it makes.
+//! Submits a *form* to the admin API, and prints the change that it makes. A form is a simple request, such as that of
+//! `team set` or `backend add`, from which the node generates the resources to change.
 
 use serde::Serialize;
 use tollgate_admin_types::forms::FormResult;

@@ -27,7 +27,7 @@ fn test(
     let report = if files.is_empty() {
         post_json(&query_args.target, PATH, &request)?
     } else {
-        let (snapshot, _, problems) = validate::compile(files)?;
+        let validate::Compiled { snapshot, problems, .. } = validate::compile(files)?;
         // The problems of other resources matter only if no Guardrail was loaded.
         for problem in &problems {
             if problem.resource.starts_with("Guardrail ") || snapshot.guardrails.is_empty() {

@@ -10,8 +10,16 @@ use tollgate_crds::{Loaded, Problem, Severity, Snapshot};
 use super::fail;
 use crate::settings::Validate;
 
-/// Compiles `files` as a node would. Returns the configuration, the number of resources, and the problems.
-pub(super) fn compile(files: &[PathBuf]) -> Result<(Snapshot, usize, Vec<Problem>), String> {
+/// The result of compiling manifest files.
+pub(super) struct Compiled {
+    pub(super) snapshot: Snapshot,
+    /// The number of resources in the files.
+    count: usize,
+    pub(super) problems: Vec<Problem>,
+}
+
+/// Compiles `files` as a node would.
+pub(super) fn compile(files: &[PathBuf]) -> Result<Compiled, String> {
     let mut resources = Vec::new();
     let mut problems = Vec::new();
     for file in config::read_files(files) {
@@ -32,7 +40,7 @@ pub(super) fn compile(files: &[PathBuf]) -> Result<(Snapshot, usize, Vec<Problem
     add_renamed_guardrails(&mut resources);
     let (snapshot, found) = tollgate_crds::compile(&config::add_defaults(resources));
     problems.extend(found);
-    Ok((snapshot, count, tollgate_crds::without_consequences(problems)))
+    Ok(Compiled { snapshot, count, problems: tollgate_crds::without_consequences(problems) })
 }
 
 /// If a Guardrail has the name of an earlier one, adds a copy of it under a free name, as a node does.
@@ -50,7 +58,7 @@ fn add_renamed_guardrails(resources: &mut Vec<Loaded>) {
 }
 
 pub(crate) fn run(settings: &Validate) -> ExitCode {
-    let (snapshot, count, problems) = match compile(&settings.files) {
+    let Compiled { snapshot, count, problems } = match compile(&settings.files) {
         Ok(compiled) => compiled,
         Err(reason) => return fail(&reason),
     };

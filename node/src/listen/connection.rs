@@ -84,6 +84,7 @@ struct Handshake {
     certificate: Option<Arc<ClientCertificate>>,
 }
 
+/// The state of one connection while it is served.
 struct ClientConnection {
     peer: SocketAddr,
     address: Address,
@@ -198,6 +199,7 @@ impl ClientConnection {
         }
 
         connection.as_mut().graceful_shutdown(); // In-flight requests finish; new ones are refused.
+        // Wait for the connection to close by itself, but drop it as soon as it is idle after a grace period.
         loop {
             match tokio::time::timeout(CLOSE_GRACE_PERIOD, connection.as_mut()).await {
                 Ok(result) => return result,

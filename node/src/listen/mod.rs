@@ -60,8 +60,9 @@ pub(crate) struct ListenerContext {
     pub(crate) spawner: Spawner,
     /// Becomes true on SIGTERM.
     pub(crate) draining: watch::Receiver<bool>,
+    /// The node's connection limit. A permit is taken before each `accept`.
     connection_permits: Arc<Semaphore>,
-    /// The same limit, divided among principals, so that one caller cannot take all connections.
+    /// The same limit, divided among callers, so that one caller cannot take all connections.
     connections: Arc<Pool>,
 }
 
@@ -232,14 +233,16 @@ impl GatewayPorts {
                     let address = Address { port, is_node_address: false };
                     context.spawner.spawn("gateway port", serve(listener, address, context.clone(), closed));
                 }
-                Err(error) if self.failed.insert(port) => {
-                    tracing::warn!(
-                        %address, port, %error, %own,
-                        "cannot open a Gateway port: its listeners are reachable only through the --listen address \
-                         until the port can be opened"
-                    );
+                Err(error) => {
+                    let is_first_failure = self.failed.insert(port);
+                    if is_first_failure {
+                        tracing::warn!(
+                            %address, port, %error, %own,
+                            "cannot open a Gateway port: its listeners are reachable only through the --listen address \
+                             until the port can be opened"
+                        );
+                    }
                 }
-                Err(_already_logged) => {}
             }
         }
     }

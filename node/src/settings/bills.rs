@@ -91,7 +91,7 @@ pub(crate) fn parse_month(text: &str) -> Result<Date, String> {
     first.map_err(|_| format!("--month: expected a month such as 2026-11, got `{text}`"))
 }
 
-/// Without a currency, the amount is in USD.
+/// Parses an amount such as `980 EUR`. Without a currency, it is in USD.
 fn parse_total(text: &str) -> Result<Money, String> {
     let (number, currency) = match text.trim().rsplit_once(' ') {
         Some((number, code)) => (number.trim(), code.parse()?),
@@ -102,7 +102,8 @@ fn parse_total(text: &str) -> Result<Money, String> {
         return Ok(Money { currency, micros: (nano_usd / 1_000).try_into().unwrap_or(i64::MAX) });
     }
 
-    // `1.234 EUR` may mean more than a thousand, so it is refused.
+    // Three decimals are refused, because the dot in `1.234 EUR` may separate thousands. A currency whose smallest
+    // unit is a whole one allows no decimals.
     let max_decimals = if currency.micros_per_cent() == MICROS { 0 } else { 2 };
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let is_plain = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());

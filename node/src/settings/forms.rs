@@ -1,4 +1,5 @@
-//! The arguments that the commands which submit a form share.
+//! The flags shared by the commands that submit a *form*: a simple admin API request, such as that of `team set` or
+//! `backend add`, from which the node generates the resources to change.
 
 use clap::Args;
 

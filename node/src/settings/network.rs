@@ -54,20 +54,20 @@ fn network(text: &str) -> Result<Network, &'static str> {
     Network::parse(text.trim()).ok_or("expected an IP address, or a range such as 10.0.0.0/8")
 }
 
-/// SDKs differ in whether their base URL has `/v1`, so the console adds it.
+/// Parses `--client-url`, and removes a trailing `/v1`. SDKs differ in whether their base URL has it, so the console
+/// adds it where needed.
 fn client_url(text: &str) -> Result<http::Uri, &'static str> {
-    let url = text.trim().trim_end_matches('/');
-    let url = url
-        .strip_suffix("/v1")
-        .unwrap_or(url)
-        .parse::<http::Uri>()
-        .ok()
-        .filter(|_| !text.contains(['?', '#', '@']));
-    url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")))
-        .ok_or("expected a URL such as https://ai.example.com")
+    const EXPECTED: &str = "expected a URL such as https://ai.example.com";
+    if text.contains(['?', '#', '@']) {
+        return Err(EXPECTED);
+    }
+    let base = text.trim().trim_end_matches('/');
+    let base = base.strip_suffix("/v1").unwrap_or(base);
+    let url: http::Uri = base.parse().map_err(|_| EXPECTED)?;
+    if matches!(url.scheme_str(), Some("http" | "https")) { Ok(url) } else { Err(EXPECTED) }
 }
 
-/// Every request carries the prefix, so it is leaked instead of counted.
+/// Normalizes a path prefix, such as `ai/` to `/ai`. Every request carries it, so it is leaked to avoid an `Arc`.
 fn path_prefix(text: &str) -> Result<&'static str, &'static str> {
     let segments: Vec<&str> = text.split('/').filter(|segment| !segment.is_empty()).collect();
     let is_plain = |segment: &&str| {

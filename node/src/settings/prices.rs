@@ -63,7 +63,7 @@ impl ScheduledImportArgs {
     }
 }
 
-/// An empty value, as of an empty variable, means no URL.
+/// Checks an HTTP or HTTPS URL. An empty value is accepted, so that an empty environment variable means no URL.
 fn parse_url(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
     let is_web = |uri: http::Uri| matches!(uri.scheme_str(), Some("http" | "https"));

@@ -46,7 +46,7 @@ pub(crate) fn command() -> Command {
             option.help_heading(topic)
         })
     });
-    // clap lists all subcommands under one heading.
+    // clap would list all subcommands under one heading, so a custom help template lists them by topic.
     let heading = command.get_styles().get_header();
     let mut list = String::new();
     for (topic, names) in COMMANDS {

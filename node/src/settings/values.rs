@@ -88,6 +88,7 @@ pub(super) fn size(text: &str) -> Result<u64, &'static str> {
     }
 }
 
+/// Parses a duration that may have days, such as `30d`. A day is 24 hours.
 fn with_days(text: &str) -> Option<Duration> {
     let duration =
         text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));

@@ -1,4 +1,5 @@
-//! The arguments that name a wrapping key, and how each kind of source is read.
+//! Loads the *wrapping key*, which encrypts the keys in a node's data directory. It comes from a file, a shell command
+//! or an environment variable. The previous wrapping key is needed only while it is being replaced.
 
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStringExt as _;
@@ -128,6 +129,7 @@ fn run(command: &str) -> Result<Vec<u8>, Cause> {
         .name("wrapping-key".to_owned())
         .spawn(move || sender.send(read_bounded(stdout)))?;
 
+    // Wait for the output, and then for the exit status. After a read error or a timeout, the command is killed.
     let output = output.recv_timeout(COMMAND_TIMEOUT).unwrap_or(Err(Cause::TimedOut));
     while output.is_ok() && Instant::now() < deadline {
         match child.try_wait()? {
