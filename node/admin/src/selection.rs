@@ -4,7 +4,8 @@
 //! configuration and the recent ledger supply that.
 //!
 //! A *caller* is a client that sends model requests and is charged to buckets. The *principal* is whoever asks the
-//! admin API about those buckets.
+//! admin API about those buckets. The budget endpoints build a [`Selection`] from the principal's scope and the query's
+//! filters, and show only the buckets that it includes.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -51,8 +52,8 @@ pub(super) struct Selection {
     filters: Vec<Filter>,
     /// The known callers that match the filters.
     pub(super) callers: Vec<Caller>,
-    /// For each of `COLUMNS`, the positions in `callers` in the order of that column.
-    orders: OnceLock<[Vec<usize>; COLUMNS.len()]>,
+    /// One index for each of `COLUMNS`: the positions in `callers`, sorted by that column. Built on first use.
+    indexes: OnceLock<[Vec<usize>; COLUMNS.len()]>,
     /// The distinct teams of `callers`. The next two fields have their users and consumers.
     teams: BTreeSet<String>,
     users: BTreeSet<String>,
@@ -122,7 +123,7 @@ impl Selection {
         Self {
             filters,
             callers: callers.into_iter().collect(),
-            orders: OnceLock::new(),
+            indexes: OnceLock::new(),
             teams,
             users,
             consumers,
@@ -140,7 +141,8 @@ impl Selection {
         }
 
         let selects_person = filters(Column::User).chain(filters(Column::Consumer)).next().is_some();
-        if !selects_person && filters(Column::Team).next().is_none() {
+        let selects_team = filters(Column::Team).next().is_some();
+        if !selects_person && !selects_team {
             return true;
         }
 
@@ -157,27 +159,12 @@ impl Selection {
 
     /// The keys of the selected buckets that the known callers would use, if the budget depends only on the caller.
     pub(super) fn expected_keys(&self, budget: &Budget) -> BTreeSet<Key> {
-        let key = |caller: &Caller| {
-            let is_covered =
-                budget.covers.matchers.iter().all(|matcher| match caller.value(&matcher.dimension) {
-                    Some(value) => {
-                        !value.is_empty() && matcher.patterns.iter().any(|pattern| matches(pattern, value))
-                    }
-                    // A condition on the request, such as its model, may hold. Callers' labels are unknown here.
-                    None => !matches!(matcher.dimension, Dimension::Label(_)),
-                });
-            if !is_covered {
-                return None;
-            }
-            let values =
-                budget.per.iter().map(|dimension| caller.value(dimension).filter(|value| !value.is_empty()));
-            Key::from_values(values.collect::<Option<Vec<_>>>()?).ok()
-        };
-
         let mut keys: BTreeSet<Key> = if budget.per.is_empty() {
             [Key::default()].into()
         } else {
-            self.possible_callers(budget).iter().map(|at| &self.callers[*at]).filter_map(key).collect()
+            let callers = self.possible_callers(budget).iter().map(|at| &self.callers[*at]);
+            let covered = callers.filter(|caller| caller.may_be_covered_by(budget));
+            covered.filter_map(|caller| caller.bucket_key(budget)).collect()
         };
         keys.retain(|key| self.has_bucket(budget, key));
         keys
@@ -188,31 +175,46 @@ impl Selection {
     /// a condition, all callers are returned. This avoids a quadratic scan if every caller has a budget of its own.
     fn possible_callers(&self, budget: &Budget) -> &[usize] {
         let value = |column: usize, at: usize| self.callers[at].column(COLUMNS[column]);
-        let orders = self.orders.get_or_init(|| {
+        let indexes = self.indexes.get_or_init(|| {
             std::array::from_fn(|column| {
-                let mut order: Vec<usize> = (0..self.callers.len()).collect();
-                order.sort_by_key(|at| value(column, *at));
-                order
+                let mut index: Vec<usize> = (0..self.callers.len()).collect();
+                index.sort_by_key(|at| value(column, *at));
+                index
             })
         });
 
         let ranges = budget.covers.matchers.iter().filter_map(|matcher| {
             let column = DIMENSIONS.iter().position(|dimension| *dimension == matcher.dimension)?;
-            let [only] = &matcher.patterns[..] else { return None };
-            let order = &orders[column];
-            let only = only.as_str();
-            if only.contains('*') {
-                return None;
-            }
-            let later = &order[order.partition_point(|at| value(column, *at) < Some(only))..];
-            Some(&later[..later.partition_point(|at| value(column, *at) == Some(only))])
+            let wanted = exact_value(&matcher.patterns)?;
+            let index = &indexes[column];
+            let start = index.partition_point(|at| value(column, *at) < Some(wanted));
+            let end = index.partition_point(|at| value(column, *at) <= Some(wanted));
+            Some(&index[start..end])
         });
-        // Each of `orders` lists all callers, so any of them can serve as the fallback.
-        ranges.min_by_key(|range| range.len()).unwrap_or(&orders[0])
+        // Each index lists all callers, so any of them can serve as the fallback.
+        ranges.min_by_key(|range| range.len()).unwrap_or(&indexes[0])
     }
 }
 
 impl Caller {
+    /// Whether some request of this caller could meet all conditions of the budget.
+    fn may_be_covered_by(&self, budget: &Budget) -> bool {
+        budget.covers.matchers.iter().all(|matcher| match self.value(&matcher.dimension) {
+            Some(value) => {
+                !value.is_empty() && matcher.patterns.iter().any(|pattern| matches(pattern, value))
+            }
+            // A condition on the request, such as its model, may hold. Callers' labels are unknown here.
+            None => !matches!(matcher.dimension, Dimension::Label(_)),
+        })
+    }
+
+    /// The key of this caller's bucket. `None` if it depends on the request, or on a value that the caller lacks.
+    fn bucket_key(&self, budget: &Budget) -> Option<Key> {
+        let values =
+            budget.per.iter().map(|dimension| self.value(dimension).filter(|value| !value.is_empty()));
+        Key::from_values(values.collect::<Option<Vec<_>>>()?).ok()
+    }
+
     /// Returns `None` for a dimension that depends on the request.
     pub(super) fn value(&self, dimension: &Dimension) -> Option<&str> {
         self.column(COLUMNS[DIMENSIONS.iter().position(|one| one == dimension)?])
@@ -249,10 +251,15 @@ fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<Strin
         return Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
     }
     let mut matchers = budget.covers.matchers.iter().filter(|matcher| matcher.dimension == *dimension);
-    matchers.find_map(|matcher| match &matcher.patterns[..] {
-        [only] if !only.contains('*') => Some(only.clone()),
+    matchers.find_map(|matcher| exact_value(&matcher.patterns)).map(str::to_owned)
+}
+
+/// The only value that these patterns match, if they are a single one without a wildcard.
+fn exact_value(patterns: &[String]) -> Option<&str> {
+    match patterns {
+        [only] if !only.contains('*') => Some(only),
         _ => None,
-    })
+    }
 }
 
 /// Whether a bucket can count requests for a model that the filter matches.

@@ -65,10 +65,8 @@ pub(super) fn authenticate<B>(token: Option<&SharedToken>, request: &Request<B>)
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
     let message = "expected the admin token as a bearer token; the CLI reads it from TOLLGATE_ADMIN_TOKEN";
-    token
-        .is_none_or(|token| token.is_in(request.headers()))
-        .then_some(())
-        .ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, message))
+    let is_accepted = token.is_none_or(|token| token.is_in(request.headers()));
+    if is_accepted { Ok(()) } else { Err(ApiError::new(StatusCode::UNAUTHORIZED, message)) }
 }
 
 /// Detects cross-site browser requests, which can reach loopback from any page. `Origin` reveals state-changing

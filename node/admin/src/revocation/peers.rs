@@ -1,4 +1,7 @@
 //! Both sides of the revocation requests between nodes.
+//!
+//! Each node has a list of *local revocations*: keys that it rejects although the leader has not committed their
+//! deletion yet. A peer can add to that list, read it, or ask the node to confirm that it serves a committed revision.
 
 use std::time::{Duration, Instant};
 

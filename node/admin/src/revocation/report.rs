@@ -9,7 +9,7 @@ use super::LocalRevocation;
 use super::peers::{ConfirmError, Peer};
 use crate::regions::describe_region;
 
-/// A node, and why it has not confirmed.
+/// A node, with `Ok` if it has confirmed that it rejects the key, and otherwise the reason.
 pub(super) type NodeResult = (Peer, Result<(), ConfirmError>);
 
 /// Reports a committed deletion. `leases_end_ms` returns when a partitioned region runs out of leases.

@@ -1,7 +1,11 @@
-//! Changes which backends serve a name, by editing AIGatewayRoutes. This module does no I/O.
+//! Changes which backends serve a model name, by editing AIGatewayRoutes. This module does no I/O.
+//!
+//! The routing and provider forms make their changes through an [`Editor`], which works on a copy of the routes: a
+//! [`Table`]. An *entry* is one model name in one rule, and its *targets* are the rule's backends. An entry is *plain*
+//! if the name is its only condition. Routes and rules are addressed by their positions.
 //!
 //! A name is edited in the route that has it, and its rule keeps its other settings. Policies that target the route
-//! therefore still apply. A new name gets a route of its own, or one of its provider.
+//! therefore still apply. A new name gets a new route, which is named after the model or after its provider.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +41,8 @@ pub(crate) struct Editor<'a> {
 impl<'a> Editor<'a> {
     pub(super) fn new(resources: &'a ResourceMap, snapshot: &'a Snapshot) -> Self {
         let mut table = Table::read(resources, snapshot);
-        // The generated route ends with the first stored one, so `finish` stores it, except for the demo model.
+        // While no route is stored, a node generates one from the API keys in its environment. Storing any route would
+        // end that, so `finish` stores the generated route too, without its demo model.
         for route in table.routes.iter_mut().filter(|route| route.is_generated) {
             route.is_editable = true;
             rules_of(route).retain(|rule| rule["models"][0] != DEMO_MODEL);
@@ -56,26 +61,13 @@ impl<'a> Editor<'a> {
 
         let mut entries = self.table.entries_where(|known| known == name);
         entries.retain(|entry| entry.is_plain);
-        match (&entries[..], targets.first()) {
-            ([], None) => Err(ApiError::not_found(format!("no route has the model name {name}"))),
-            ([], Some(first)) => {
-                let route = self.new_route(&first.backend.namespace, name)?;
-                let references = self.references(route, &targets, &[]);
-                self.edit(route).push(json!({"models": [name], "backendRefs": references}));
+        match &entries[..] {
+            [] => self.add_name(name, &targets),
+            [entry] if entry.is_editable => {
+                self.replace_targets(entry, &targets);
                 Ok(())
             }
-            ([entry], _) if entry.is_editable => {
-                let rule = self.isolate(entry);
-                let before = as_list(&self.edit(entry.route)[rule]["backendRefs"]).to_vec();
-                if targets.is_empty() {
-                    self.remove_rule(entry.route, rule);
-                } else {
-                    let references = self.references(entry.route, &targets, &before);
-                    self.edit(entry.route)[rule]["backendRefs"] = references.into();
-                }
-                Ok(())
-            }
-            ([entry], _) => Err(self.not_editable(entry)),
+            [entry] => Err(self.not_editable(entry)),
             _ => Err(ApiError::conflict(format!(
                 "nothing was changed: several rules have the name {name}, so change them with `tollgate apply`"
             ))),
@@ -88,18 +80,12 @@ impl<'a> Editor<'a> {
         for model in &models {
             check_model(model)?;
         }
-        let is_direct = |target: &Target| target.backend == *backend && target.model.is_none();
-        let is_dropped = |entry: &Entry| entry.is_editable && entry.targets.iter().any(is_direct);
-        while let Some(entry) =
-            self.table.entries_where(|name| !models.contains(name)).into_iter().find(is_dropped)
-        {
-            let rule = self.isolate(&entry);
-            self.remove_targets(entry.route, rule, is_direct);
-        }
+        self.stop_serving_others(backend, &models);
 
         let mut unserved = Vec::new();
         for model in models {
             match self.serving(model) {
+                // The backend serves this model already.
                 Some(entry) if entry.targets.iter().any(|target| target.backend == *backend) => {}
                 Some(entry) => self.add_fallback(&entry, model, backend),
                 None if self.is_served_by_expression(model) => self.warnings.push(format!(
@@ -120,13 +106,13 @@ impl<'a> Editor<'a> {
 
     /// Takes `backend` out of every route. Fails if a route that cannot be edited has it.
     pub(crate) fn remove_backend(&mut self, backend: &ResourceName) -> Result<(), ApiError> {
-        let is_it = |target: &Target| target.backend == *backend;
-        while let Some(entry) = self.table.entries().into_iter().find(|entry| entry.targets.iter().any(is_it))
-        {
+        let is_backend = |target: &Target| target.backend == *backend;
+        let has_backend = |entry: &Entry| entry.targets.iter().any(is_backend);
+        while let Some(entry) = self.table.entries().into_iter().find(has_backend) {
             if !self.table.routes[entry.route].is_editable {
                 return Err(self.not_editable(&entry));
             }
-            self.remove_targets(entry.route, entry.rule, is_it);
+            self.remove_targets(entry.route, entry.rule, is_backend);
         }
         Ok(())
     }
@@ -135,7 +121,7 @@ impl<'a> Editor<'a> {
         self.warnings.push(warning);
     }
 
-    /// Adds the edited routes to `written`, and returns the warnings.
+    /// Adds the edited routes to `written`, and returns the warnings. A route that has no rule left is deleted.
     pub(super) fn finish(mut self, written: &mut Written) -> Vec<String> {
         let has_edits = !self.edited.is_empty();
         for (index, mut route) in self.table.routes.into_iter().enumerate() {
@@ -157,6 +143,43 @@ impl<'a> Editor<'a> {
         self.warnings
     }
 
+    /// Adds a route for a name that no rule has yet.
+    fn add_name(&mut self, name: &str, targets: &[Target]) -> Result<(), ApiError> {
+        let Some(first) = targets.first() else {
+            return Err(ApiError::not_found(format!("no route has the model name {name}")));
+        };
+        let route = self.new_route(&first.backend.namespace, name)?;
+        let references = self.references(route, targets, &[]);
+        self.edit(route).push(json!({"models": [name], "backendRefs": references}));
+        Ok(())
+    }
+
+    /// Replaces the entry's backends, or removes the entry if `targets` is empty.
+    fn replace_targets(&mut self, entry: &Entry, targets: &[Target]) {
+        let rule = self.isolate(entry);
+        if targets.is_empty() {
+            self.remove_rule(entry.route, rule);
+            return;
+        }
+        let before = as_list(&self.edit(entry.route)[rule]["backendRefs"]).to_vec();
+        let references = self.references(entry.route, targets, &before);
+        self.edit(entry.route)[rule]["backendRefs"] = references.into();
+    }
+
+    /// Takes `backend` out of the editable entries whose name is not in `models`, unless the name is an alias.
+    fn stop_serving_others(&mut self, backend: &ResourceName, models: &BTreeSet<&str>) {
+        let is_direct = |target: &Target| target.backend == *backend && target.model.is_none();
+        let is_dropped = |entry: &Entry| entry.is_editable && entry.targets.iter().any(is_direct);
+        // An edit shifts the positions of rules, so the entries are read again each time.
+        while let Some(entry) =
+            self.table.entries_where(|name| !models.contains(name)).into_iter().find(is_dropped)
+        {
+            let rule = self.isolate(&entry);
+            self.remove_targets(entry.route, rule, is_direct);
+        }
+    }
+
+    /// Validates a requested target of `name`, and fills in its defaults.
     fn resolve(&self, name: &str, target: &RoutingTarget) -> Result<Target, ApiError> {
         let backend = forms::resource_name(target.namespace.as_deref(), &target.backend);
         if !self.snapshot.backends.iter().any(|known| known.name == backend) {
@@ -177,6 +200,7 @@ impl<'a> Editor<'a> {
         let mut references = Vec::new();
         for target in targets {
             let same_backend = before.iter().filter(|old| Target::read(old, route).backend == target.backend);
+            // If the backend is there several times, prefer the reference with the same model.
             let closest = same_backend.min_by_key(|old| Target::read(old, route).model != target.model);
             let mut fields = closest.and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
             fields.retain(|name, _| {
@@ -205,7 +229,7 @@ impl<'a> Editor<'a> {
     /// The entry that serves `model` now: the one with that name, or else the narrowest wildcard.
     fn serving(&self, model: &str) -> Option<Entry> {
         let mut entries = self.table.entries_where(|name| matches(name, model));
-        // A rule for all models says nothing about this one if its providers are known to lack it.
+        // A catch-all rule does not count if all its providers are known to lack the model.
         let lacks_model = |target: &Target| {
             let backend = self.snapshot.backends.iter().find(|known| known.name == target.backend);
             target.model.is_none() && backend.is_some_and(|backend| self.is_known_to_lack(backend, model))
@@ -213,9 +237,11 @@ impl<'a> Editor<'a> {
         entries.retain(|entry| entry.name != ANY_MODEL || !entry.targets.iter().all(lacks_model));
         // A rule with further conditions keeps its traffic, because it takes precedence over a plain one.
         entries.retain(|entry| entry.is_plain);
+        // More literal characters make a wildcard narrower. `rev` lets the first entry win a tie.
         entries.into_iter().rev().max_by_key(|entry| (entry.name == model, entry.name.replace('*', "").len()))
     }
 
+    /// Whether the price catalog lists the models of this hosted provider, and `model` is not among them.
     fn is_known_to_lack(&self, backend: &Backend, model: &str) -> bool {
         let is_hosted =
             backend.preset.and_then(providers::named).is_some_and(|preset| preset.api != Api::Local);
@@ -243,8 +269,10 @@ impl<'a> Editor<'a> {
         let is_exact = entry.name == model;
         let has_wildcard = |target: &Target| target.model.as_ref().is_some_and(|name| name.contains('*'));
         let is_named = !self.table.routes[entry.route].object["spec"]["rules"][entry.rule]["name"].is_null();
+        // If the entry is a wildcard, the model needs its own copy of the rule, so that other models get no fallback.
         let can_copy = !is_named && !entry.targets.iter().any(has_wildcard);
-        if !entry.is_editable || route.namespace != backend.namespace || !(is_exact || can_copy) {
+        let can_add = entry.is_editable && route.namespace == backend.namespace && (is_exact || can_copy);
+        if !can_add {
             self.warnings.push(format!(
                 "{backend} does not serve {model}: the route {route} already does, and a form cannot add to it"
             ));
@@ -302,7 +330,7 @@ impl<'a> Editor<'a> {
         }
     }
 
-    /// Removes a rule, and warns if its requests then go to another one, which may be that of a public provider.
+    /// Removes a rule, and warns if its requests then go to another one, which may send them to a public provider.
     fn remove_rule(&mut self, route: usize, rule: usize) {
         let removed = self.edit(route).remove(rule);
         for name in conditions(&removed).into_iter().map(|condition| condition.name) {
@@ -343,7 +371,7 @@ impl<'a> Editor<'a> {
         Ok(self.table.routes.len() - 1)
     }
 
-    /// An HTTPRoute is not served if an AIGatewayRoute has its name.
+    /// Whether a route has this name. HTTPRoutes count, because an AIGatewayRoute of the same name would displace one.
     fn is_taken(&self, name: &ResourceName) -> bool {
         let is_stored =
             |kind: &&str| self.resources.contains_key(&forms::key(kind, &name.namespace, &name.name));
@@ -368,6 +396,7 @@ impl<'a> Editor<'a> {
         Ok(gateways.pop())
     }
 
+    /// Whether any SecurityPolicy targets a route instead of a whole Gateway.
     fn has_route_policy(&self) -> bool {
         let mut policies =
             of_kind(self.resources, "SecurityPolicy").filter_map(|(_, stored)| stored.written.as_ref());

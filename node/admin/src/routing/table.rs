@@ -1,4 +1,7 @@
 //! Reads AIGatewayRoutes as a list of model names, each with its backends. This module does no I/O.
+//!
+//! The console shows this list, and [`super::editor`] changes it. It is read from the routes' JSON, in which a rule
+//! names its models in one of two ways: with the shorthand `models`, or with `matches` on the model header.
 
 use std::collections::HashSet;
 
@@ -32,7 +35,7 @@ pub(super) struct Route {
     pub(super) object: Value,
 }
 
-/// One name in one rule.
+/// One model name in one rule.
 pub(crate) struct Entry {
     pub(crate) name: String,
     /// The route's position in the table.
@@ -48,6 +51,7 @@ pub(crate) struct Entry {
 /// One of a rule's backends.
 pub(crate) struct Target {
     pub(crate) backend: ResourceName,
+    /// The model name to send to the backend instead of the requested one.
     pub(super) model: Option<String>,
     pub(super) priority: u32,
     pub(super) weight: u32,
@@ -56,6 +60,7 @@ pub(crate) struct Target {
 /// The model that one of a rule's matches is about.
 pub(super) struct Condition {
     pub(super) name: String,
+    /// See [`Entry::is_plain`].
     pub(super) is_plain: bool,
 }
 
@@ -67,7 +72,7 @@ impl Table {
         for (key, stored) in of_kind(resources, KIND) {
             let name = ResourceName::new(&key.namespace, &key.name);
             let Some(loaded) = stored.good.as_ref().or(stored.written.as_ref()) else { continue };
-            // A form would store the values of variables in their place.
+            // A route with variables is not editable, because a form would replace them with their values.
             let is_editable = forms::is_editable(stored) && !stored.entry.written.has_variables();
             if !is_editable && !serving.contains(&name) {
                 continue;
@@ -99,6 +104,7 @@ impl Table {
             for (rule_index, rule) in as_list(&route.object["spec"]["rules"]).iter().enumerate() {
                 let conditions = conditions(rule);
                 let references = as_list(&rule["backendRefs"]);
+                // Only a reference to an InferencePool has a `kind`.
                 let has_pool = references.iter().any(|reference| !reference["kind"].is_null());
                 // Policies refer to a rule by its name, so a name that moved to a rule of its own would lose them.
                 let can_split = conditions.len() == 1 || rule["name"].is_null();
@@ -160,6 +166,7 @@ pub(super) fn as_list(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
+/// Reads the header conditions of one item of `matches`.
 fn condition(headers: &[Value]) -> Condition {
     let is_model =
         |header: &&Value| header["name"].as_str().is_some_and(|name| name.eq_ignore_ascii_case(MODEL_HEADER));
@@ -172,7 +179,8 @@ fn condition(headers: &[Value]) -> Condition {
     Condition { name: name.unwrap_or_else(|| value.to_owned()), is_plain }
 }
 
-/// The name with `*` that a regular expression stands for, if it has only literal characters, `.*` and `.+`.
+/// Converts a regular expression to a wildcard name, such as `gpt-4\.1.*` to `gpt-4.1*`. `None` if it has anything
+/// other than literal characters, `.*` and `.+`.
 fn wildcard(pattern: &str) -> Option<String> {
     let mut name = String::new();
     let mut characters = pattern.chars();
@@ -193,18 +201,23 @@ fn number(value: &Value) -> Option<u32> {
     u32::try_from(number).ok()
 }
 
-/// The route of `tollgate_config::environment`, in the short form.
+/// Rebuilds the JSON of the route that [`tollgate_config::environment`] generates, which is not stored anywhere.
+/// Compiled rules do not keep their patterns, so each is inferred: the only exact name is the demo model, the last rule
+/// takes every model, and the rules before it are for Anthropic and Gemini.
 fn generated_route(snapshot: &Snapshot) -> Option<Route> {
     let name = ResourceName::new("default", GENERATED);
     let rules: Vec<_> = snapshot.routes.rules().iter().filter(|rule| rule.route == name).collect();
     let last = rules.last()?.index;
     let short_form = |rule: &Rule| {
         let is_anthropic = rule.candidates.iter().any(|one| one.backend.name.name == "anthropic");
-        let model = match rule.any_model {
-            false => DEMO_MODEL,
-            true if rule.index == last => ANY_MODEL,
-            true if is_anthropic => "claude-*",
-            true => "gemini-*",
+        let model = if !rule.any_model {
+            DEMO_MODEL
+        } else if rule.index == last {
+            ANY_MODEL
+        } else if is_anthropic {
+            "claude-*"
+        } else {
+            "gemini-*"
         };
         let references = rule
             .candidates

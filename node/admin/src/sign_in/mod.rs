@@ -142,7 +142,7 @@ async fn admit(
         .map_err(|reason| ApiError::forbidden(format!("{}: {reason}", person.user)))?;
 
     if let Some(change) = config.people.confirmation(sign_in, &person.user, person.confirmed_ms) {
-        // People must be able to sign in while the cluster has no leader.
+        // Record the sign-in. A failure is only logged, because people must be able to sign in without a leader.
         let author = Author { name: &person.user, source: ChangeSource::Keys };
         match admin.store.write(&[change], author, CONFIRMATION_TIMEOUT).await {
             // Keys stop working if their user has not signed in for a while. Wait until all nodes know of this sign-in,
