@@ -121,19 +121,7 @@ impl Accounts {
                 Ok(json!({"file": all[at].object}))
             }
             ("POST", [collection], None) => {
-                let name = format!("{collection}/{}", request.number);
-                let mut object = json!({
-                    "name": name,
-                    "uri": format!("https://google.example/v1beta/{name}"),
-                    "model": body["model"],
-                    "displayName": body.get("file").unwrap_or(&body)["displayName"],
-                    "usageMetadata": {"totalTokenCount": CACHE_TOKENS},
-                });
-                if *collection != "files"
-                    && let Some(members) = object.as_object_mut()
-                {
-                    members.remove("uri");
-                }
+                let object = google_object(request, collection, &body);
                 let collection = (*collection).to_owned();
                 all.push(Stored {
                     account,
@@ -179,17 +167,7 @@ impl Accounts {
     /// Stores a reply of the Responses API. If the request asks for it, a non-streamed reply gains encrypted reasoning,
     /// or is replaced by a queued response.
     pub(crate) fn store_response(&self, request: &RecordedRequest, body: &Value, reply: &mut Reply) {
-        // Parsing starts at the first `{`, which skips the `event:` and `data:` prefixes of a stream's frame.
-        let parse = |bytes: &[u8]| {
-            let start = bytes.iter().position(|byte| *byte == b'{').unwrap_or(0);
-            serde_json::from_slice::<Value>(&bytes[start..]).unwrap_or_default()
-        };
-        let mut object = match &reply.payload {
-            Payload::Json(bytes) | Payload::Text(bytes) => parse(bytes),
-            Payload::Events(events) => {
-                events.frames.last().map(|last| parse(&last.bytes)["response"].take()).unwrap_or_default()
-            }
-        };
+        let mut object = response_object(reply);
         let stored = |object, done_at| {
             let collection = "responses".to_owned();
             Stored { account: account(request), collection, object, content: body["input"].clone(), done_at }
@@ -260,6 +238,21 @@ fn position(all: &[Stored], account: &str, id: &str) -> Result<usize, ApiError> 
     found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("No object with id '{id}' found.")))
 }
 
+/// The response object in a reply of the Responses API. A stream has it in its last event.
+fn response_object(reply: &Reply) -> Value {
+    // Parsing starts at the first `{`, which skips the `event:` and `data:` prefixes of a stream's frame.
+    let parse = |bytes: &[u8]| {
+        let start = bytes.iter().position(|byte| *byte == b'{').unwrap_or(0);
+        serde_json::from_slice::<Value>(&bytes[start..]).unwrap_or_default()
+    };
+    match &reply.payload {
+        Payload::Json(bytes) | Payload::Text(bytes) => parse(bytes),
+        Payload::Events(events) => {
+            events.frames.last().map(|last| parse(&last.bytes)["response"].take()).unwrap_or_default()
+        }
+    }
+}
+
 /// Returns a response as it is shown before it ends: without output and usage.
 fn unfinished(response: &Value, status: &str) -> Value {
     let mut response = response.clone();
@@ -284,6 +277,24 @@ fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
     object["id"] = format!("{prefix}{:016x}", request.number).into();
     object["created_at"] = request.number.into();
     Stored { account: account(request), collection: collection.to_owned(), object, content, done_at: None }
+}
+
+/// Builds a new Gemini file or cache. Only a file has a `uri`.
+fn google_object(request: &RecordedRequest, collection: &str, body: &Value) -> Value {
+    let name = format!("{collection}/{}", request.number);
+    let mut object = json!({
+        "name": name,
+        "uri": format!("https://google.example/v1beta/{name}"),
+        "model": body["model"],
+        "displayName": body.get("file").unwrap_or(body)["displayName"],
+        "usageMetadata": {"totalTokenCount": CACHE_TOKENS},
+    });
+    if collection != "files"
+        && let Some(members) = object.as_object_mut()
+    {
+        members.remove("uri");
+    }
+    object
 }
 
 /// Returns the content of the first file in a multipart form. The form's first line is its boundary.

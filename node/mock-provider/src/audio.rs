@@ -47,8 +47,8 @@ impl AudioFormat {
         }
         let length_ms = u32::try_from(tokens * TOKEN_MS).unwrap_or(u32::MAX / BYTES_PER_SECOND);
         let data = length_ms * (BYTES_PER_SECOND / 1_000);
-        // PCM format and one channel, then bytes per sample and bits per sample.
-        // Each pair is two 16-bit fields in one little-endian word.
+        // The header is built from little-endian 32-bit words. These two have a pair of 16-bit fields each: the format
+        // (1, PCM) and the channel count (1), and the bytes and the bits (16) per sample.
         let format = 0x0001_0001_u32;
         let sample = (16 << 16) | SAMPLE_BYTES;
         let header = [
