@@ -74,27 +74,13 @@ impl McpClient {
             return Ok(Self { session: None, is_stateless: true, version, capabilities });
         }
 
-        // Here, the subject is the consumer that owns the session.
-        let subject = &*caller.consumer.owner();
+        let owner = &*caller.consumer.owner();
         let session = if let Some(initialize) = message.filter(|message| message.method() == "initialize") {
-            let capabilities =
-                normalize(initialize.params().get("capabilities").map(serde_json::value::RawValue::get));
-            let subject = subject.to_owned();
-            let node = Some(gateway.member.node.id());
-            Some(ClientSession { subject, legs: Vec::new(), capabilities, id: random_id(), node })
+            Some(new_session(gateway, owner, initialize))
         } else {
-            let session = session_id.map(|id| decrypt_session(gateway, route, subject, id)).transpose()?;
-            // A leg is the client's session with one server, which may have negotiated a version that the gateway does
-            // not list.
-            let is_known = |version: &str| {
-                let mut legs = session.iter().flat_map(|session| &session.legs);
-                SESSION_VERSIONS.contains(&version)
-                    || version == STATELESS
-                    || legs.any(|leg| leg.version.as_deref() == Some(version))
-            };
-            if let Some(unknown) = header.filter(|header| !is_known(header)) {
-                let supported: Vec<String> = SESSION_VERSIONS.into_iter().map(str::to_owned).collect();
-                return Err(JsonRpcError::unsupported_version(unknown, &supported).into());
+            let session = session_id.map(|id| decrypt_session(gateway, route, owner, id)).transpose()?;
+            if let Some(version) = header {
+                check_version(version, session.as_ref())?;
             }
             session
         };
@@ -104,15 +90,35 @@ impl McpClient {
     }
 }
 
+/// Creates the session for an `initialize` request of the consumer `owner`. The handshake adds its legs, which are the
+/// sessions with the individual servers.
+fn new_session(gateway: &McpGateway, owner: &str, initialize: &Message) -> ClientSession {
+    let capabilities =
+        normalize(initialize.params().get("capabilities").map(serde_json::value::RawValue::get));
+    let node = Some(gateway.member.node.id());
+    ClientSession { subject: owner.to_owned(), legs: Vec::new(), capabilities, id: random_id(), node }
+}
+
+/// Accepts the protocol versions that the gateway supports, and any that a server in the session has negotiated.
+fn check_version(version: &str, session: Option<&ClientSession>) -> Result<(), Refusal> {
+    let is_negotiated =
+        session.is_some_and(|session| session.legs.iter().any(|leg| leg.version.as_deref() == Some(version)));
+    if SESSION_VERSIONS.contains(&version) || version == STATELESS || is_negotiated {
+        return Ok(());
+    }
+    let supported: Vec<String> = SESSION_VERSIONS.into_iter().map(str::to_owned).collect();
+    Err(JsonRpcError::unsupported_version(version, &supported).into())
+}
+
 /// Decrypts a session ID. Fails if the session belongs to another consumer or has ended.
 fn decrypt_session(
     gateway: &McpGateway,
     route: &McpRoute,
-    subject: &str,
+    owner: &str,
     id: &str,
 ) -> Result<ClientSession, Refusal> {
     let session = gateway.mcp.cipher.decrypt::<ClientSession>(&route.name.to_string(), id);
-    let mut session = session.filter(|session| session.subject == subject).ok_or_else(session_not_found)?;
+    let mut session = session.filter(|session| session.subject == owner).ok_or_else(session_not_found)?;
     if session.id.is_empty() {
         session.id = hash([id]); // An earlier release issued the session without this field.
         session.capabilities = normalize(Some(&session.capabilities));

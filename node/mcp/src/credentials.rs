@@ -105,13 +105,12 @@ impl McpContext {
             headers.insert(name, value.clone());
         }
 
-        if let Some(key) = &server.key {
+        if let Some(key) = &server.key
+            && !is_overridden(key, &headers)
+        {
             let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
             let value = key.value.expose();
             match &key.location {
-                // The client has sent its own key, which takes precedence.
-                _ if key.only_if_absent && key_header(key).is_some_and(|name| headers.contains_key(name)) => {
-                }
                 McpKeyLocation::Bearer => {
                     set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {value}"))?;
                 }
@@ -136,27 +135,35 @@ impl McpContext {
         })
     }
 
-    /// Whether a server's credential is the client's `Authorization` header, so that the client can correct it. That
-    /// is not so if the gateway replaces the header, or has taken the header for its own authentication.
+    /// Whether a server authenticates the client by the client's own `Authorization` header. Only then can the client
+    /// react to the server's 401 by signing in.
     pub(super) fn uses_client_token(&self, index: usize) -> bool {
         let server = &self.route.servers[index];
         let backend = &self.route.rules[index].candidates[0].backend;
         let has_token = self.head.headers.contains_key(header::AUTHORIZATION);
-        let forwarded = server.forward_headers.iter().find(|(name, _)| name == header::AUTHORIZATION);
-        // The client's header is the credential if it takes precedence over the route's key, or if it is forwarded
-        // under a name that the key does not overwrite.
-        let is_used = match &server.key {
-            Some(key) if key.only_if_absent && key_header(key) == Some(&header::AUTHORIZATION) => has_token,
-            Some(key) => forwarded.is_some_and(|(_, name)| key_header(key) != Some(name)),
-            None => forwarded.is_some(),
-        };
-        // A token exchange, an AWS signature or a fixed header would overwrite the client's value.
-        let name = forwarded.map_or(header::AUTHORIZATION, |(_, name)| name.clone());
-        let is_replaced = server.exchange.is_some()
-            || backend.aws.is_some()
-            || server.headers.iter().any(|(fixed, _)| *fixed == name);
         // If the client sent the header but it is gone, the gateway's own authentication has consumed it.
-        is_used && !is_replaced && (has_token || !self.caller.sent_authorization())
+        let is_consumed = !has_token && self.caller.sent_authorization();
+        // A token exchange or an AWS signature replaces the client's token.
+        if is_consumed || server.exchange.is_some() || backend.aws.is_some() {
+            return false;
+        }
+
+        // The name under which the server gets the header, if the route forwards it.
+        let forwarded = server.forward_headers.iter().find(|(name, _)| name == header::AUTHORIZATION);
+        let forwarded_as = forwarded.map(|(_, upstream_name)| upstream_name);
+        let upstream_name = forwarded_as.cloned().unwrap_or(header::AUTHORIZATION);
+        let is_overwritten = server.headers.iter().any(|(fixed, _)| *fixed == upstream_name);
+        if is_overwritten {
+            return false;
+        }
+
+        match &server.key {
+            // The route's key is only a fallback for the client's token.
+            Some(key) if key.only_if_absent && key_header(key) == Some(&header::AUTHORIZATION) => has_token,
+            // The route's key must not overwrite the forwarded token.
+            Some(key) => forwarded_as.is_some_and(|name| key_header(key) != Some(name)),
+            None => forwarded_as.is_some(),
+        }
     }
 
     /// Exchanges the user's token for an access token to a server (RFC 8693), and caches the result.
@@ -187,6 +194,11 @@ impl McpContext {
         let client = client.as_ref().map_or("", |(id, _)| id);
         hash([endpoint, client, &format!("{fields:?}"), &self.caller.token])
     }
+}
+
+/// Whether the route's key is only a fallback, and the client has sent its own key in the same header.
+fn is_overridden(key: &McpKey, headers: &HeaderMap) -> bool {
+    key.only_if_absent && key_header(key).is_some_and(|name| headers.contains_key(name))
 }
 
 /// The header that carries a server's API key. `None` if the key is in the query.

@@ -1,4 +1,7 @@
 //! Sends a request to one server or to all servers, or handles it in the gateway.
+//!
+//! A *passthrough* route has one server, at index 0, whose names pass unchanged. A *stateless* client uses the MCP
+//! version without sessions.
 
 use std::sync::Arc;
 
@@ -10,6 +13,7 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::call::ServerCall;
 use super::context::McpContext;
+use super::link::Link;
 use super::response::{method_not_allowed, result_response};
 use tollgate_pipeline::Unmetered;
 use tollgate_pipeline::driver::Admitted;
@@ -57,23 +61,10 @@ impl McpContext {
             Kind::Request { method } => method.as_str(),
         };
 
-        let is_list = list_member(method).is_some();
-        // A passthrough route has one server, at index 0. It counts only if this client may use it.
-        let only_server =
-            (self.is_passthrough() && self.selected_servers().next().is_some()).then(|| self.link(0));
-        // A route's only server gets the message as it is, unless the gateway must filter the list, or the message is
-        // about the session and the client has no direct one with the server.
-        let is_forwarded = match (&only_server, method) {
-            (_, "initialize") if !is_stateless => return self.initialize(&message, context).await,
-            (None, _) => false,
-            (Some(_), _) if is_list => self.is_unfiltered(0),
-            // A direct session is the client's own with the server, as opposed to a connection that the gateway owns.
-            (Some(link), "initialize" | "server/discover" | "ping" | "logging/setLevel" | LISTEN) => {
-                link.direct_session().await.map_err(|failure| link.refusal(failure))?.is_some()
-            }
-            (Some(_), _) => true,
-        };
-        if is_forwarded && let Some(link) = only_server {
+        if method == "initialize" && !is_stateless {
+            return self.initialize(&message, context).await;
+        }
+        if let Some(link) = self.passthrough_link(method).await? {
             self.authorize(0, &message, None)?;
             // `subscriptions/listen` is reduced to what the client may subscribe to.
             let message = if method == LISTEN { link.allowed_subscription(&message) } else { message };
@@ -84,15 +75,35 @@ impl McpContext {
 
         // The gateway responds itself, after asking the servers if necessary.
         match method {
-            _ if is_list => self.list(&message).await,
+            _ if list_member(method).is_some() => self.list(&message).await,
             "server/discover" => self.discover(&message).await,
             LISTEN if is_stateless => self.subscribe(&message, context),
             "ping" if !is_stateless => Ok(result_response(&message, &json!({}))),
             "logging/setLevel" if !is_stateless => {
-                self.broadcast(&message).await;
+                self.send_to_all_servers(&message).await;
                 Ok(result_response(&message, &json!({})))
             }
             _ => Err(JsonRpcError::unknown_method(method, is_stateless).into()),
         }
+    }
+
+    /// The link to the route's only server, if a request with this method can be forwarded to it as it is.
+    async fn passthrough_link(self: &Arc<Self>, method: &str) -> Result<Option<Link>, Refusal> {
+        if !self.is_passthrough() || self.selected_servers().next().is_none() {
+            return Ok(None);
+        }
+        let link = self.link(0);
+        let is_about_session =
+            matches!(method, "initialize" | "server/discover" | "ping" | "logging/setLevel" | LISTEN);
+        let can_forward = if list_member(method).is_some() {
+            // The gateway must build a list itself in order to filter it.
+            self.is_unfiltered(0)
+        } else if is_about_session {
+            // The client must talk to the server directly, and not over a connection that the gateway owns.
+            link.direct_session().await.map_err(|failure| link.refusal(failure))?.is_some()
+        } else {
+            true
+        };
+        Ok(can_forward.then_some(link))
     }
 }

@@ -27,7 +27,7 @@ pub enum MetadataDocument {
 }
 
 impl MetadataDocument {
-    /// The protected resource metadata, with a `resource` that is only a path completed to a URL.
+    /// Builds the protected resource metadata. If its `resource` is only a path, prepends the request's base URL.
     pub fn resource(json: &str, incoming: &Incoming) -> Self {
         let mut document: Value = serde_json::from_str(json).unwrap_or_default();
         if let Some(path) = document["resource"].as_str()
@@ -38,6 +38,7 @@ impl MetadataDocument {
         Self::Resource(document.to_string().into())
     }
 
+    /// Responds with the document, which any origin may read.
     pub async fn serve(self, gateway: &Gateway, method: &Method) -> Response<ResponseBody> {
         let json = match self {
             _ if ![Method::GET, Method::HEAD].contains(method) => Err(StatusCode::METHOD_NOT_ALLOWED),

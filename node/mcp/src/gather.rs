@@ -1,4 +1,6 @@
-//! Queries several servers so that a slow one delays nobody, and announces a skipped server when it is back.
+//! Queries all servers of a route at once, for `initialize` and for lists. A slow or failing server is skipped, so that
+//! it does not hold up the others. After a failed list, a background *probe* retries until the server is back, and
+//! listening clients are then told to fetch their lists again.
 //!
 //! A `Link` is one server as one client uses it, and its *principal* is that client's identity there.
 
@@ -57,7 +59,8 @@ where
     loop {
         let awaits_healthy =
             results.iter().zip(&was_slow).any(|(result, was_slow)| result.is_none() && !was_slow);
-        let next = if results.iter().flatten().any(Result::is_ok) {
+        let has_success = results.iter().flatten().any(Result::is_ok);
+        let next = if has_success {
             let wait = if awaits_healthy { max_wait } else { SLOW_SERVER_WAIT };
             timeout_at(started + wait, pending.next()).await.ok().flatten()
         } else {
@@ -67,25 +70,31 @@ where
         results[position] = Some(result);
     }
 
-    // Record which servers were slow, so that the next query waits less for them.
-    let finish = |(link, result): (&Link, Option<Result<T, Failure>>)| {
-        let result = result.unwrap_or(Err(Failure::Timeout(started.elapsed())));
-        // A process that is still starting gets the full time for its first list.
-        let is_starting = link.server().transport == McpTransport::Stdio && started.elapsed() < SHORT_TIMEOUT;
-        match &result {
-            Err(Failure::Timeout(_)) if !is_starting => link.health().slow.insert(link.health_key(), ()),
-            Err(_) => {}
-            Ok(_) => link.health().slow.remove(&link.health_key()),
-        }
-        result.inspect_err(
-            |failure| tracing::warn!(server = %link.server().name, ?failure, "skipping an MCP server"),
-        )
+    let mut outcomes = Vec::with_capacity(links.len());
+    for (link, result) in links.iter().zip(results) {
+        let outcome = result.unwrap_or(Err(Failure::Timeout(started.elapsed())));
+        record_outcome(link, outcome.as_ref().err(), started);
+        outcomes.push(outcome);
+    }
+    outcomes
+}
+
+/// Remembers whether a server was slow, so that the next query waits less for it, and logs a failure.
+fn record_outcome(link: &Link, failure: Option<&Failure>, started: Instant) {
+    let Some(failure) = failure else {
+        link.health().slow.remove(&link.health_key());
+        return;
     };
-    links.iter().zip(results).map(finish).collect()
+    // A process that is still starting gets the full time for its first list.
+    let is_starting = link.server().transport == McpTransport::Stdio && started.elapsed() < SHORT_TIMEOUT;
+    if matches!(failure, Failure::Timeout(_)) && !is_starting {
+        link.health().slow.insert(link.health_key(), ());
+    }
+    tracing::warn!(server = %link.server().name, ?failure, "skipping an MCP server");
 }
 
 /// Repeats a failed list request in the background, and tells the principal's listeners when it succeeds.
-pub(crate) fn probe(link: Link, mut request: CheckedMessage) {
+pub(crate) fn probe(link: Link, request: CheckedMessage) {
     // Each principal has at most one probe.
     let mut probed = lock(&link.health().probed);
     if probed.len() >= MAX_PROBES || !probed.insert(link.principal.clone()) {
@@ -93,28 +102,7 @@ pub(crate) fn probe(link: Link, mut request: CheckedMessage) {
     }
     drop(probed);
     tokio::spawn(async move {
-        let recover = async {
-            let mut backoff = Backoff::new();
-            loop {
-                // A zero duration means that the previous attempt failed, so the delay keeps growing.
-                backoff.wait(Duration::ZERO).await;
-                request.set_id(&negotiate::request_id());
-                let session = link.context.client.session.as_ref();
-                if session
-                    .is_some_and(|session| link.context.gateway.mcp.ended_sessions.get(&session.id).is_some())
-                {
-                    return false;
-                }
-                // A server that does not support this list has recovered too, because it responds.
-                let response = link.request(&request).await;
-                if response
-                    .is_ok_and(|response| response.error_code().is_none_or(|code| code == UNKNOWN_METHOD))
-                {
-                    return true;
-                }
-            }
-        };
-        let has_recovered = timeout(PROBE_PERIOD, recover).await == Ok(true);
+        let has_recovered = timeout(PROBE_PERIOD, retry_until_answered(&link, request)).await == Ok(true);
         let health = link.health();
         lock(&health.probed).remove(&link.principal);
         if has_recovered {
@@ -122,4 +110,23 @@ pub(crate) fn probe(link: Link, mut request: CheckedMessage) {
             let _there_may_be_no_listener = health.recovered.send(link.principal.clone());
         }
     });
+}
+
+/// Repeats a request with backoff until the server responds. Returns `false` if the client's session ends first.
+async fn retry_until_answered(link: &Link, mut request: CheckedMessage) -> bool {
+    let mut backoff = Backoff::new();
+    loop {
+        // A zero duration means that the previous attempt failed, so the delay keeps growing.
+        backoff.wait(Duration::ZERO).await;
+        request.set_id(&negotiate::request_id());
+        let session = link.context.client.session.as_ref();
+        if session.is_some_and(|session| link.context.gateway.mcp.ended_sessions.get(&session.id).is_some()) {
+            return false;
+        }
+        // A server that does not support this list has recovered too, because it responds.
+        let response = link.request(&request).await;
+        if response.is_ok_and(|response| response.error_code().is_none_or(|code| code == UNKNOWN_METHOD)) {
+            return true;
+        }
+    }
 }

@@ -101,27 +101,7 @@ impl McpContext {
         let legs: Vec<BackendSession> =
             outcomes.iter().flatten().map(|server| server.session.clone()).collect();
         let infos = infos(&links, outcomes.into_iter().map(|outcome| outcome.map(|server| server.info)));
-        // Use the client's version if it is supported, and otherwise the newest one with sessions.
-        let requested = request.params().text("protocolVersion");
-        let version = requested
-            .as_deref()
-            .filter(|version| SESSION_VERSIONS.contains(version))
-            .unwrap_or(SESSION_VERSIONS[0]);
-        // A route with one session-based server passes on that server's result. Otherwise the gateway builds one.
-        // `namings` has one element for each server of the route.
-        let result = match &infos[..] {
-            [(_, info)] if self.namings.len() == 1 && info.get("protocolVersion").is_some() => {
-                let mut info = info.clone();
-                if legs[0].version.is_none() {
-                    // A leg has no version if the gateway negotiated it for a connection. That version may differ from
-                    // the client's.
-                    info.set("protocolVersion", version);
-                }
-                remove_task_list(&mut info);
-                info
-            }
-            _ => initialize_result(version, &infos),
-        };
+        let result = self.merged_result(request, &infos, &legs);
 
         // For `initialize`, `self.client.session` is a new session that lacks only its legs.
         let session = ClientSession { legs, ..self.client.session.clone().unwrap_or_default() };
@@ -131,6 +111,33 @@ impl McpContext {
             .headers_mut()
             .insert(SESSION_HEADER, HeaderValue::from_str(&id).expect("base64 is a valid header value"));
         Ok(response)
+    }
+
+    /// The result of `initialize`. `infos` has each server's name and description, and `legs` the sessions with the
+    /// servers that have responded, of which there is at least one.
+    fn merged_result(&self, request: &Message, infos: &[(&str, Fields)], legs: &[BackendSession]) -> Fields {
+        // Use the client's version if it is supported, and otherwise the newest one with sessions.
+        let requested = request.params().text("protocolVersion");
+        let version = requested
+            .as_deref()
+            .filter(|version| SESSION_VERSIONS.contains(version))
+            .unwrap_or(SESSION_VERSIONS[0]);
+
+        // A route with one session-based server passes on that server's result. Otherwise the gateway builds one.
+        let has_one_server = self.namings.len() == 1;
+        match infos {
+            [(_, info)] if has_one_server && info.get("protocolVersion").is_some() => {
+                let mut info = info.clone();
+                if legs[0].version.is_none() {
+                    // A leg has no version if the gateway negotiated it for a connection. That version may differ from
+                    // the client's.
+                    info.set("protocolVersion", version);
+                }
+                remove_task_list(&mut info);
+                info
+            }
+            _ => initialize_result(version, infos),
+        }
     }
 
     /// Handles `server/discover`.
@@ -197,8 +204,7 @@ impl McpContext {
     }
 }
 
-/// The `CAPABILITIES` that `fields` declares, each paired with `server`. That is the server's name, or `None` for the
-/// client's capabilities.
+/// The `CAPABILITIES` that `fields` declares, each paired with `server`, which is `None` for the client's capabilities.
 fn capabilities(server: Option<&String>, fields: &Fields) -> Vec<(Option<String>, &'static str)> {
     let declared = fields.object("capabilities").unwrap_or_default();
     CAPABILITIES

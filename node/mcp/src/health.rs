@@ -1,4 +1,6 @@
-//! What a node remembers about servers that were slow or have failed.
+//! What a node remembers about servers that were slow or have failed. [`crate::gather`] waits less for a slow
+//! server, and *probes* a failed one: it repeats the request in the background until the server responds. A
+//! *principal* is a client's identity at one server.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -14,10 +16,11 @@ pub(crate) const PROBE_PERIOD: Duration = Duration::from_mins(10);
 pub(crate) const MAX_PROBES: usize = 1_000;
 
 pub(crate) struct Health {
+    /// The servers whose last query timed out, by `Link::health_key`.
     pub(super) slow: Cache<String, ()>,
     /// The principals whose server is being probed. A principal is specific to one server.
     pub(super) probed: Mutex<HashSet<String>>,
-    /// The principals whose server is back.
+    /// Announces each principal whose probe has succeeded, so that its listeners can tell their clients.
     pub(super) recovered: broadcast::Sender<String>,
 }
 

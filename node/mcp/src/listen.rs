@@ -58,24 +58,14 @@ enum Update {
 }
 
 impl McpContext {
-    /// Handles GET.
+    /// Handles GET, which either resumes the interrupted response to a call or opens the merged stream.
     pub(super) async fn listen(
         self: &Arc<Self>,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         // A GET has no message, so authorize it like a `subscriptions/listen` request. The ID 0 is a placeholder.
         let links = self.links(&Message::request(&0, LISTEN, &json!({})));
-        let last_event_id = header_str(&self.head.headers, "last-event-id");
-        let cursor = if self.is_passthrough() {
-            // The route has one server, at index 0, and its event IDs pass unchanged. The gateway cannot tell which
-            // stream an ID belongs to, so it resumes at the server as for a response.
-            EventCursor {
-                last_ids: last_event_id.map(|id| (0, id.to_owned())).into_iter().collect(),
-                is_response: last_event_id.is_some(),
-            }
-        } else {
-            last_event_id.and_then(EventCursor::decode).unwrap_or_default()
-        };
+        let cursor = self.requested_cursor();
 
         // If `Last-Event-ID` belongs to the response to a call, resume that response at its server.
         let resumed =
@@ -104,6 +94,20 @@ impl McpContext {
         // The stream could not be resumed, so start a new one.
         let cursor = if cursor.is_response { EventCursor::default() } else { cursor };
         self.merge(links, None, cursor, context)
+    }
+
+    /// The position from which the client wants to resume, according to its `Last-Event-ID` header.
+    fn requested_cursor(&self) -> EventCursor {
+        let last_event_id = header_str(&self.head.headers, "last-event-id");
+        if !self.is_passthrough() {
+            return last_event_id.and_then(EventCursor::decode).unwrap_or_default();
+        }
+        // The route has one server, at index 0, and its event IDs pass unchanged. The gateway cannot tell which stream
+        // an ID belongs to, so it treats it as that of a call's response, which the server resumes.
+        EventCursor {
+            last_ids: last_event_id.map(|id| (0, id.to_owned())).into_iter().collect(),
+            is_response: last_event_id.is_some(),
+        }
     }
 
     /// Handles `subscriptions/listen`, in which the client selects its notifications.
@@ -158,6 +162,7 @@ impl McpContext {
 /// Rewrites the updates of all servers for one client.
 struct Merger {
     links: Vec<Link>,
+    /// One relay for each of `links`.
     relays: Vec<Relay>,
     /// A stateless client's `subscriptions/listen`.
     request: Option<CheckedMessage>,
@@ -179,7 +184,8 @@ impl Merger {
 
         let mut updates = stream::select_all(sources);
         if let Some(acknowledgement) = self.acknowledgement() {
-            // The client relies on every change after the acknowledgement, which must be the first message.
+            // The acknowledgement promises that no later change is missed, so wait for the servers' streams to open.
+            // It must also be the first message, so updates that arrive meanwhile are buffered behind it.
             let mut bytes = acknowledgement;
             let mut waiting = vec![true; self.links.len()];
             let deadline = Instant::now() + READY_WAIT;
@@ -344,7 +350,9 @@ impl Link {
         attempt.opened(None).await;
         let mut events = EventReader::new(response.into_body());
         while let Some(block) = events.next().await? {
-            *last_event_id = block.id.clone().or(last_event_id.take());
+            if block.id.is_some() {
+                last_event_id.clone_from(&block.id);
+            }
             attempt.out.send(Update::Event(block)).await;
         }
         Ok(())

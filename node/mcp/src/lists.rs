@@ -103,6 +103,7 @@ impl Link {
         let owner = format!("{} {}", self.principal, mcp.client.capabilities);
         let key = ListKey { server: self.server_key(), method: method.to_owned(), owner };
         let cache = &mcp.gateway.mcp.list_cache;
+        // Only a request without a cursor uses the cache. `results` has the server's result for each page.
         let is_first_page = request.params().get("cursor").is_none();
         let (results, age) = if let Some(cached) = cache.get(&key)
             && is_first_page
@@ -116,10 +117,16 @@ impl Link {
             }
             (results, Duration::ZERO)
         };
+        Ok(self.visible_entries(method, &results, age))
+    }
 
+    /// Combines the server's pages into one, with only the entries that the client may see. `age` is the time that the
+    /// pages have spent in the cache.
+    fn visible_entries(&self, method: &str, results: &[Fields], age: Duration) -> Page {
+        let mcp = &self.context;
         // A public list is the same for all clients, so shared caches may keep it.
         let mut merged = Page { is_public: !mcp.is_per_user(self.index), ..Page::default() };
-        for result in &*results {
+        for result in results {
             let page =
                 Page::read(method, result, self.naming(), |name| mcp.is_visible(self.index, method, name));
             merged.entries.extend(page.entries);
@@ -130,7 +137,7 @@ impl Link {
         // The time in the gateway's cache counts against the list's lifetime.
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         merged.ttl_ms = merged.ttl_ms.map(|ttl| ttl.saturating_sub(age_ms));
-        Ok(merged)
+        merged
     }
 
     /// Fetches the list, one result per page. For a route's only server, that is just the requested page, because the

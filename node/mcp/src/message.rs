@@ -85,6 +85,7 @@ impl McpContext {
         }
 
         let MessageCheck { message, is_masked } = authorized.check_message(message, context).await?;
+        // A guardrail has rewritten the message, so its subject may have changed.
         if is_masked {
             destination = self.resolve(&message).await?;
         }
@@ -98,33 +99,7 @@ impl McpContext {
 
     /// Validates a message. If it names a tool, prompt, resource or task, finds the owner and authorizes the call.
     async fn resolve(self: &Arc<Self>, message: &Message) -> Result<Option<Destination>, Refusal> {
-        let method = message.method();
-        // The stateless protocol has `subscriptions/listen` instead.
-        let is_removed =
-            self.client.is_stateless && matches!(method, "resources/subscribe" | "resources/unsubscribe");
-        let subject = match (message.kind(), Subject::of(message)) {
-            // A JSON-RPC server would execute such a notification, bypassing authorization and billing.
-            (Kind::Notification { .. }, _) if !method.starts_with("notifications/") => {
-                let reason = "a request needs an `id`; only `notifications/` methods have none";
-                return Err(JsonRpcError::invalid(reason).into());
-            }
-            (Kind::Request { .. }, _)
-                if is_removed || method == "tasks/list" || method.starts_with("notifications/") =>
-            {
-                return Err(JsonRpcError::unknown_method(method, self.client.is_stateless).into());
-            }
-            (Kind::Request { .. }, Some(subject)) => subject,
-            (Kind::Request { .. }, None) if Subject::is_required(method) => {
-                return Err(JsonRpcError::invalid_params(format!(
-                    "the params of {method} do not name a target"
-                ))
-                .into());
-            }
-            (Kind::Request { .. } | Kind::Notification { .. } | Kind::Response, _) => {
-                return Ok(None);
-            }
-        };
-
+        let Some(subject) = self.validated_subject(message)? else { return Ok(None) };
         let (index, mut server_subject) =
             self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
         self.authorize(index, message, Some(&server_subject))?;
@@ -136,24 +111,56 @@ impl McpContext {
                 server_subject = Subject::Task(id);
                 node = task_node;
             } else if self.is_passthrough() {
-                // The only server reports an unknown task itself, after the checks that precede that. It gets a random
-                // ID, so that the client cannot reach another client's task.
+                // Let the only server validate the request and report the unknown task itself. It gets a random ID, so
+                // that the client cannot reach another client's task.
                 server_subject = Subject::Task(random_id());
             } else {
                 return Err(unknown_subject(&subject));
             }
         }
 
-        // A call is suspended while its server waits for a stateless client's input. If this request brings that input,
-        // its `requestState` names the node that holds the call.
-        let mut resumes = None;
-        if self.client.is_stateless
-            && let Some(state) = message.params().text("requestState")
-            && let Some(question) = QuestionId::of_request_state(&self.gateway.mcp.cipher, &state)
-        {
-            resumes = question.node;
-        }
+        let resumes = self.suspended_call_node(message);
         Ok(Some(Destination { link, subject: server_subject, node, resumes }))
+    }
+
+    /// Returns the subject of a request, if it has one. Fails if the method is not allowed for this kind of message, or
+    /// if it needs a subject that is missing.
+    fn validated_subject(&self, message: &Message) -> Result<Option<Subject>, Refusal> {
+        let method = message.method();
+        let is_notification_method = method.starts_with("notifications/");
+        match message.kind() {
+            // A JSON-RPC server would execute such a notification, bypassing authorization and billing.
+            Kind::Notification { .. } if !is_notification_method => {
+                let reason = "a request needs an `id`; only `notifications/` methods have none";
+                return Err(JsonRpcError::invalid(reason).into());
+            }
+            Kind::Notification { .. } | Kind::Response => return Ok(None),
+            Kind::Request { .. } => {}
+        }
+
+        // The stateless protocol has `subscriptions/listen` instead of these methods.
+        let is_removed =
+            self.client.is_stateless && matches!(method, "resources/subscribe" | "resources/unsubscribe");
+        if is_removed || method == "tasks/list" || is_notification_method {
+            return Err(JsonRpcError::unknown_method(method, self.client.is_stateless).into());
+        }
+        let subject = Subject::of(message);
+        if subject.is_none() && Subject::is_required(method) {
+            return Err(
+                JsonRpcError::invalid_params(format!("the params of {method} do not name a target")).into()
+            );
+        }
+        Ok(subject)
+    }
+
+    /// A call is suspended while its server waits for a stateless client's input. If this request brings that input,
+    /// returns the node that holds the call, which its `requestState` names.
+    fn suspended_call_node(&self, message: &Message) -> Option<u64> {
+        if !self.client.is_stateless {
+            return None;
+        }
+        let state = message.params().text("requestState")?;
+        QuestionId::of_request_state(&self.gateway.mcp.cipher, &state)?.node
     }
 
     /// Whether the gateway can leave the validation of the MCP headers to the server. That requires a stateless server
@@ -161,10 +168,11 @@ impl McpContext {
     /// gateway still validates a request for a list that it filters.
     async fn server_checks_headers(self: &Arc<Self>, message: &Message) -> Result<bool, Refusal> {
         let is_list = tollgate_api::mcp::list_member(message.method()).is_some();
-        if !self.is_passthrough()
-            || is_list && !self.is_unfiltered(0)
-            || self.selected_servers().next().is_none()
-        {
+        if !self.is_passthrough() {
+            return Ok(false);
+        }
+        let is_filtered_list = is_list && !self.is_unfiltered(0);
+        if is_filtered_list || self.selected_servers().next().is_none() {
             return Ok(false);
         }
         let link = self.link(0);

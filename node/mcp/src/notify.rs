@@ -1,8 +1,10 @@
-//! The client's messages that get no JSON-RPC response: notifications, responses, and the end of its session.
+//! Forwards the client's messages that get no JSON-RPC response: notifications, responses to a server's requests, and
+//! the `DELETE` that ends its session.
 //!
-//! A `Link` is one server as this client uses it. The client has either its own session there, or uses a *connection*
-//! that the gateway owns, possibly on another node. A *passthrough* route has one server, whose names and IDs pass
-//! unchanged.
+//! A [`Link`] is one server as this client uses it. The client either has its *own session* with that server, or uses a
+//! *connection* that the broker holds, possibly on another node. A *passthrough* route has one server, whose names and
+//! IDs pass unchanged. On other routes, a server's request IDs and progress tokens reach the client with a prefix that
+//! identifies the server: the ID `7` of the server at index 2 becomes `"2:7"`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,29 +33,40 @@ const DELIVERY_WAIT: Duration = Duration::from_secs(2);
 /// The max length of a request ID that is sent to other nodes.
 const MAX_ID_BYTES: usize = 1_024;
 
+/// A server that waits for the client's response to its request.
+struct Requester<'a> {
+    link: &'a Link,
+    /// The client's own session with the server.
+    session: &'a BackendSession,
+    /// The ID that the server gave its request.
+    id: Box<RawValue>,
+}
+
 impl McpContext {
     /// Forwards a notification. Without a session it is dropped, because its IDs could match another client's.
     pub(super) async fn notify(self: &Arc<Self>, mut message: CheckedMessage) -> Response<Unmetered> {
         let mut links = self.links(&message);
-        let params = message.params();
-        match (message.method(), &self.client.session) {
-            (_, None) => links.clear(),
-            ("notifications/cancelled", _) if !links.is_empty() => {
-                let is_cancelled = params.get("requestId").is_some_and(|request| self.cancel(request));
-                // The connection that ran the request notifies its server itself, so nothing is forwarded here.
-                if is_cancelled {
-                    links.clear();
-                }
-            }
-            // Progress belongs to a request of one server, which the token names.
-            ("notifications/progress", _) if !self.is_passthrough() => {
-                let origin = params.get("progressToken").and_then(Naming::server_id);
-                links.retain(|link| origin.as_ref().is_some_and(|(index, _)| *index == link.index));
-                message.edit_params(|params| params.set("progressToken", &origin.map(|(_, token)| token)));
-            }
-            _ => {}
+        if self.client.session.is_none() || links.is_empty() {
+            return empty_response(StatusCode::ACCEPTED);
         }
-        deliver(links, &message).await;
+
+        if message.method() == "notifications/cancelled" {
+            let was_cancelled_here =
+                message.params().get("requestId").is_some_and(|request| self.cancel(request));
+            if was_cancelled_here {
+                // The connection that ran the request notifies its server itself.
+                return empty_response(StatusCode::ACCEPTED);
+            }
+        } else if message.method() == "notifications/progress" && !self.is_passthrough() {
+            // Progress goes only to the server that the token's prefix names, and without that prefix.
+            let Some((index, token)) = message.params().get("progressToken").and_then(Naming::server_id)
+            else {
+                return empty_response(StatusCode::ACCEPTED);
+            };
+            links.retain(|link| link.index == index);
+            message.edit_params(|params| params.set("progressToken", &token));
+        }
+        send_to_each(links, &message).await;
         empty_response(StatusCode::ACCEPTED)
     }
 
@@ -66,16 +79,16 @@ impl McpContext {
         }
         let notice = McpNotice::Cancelled { session: session.id.clone(), request: request.get().to_owned() };
         let is_local = apply_notice(&self.gateway, notice.clone());
-        // `broadcast` spawns a task, which continues when its handle is dropped.
+        // `broker::broadcast` spawns a task, which continues when its handle is dropped.
         if !is_local {
             broker::broadcast(&self.gateway.broker(), &PeerRequest::McpNotice(notice));
         }
         is_local
     }
 
-    /// Sends a message to every server that has a session with this client, and ignores the responses.
-    pub(super) async fn broadcast(self: &Arc<Self>, message: &CheckedMessage) {
-        deliver(self.links(message), message).await;
+    /// Sends a message to every server that the client may send it to, and ignores the responses.
+    pub(super) async fn send_to_all_servers(self: &Arc<Self>, message: &CheckedMessage) {
+        send_to_each(self.links(message), message).await;
     }
 
     /// Forwards the client's response to the server that sent the request.
@@ -84,37 +97,40 @@ impl McpContext {
         mut response: CheckedMessage,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(&response);
-        // Translate the ID of the task that the response belongs to. A task that is not this client's gets an empty ID.
-        rewrite_related_task(&mut response, &|id| {
-            links.iter().find_map(|link| link.own_task(id)).map(|(id, _)| id).unwrap_or_default()
-        });
-        // A question is a server's request that came over a connection, and so has an ID that the gateway issued.
-        let question = QuestionId::of_message(&response);
-        if let Some(question) = question
-            && self.answer(question, &links, &response).await
+        restore_task_id(&mut response, &links);
+
+        // If the server's request came over a connection, the broker has replaced its ID with a `QuestionId`.
+        if let Some(question) = QuestionId::of_message(&response)
+            && self.respond_via_broker(question, &links, &response).await
         {
             return Ok(empty_response(StatusCode::ACCEPTED));
         }
 
-        // Otherwise the request came in the client's own session. Unless the route is passthrough, its ID is the
-        // server's index followed by the server's own ID.
-        let id = response.id_or_null();
-        let origin = if self.is_passthrough() { Some((0, id.to_owned())) } else { Naming::server_id(id) };
-        let direct = origin.and_then(|(index, id)| {
-            let link = links.iter().find(|link| link.index == index)?;
-            Some((link, link.own_session()?, id))
-        });
-        let (link, session, id) =
-            direct.ok_or_else(|| JsonRpcError::invalid("no server waits for a response with this id"))?;
+        // Otherwise the request came in the client's own session with a server.
+        let Requester { link, session, id } = self
+            .find_requester(&links, response.id_or_null())
+            .ok_or_else(|| JsonRpcError::invalid("no server waits for a response with this id"))?;
         response.set_id(&id);
         let sent = link.send(session, &link.post(&response, session), SHORT_TIMEOUT).await;
         Ok(empty_response(sent.map_err(|failure| link.refusal(failure))?.status()))
     }
 
-    /// Delivers the client's response to the node whose connection asked `question`. Returns whether a call was waiting
-    /// for it.
-    async fn answer(&self, question: QuestionId, links: &[Link], response: &CheckedMessage) -> bool {
-        // The ID of an earlier release does not say which node waits, so all nodes are offered the response.
+    /// Finds the server that sent the request which the client knows as `client_id`, in the client's own session.
+    fn find_requester<'a>(&self, links: &'a [Link], client_id: &RawValue) -> Option<Requester<'a>> {
+        let (index, id) =
+            if self.is_passthrough() { (0, client_id.to_owned()) } else { Naming::server_id(client_id)? };
+        let link = links.iter().find(|link| link.index == index)?;
+        Some(Requester { link, session: link.own_session()?, id })
+    }
+
+    /// Delivers the client's response to the node whose connection waits for it. Returns whether one was waiting.
+    async fn respond_via_broker(
+        &self,
+        question: QuestionId,
+        links: &[Link],
+        response: &CheckedMessage,
+    ) -> bool {
+        // A node that runs an earlier release does not name itself in the ID, so every node is offered the response.
         let Some(node) = question.node else {
             let Ok(response) = serde_json::value::to_raw_value(response) else { return false };
             return broker::broadcast(&self.gateway.broker(), &PeerRequest::McpResponse(response))
@@ -130,11 +146,13 @@ impl McpContext {
     /// Ends the client's session on every node and every server.
     pub(super) async fn end_session(self: &Arc<Self>) -> Response<Unmetered> {
         let links: Vec<Link> = self.selected_servers().map(|index| self.link(index)).collect();
-        let end = |link: Link| {
-            let session = link.own_session().cloned()?;
-            Some(tokio::spawn(async move { link.delete(&session).await }))
-        };
-        let deleted = join_all(links.into_iter().filter_map(end).collect::<Vec<_>>());
+        let mut deletions = Vec::new();
+        for link in links {
+            if let Some(session) = link.own_session().cloned() {
+                deletions.push(tokio::spawn(async move { link.delete(&session).await }));
+            }
+        }
+        let deleted = join_all(deletions);
 
         let notice = McpNotice::SessionEnded(
             self.client.session.as_ref().map(|session| session.id.clone()).unwrap_or_default(),
@@ -146,20 +164,28 @@ impl McpContext {
     }
 }
 
-/// Sends a message to each server in a task of its own, and waits for them up to `DELIVERY_WAIT`.
-async fn deliver(links: Vec<Link>, message: &CheckedMessage) {
+/// A response can name the MCP *task* (long-running work at a server) that it belongs to. This replaces the task ID
+/// that the gateway gave the client with the server's own. The ID of another client's task becomes empty.
+fn restore_task_id(response: &mut CheckedMessage, links: &[Link]) {
+    rewrite_related_task(response, &|client_id| {
+        links.iter().find_map(|link| link.own_task(client_id)).map(|(id, _node)| id).unwrap_or_default()
+    });
+}
+
+/// Sends a message to each server concurrently, and waits for them up to `DELIVERY_WAIT`.
+async fn send_to_each(links: Vec<Link>, message: &CheckedMessage) {
     let send = |link: Link| {
         let message = message.clone();
-        tokio::spawn(async move { link.deliver(message).await })
+        tokio::spawn(async move { link.send_one_way(message).await })
     };
     let _done_or_slow =
         timeout(DELIVERY_WAIT, join_all(links.into_iter().map(send).collect::<Vec<_>>())).await;
 }
 
 impl Link {
-    /// Sends a message in the client's own session. A connection of the gateway gets only changes of roots and log
-    /// level.
-    async fn deliver(&self, message: CheckedMessage) {
+    /// Sends a message in the client's own session, and ignores the response. Without such a session, only changes of
+    /// the roots or the log level are passed to the broker's connection.
+    async fn send_one_way(&self, message: CheckedMessage) {
         if let Some(session) = self.own_session() {
             if let Err(failure) = self.send(session, &self.post(&message, session), SHORT_TIMEOUT).await {
                 tracing::debug!(?failure, "cannot send a message to an MCP server");

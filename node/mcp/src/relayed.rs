@@ -63,6 +63,16 @@ impl Relayed {
         self.request.as_ref().map_or("", |request| &request.method)
     }
 
+    /// Whether the stream answers a call, as opposed to being a resumed stream or a `subscriptions/listen`.
+    fn is_call(&self) -> bool {
+        !matches!(self.method(), "" | LISTEN)
+    }
+
+    /// Whether the server's final response has not been relayed yet.
+    fn awaits_response(&self) -> bool {
+        matches!(self.relay.outcome, Outcome::Pending | Outcome::Running)
+    }
+
     /// Replaces the relay with one whose task IDs name `node`, which holds the connection to the server. This resets
     /// the relay's state, so it must precede the server's first message.
     pub(super) fn set_node(&mut self, node: u64) {
@@ -84,8 +94,8 @@ impl Relayed {
             }
             // The stream has ended. If a call still lacks its response, report a failure, unless the client has an
             // event ID with which it can resume the stream.
-            let is_open = matches!(this.relay.outcome, Outcome::Pending | Outcome::Running);
-            if is_open && this.cursor.last_ids.is_empty() && !matches!(this.method(), "" | LISTEN) {
+            let can_resume = !this.cursor.last_ids.is_empty();
+            if this.is_call() && this.awaits_response() && !can_resume {
                 out.send(
                     this.failure(Failure::Interrupted("the stream ended without a response".to_owned())),
                 )
@@ -112,7 +122,7 @@ impl Relayed {
                     }
                 }
                 out.send(this.chunk(bytes)).await;
-                if !matches!(this.relay.outcome, Outcome::Pending | Outcome::Running) {
+                if !this.awaits_response() {
                     return;
                 }
             }
@@ -126,8 +136,8 @@ impl Relayed {
     {
         let mcp = Arc::clone(&self.link.context);
         let id = self.request.as_ref().map(|request| request.id.clone());
-        // A resumed stream and `subscriptions/listen` have no call to cancel, so they just end.
-        let watched = if matches!(self.method(), "" | LISTEN) { Watched::Listener } else { Watched::Call };
+        // A listener has no call to cancel, so it just ends.
+        let watched = if self.is_call() { Watched::Call } else { Watched::Listener };
         let drain_timeout = mcp.gateway.drain.timed_out.waiter();
         McpStream::new(move |out| async move {
             tokio::select! {

@@ -31,12 +31,13 @@ pub async fn serve(
     let route = Arc::clone(servers.route());
     check_audience(&route, authorized.caller(), authorized.call())?;
 
+    // A POST has either one message or a batch. GET and DELETE have neither.
     let mut message = None;
     let mut batch = None;
     if authorized.call().method == Method::POST {
         let body = authorized.take_body().await?;
         context.request_bytes = body.len();
-        // Only authorization rules parse a tool's arguments.
+        // Reserve memory for the parsed body. It takes more if authorization rules have to parse a tool's arguments.
         let estimate = if route.authorization.is_some() { parsed_bytes } else { forwarded_message_bytes };
         let memory = authorized.call().memory_for(&body, estimate).await?;
         let parse = || {

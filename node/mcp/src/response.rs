@@ -35,25 +35,28 @@ impl ErrorFormat {
         refusal.record(context);
         let id = context.mcp.as_ref().and_then(|message| message.id.as_deref());
         let is_call = context.mcp.as_ref().is_some_and(|message| message.method == "tools/call");
-        let is_invalid_token = matches!(
-            refusal,
-            Refusal::BadToken { .. } | Refusal::UnknownKey | Refusal::ExpiredKey(_) | Refusal::Inactive(..)
-        );
-        let server_challenge = if let Refusal::McpChallenge { challenge, .. } = &refusal {
-            HeaderValue::from_str(challenge).ok()
-        } else {
-            None
-        };
 
-        let (rpc_error, scopes) = if let Refusal::Mcp(rpc_error) = refusal {
-            (*rpc_error, Vec::new())
-        } else if let Refusal::ExternalAuthDenied { status, headers, body } = refusal {
+        if let Refusal::ExternalAuthDenied { status, headers, body } = refusal {
+            // The external authorization service has written the response.
             let mut response = Response::new(body);
             *response.status_mut() = status;
             *response.headers_mut() = *headers;
             return response;
-        } else if let Refusal::McpForbidden { message, scopes } = refusal {
-            (JsonRpcError::new(StatusCode::FORBIDDEN, REFUSED, message), scopes)
+        }
+        if let Refusal::McpForbidden { message, scopes } = refusal {
+            let challenge =
+                if scopes.is_empty() { None } else { self.challenge(Some("insufficient_scope"), &scopes) };
+            return error_response(
+                &JsonRpcError::new(StatusCode::FORBIDDEN, REFUSED, message),
+                id,
+                challenge,
+            );
+        }
+
+        let token_error = is_invalid_token(&refusal).then_some("invalid_token");
+        let mut challenge = server_challenge(&refusal);
+        let rpc_error = if let Refusal::Mcp(rpc_error) = refusal {
+            *rpc_error
         } else {
             let is_draining = matches!(refusal, Refusal::Draining);
             let (error, details) = describe(refusal);
@@ -64,31 +67,21 @@ impl ErrorFormat {
                     error.status,
                     StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::PAYLOAD_TOO_LARGE
                 );
-            if is_call
-                && !keeps_status
-                && let Some(id) = id
-            {
-                return with_json(StatusCode::OK, tool_error(id, &error.message, &details).to_json());
-            }
-            let status = if id.is_none() || keeps_status { error.status } else { StatusCode::OK };
-            let rpc_error = JsonRpcError::new(status, REFUSED, error.message);
-            (JsonRpcError { data: Some(details), ..rpc_error }, Vec::new())
+            let status = match id {
+                Some(id) if is_call && !keeps_status => {
+                    return with_json(StatusCode::OK, tool_error(id, &error.message, &details).to_json());
+                }
+                Some(_) if !keeps_status => StatusCode::OK,
+                Some(_) | None => error.status,
+            };
+            JsonRpcError { data: Some(details), ..JsonRpcError::new(status, REFUSED, error.message) }
         };
 
-        let mut response = with_json(rpc_error.status, rpc_error.to_json(id));
-        let challenge = match rpc_error.status {
-            StatusCode::UNAUTHORIZED => {
-                self.challenge(is_invalid_token.then_some("invalid_token"), &self.scopes)
-            }
-            StatusCode::FORBIDDEN if !scopes.is_empty() => {
-                self.challenge(Some("insufficient_scope"), &scopes)
-            }
-            _ => None,
-        };
-        if let Some(challenge) = server_challenge.or(challenge) {
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+        // An MCP server's own challenge takes precedence over the gateway's.
+        if challenge.is_none() && rpc_error.status == StatusCode::UNAUTHORIZED {
+            challenge = self.challenge(token_error, &self.scopes);
         }
-        response
+        error_response(&rpc_error, id, challenge)
     }
 
     /// The `WWW-Authenticate` header (RFC 6750, section 3, and RFC 9728, section 5.1).
@@ -100,6 +93,33 @@ impl ErrorFormat {
         parts.extend(self.metadata_url.as_ref().map(|url| format!("resource_metadata=\"{url}\"")));
         HeaderValue::from_str(format!("Bearer {}", parts.join(", ")).trim_end()).ok()
     }
+}
+
+/// Whether the client sent a credential that is not valid, as opposed to none.
+fn is_invalid_token(refusal: &Refusal) -> bool {
+    matches!(
+        refusal,
+        Refusal::BadToken { .. } | Refusal::UnknownKey | Refusal::ExpiredKey(_) | Refusal::Inactive(..)
+    )
+}
+
+/// The `WWW-Authenticate` header with which an MCP server has rejected the client's token.
+fn server_challenge(refusal: &Refusal) -> Option<HeaderValue> {
+    let Refusal::McpChallenge { challenge, .. } = refusal else { return None };
+    HeaderValue::from_str(challenge).ok()
+}
+
+/// A JSON-RPC error for the request `id`. `challenge` is the value of its `WWW-Authenticate` header.
+fn error_response(
+    error: &JsonRpcError,
+    id: Option<&RawValue>,
+    challenge: Option<HeaderValue>,
+) -> Response<Bytes> {
+    let mut response = with_json(error.status, error.to_json(id));
+    if let Some(challenge) = challenge {
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+    }
+    response
 }
 
 /// The event that ends the stream of a failed request. As in [`ErrorFormat::render`], a tool call gets a tool result.

@@ -1,4 +1,7 @@
 //! The streaming response body for an MCP client. SSE comments keep an idle connection alive.
+//!
+//! A producer sends [`Chunk`]s, which carry bytes for the client and facts about the call, such as whether it must be
+//! paid for. The pipeline polls the stream through [`ToolStream`], and collects those facts for settlement and logs.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -48,6 +51,7 @@ pub(crate) struct McpStream {
     chunks: BoxStream<'static, Chunk>,
     /// `None` if the body is not an SSE stream, because a keep-alive would corrupt it.
     keep_alive: Option<Pin<Box<Sleep>>>,
+    /// The latest decision about the charge, until the pipeline takes it.
     charge: Option<Charge>,
     /// When the call is charged, unless the server rejects it first.
     due: Option<Pin<Box<Sleep>>>,
@@ -101,6 +105,20 @@ impl McpStream {
         Unmetered::Stream(Source::Mcp(Box::new(self)))
     }
 
+    /// Records a decision about the charge. `DueSoon` only starts the timer after which the call is charged.
+    fn update_charge(&mut self, charge: Option<Charge>) {
+        match charge {
+            Some(Charge::DueSoon) => {
+                self.due.get_or_insert_with(|| Box::pin(sleep(REJECTION_TIME)));
+            }
+            Some(Charge::Due | Charge::Waived(_)) => {
+                self.charge = charge;
+                self.due = None;
+            }
+            None => {}
+        }
+    }
+
     /// Wraps bytes as a frame, and restarts the keep-alive timer.
     fn frame(&mut self, bytes: Bytes) -> Frame<Bytes> {
         if let Some(timer) = &mut self.keep_alive {
@@ -117,16 +135,7 @@ impl ToolStream for McpStream {
             self.error = error.or(self.error.take());
             self.progress += progress;
             self.end = end.unwrap_or(self.end);
-            match charge {
-                Some(Charge::DueSoon) => {
-                    self.due.get_or_insert_with(|| Box::pin(sleep(REJECTION_TIME)));
-                }
-                Some(Charge::Due | Charge::Waived(_)) => {
-                    self.charge = charge;
-                    self.due = None;
-                }
-                None => {}
-            }
+            self.update_charge(charge);
             // An SSE stream reports a failure as an event. Any other body can only be aborted.
             if let Some(end) = end
                 && self.keep_alive.is_none()

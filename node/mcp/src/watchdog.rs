@@ -1,4 +1,7 @@
-//! Ends a stream when its client would no longer be allowed to open it.
+//! Ends an MCP stream when its client would no longer be allowed to open it.
+//!
+//! A stream can outlive the credential and the configuration that admitted it, so its client is checked again while it
+//! runs. A stream is either a *call*, the response to a request, or a *listener* for server-initiated messages.
 
 use std::sync::Arc;
 
@@ -23,7 +26,6 @@ pub(crate) enum Invalid {
 
 /// Waits until a stream must end. A call ends only if its credential is revoked; a listener also ends for other
 /// reasons.
-/// A *call* is the response to a request, and a *listener* is a stream of server-initiated messages.
 pub(crate) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid {
     let gateway = &*mcp.gateway;
     let is_listener = watched == Watched::Listener;

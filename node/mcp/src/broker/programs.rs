@@ -1,5 +1,5 @@
-//! The stdio servers in this node's `mcpServers` files. Commands are never replicated, so only someone who can write a
-//! node's files can make it run one.
+//! The stdio servers (MCP servers that run as child processes) that this node's `mcpServers` files define. Their
+//! commands are never replicated, so only someone who can write a node's files can make it run one.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

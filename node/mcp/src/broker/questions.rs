@@ -61,45 +61,56 @@ pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Opti
     });
 }
 
-/// Queues a server's request for a client. For a session-based client, also waits for the response in a task.
-fn ask(
+/// Queues a server's request for a client. `permit` counts the request against the connection's limit.
+fn ask(connection: &Arc<Connection>, request: Message, recipient: Recipient, permit: OwnedSemaphorePermit) {
+    // Note whose roots the server is about to get, for `roots::refresh`.
+    if request.method() == "roots/list" {
+        connection.roots.send_modify(|state| {
+            state.client = Some(recipient.client.id.clone());
+            state.pending = Some(request.id_or_null().get().to_owned());
+        });
+    }
+    if recipient.client.is_stateless {
+        ask_stateless(connection, request, &recipient);
+    } else {
+        ask_in_session(connection, request, recipient, permit);
+    }
+}
+
+/// A stateless client cannot receive requests. Its call turns the queued request into an `input_required` result.
+fn ask_stateless(connection: &Arc<Connection>, request: Message, recipient: &Recipient) {
+    let server_id = request.id_or_null().to_owned();
+    let refuse =
+        |code, reason| answer(connection, recipient.id, CheckedMessage::failure(&server_id, code, reason));
+    // For example, `elicitation/create` needs the capability `elicitation`.
+    let capability = request.method().split('/').next().unwrap_or_default();
+    let declared = serde_json::from_str::<Fields>(&recipient.client.capabilities).unwrap_or_default();
+    if declared.get(capability).is_none() {
+        refuse(UNKNOWN_METHOD, "the client has not declared this capability");
+    } else if recipient.inbox.try_send(request).is_err() {
+        refuse(REFUSED, "the client is not reading");
+    }
+}
+
+/// Queues the request under an ID that the gateway issues, and spawns a task that passes the client's response back.
+fn ask_in_session(
     connection: &Arc<Connection>,
     mut request: Message,
     recipient: Recipient,
     permit: OwnedSemaphorePermit,
 ) {
-    // `server_id` is the ID that the server gave its request. The response must have it again.
-    let Recipient { id: recipient, client, inbox } = recipient;
+    // The response must have the ID that the server gave its request.
     let server_id = request.id_or_null().to_owned();
-    let refuse =
-        |code, reason| answer(connection, recipient, CheckedMessage::failure(&server_id, code, reason));
-    // Note whose roots the server is about to get, for `roots::refresh`.
-    if request.method() == "roots/list" {
-        connection.roots.send_modify(|state| {
-            state.client = Some(client.id.clone());
-            state.pending = Some(server_id.get().to_owned());
-        });
-    }
-
-    // A stateless client cannot receive requests. Its call turns this one into an `input_required` result.
-    if client.is_stateless {
-        // For example, `elicitation/create` needs the capability `elicitation`.
-        let capability = request.method().split('/').next().unwrap_or_default();
-        let declared = serde_json::from_str::<Fields>(&client.capabilities).unwrap_or_default();
-        if declared.get(capability).is_none() {
-            refuse(UNKNOWN_METHOD, "the client has not declared this capability");
-        } else if inbox.try_send(request).is_err() {
-            refuse(REFUSED, "the client is not reading");
-        }
-        return;
-    }
-
-    let waiter = connection.broker.state.waiters.register(&connection.broker, client.principal.clone());
+    let recipient_id = recipient.id;
+    let waiter =
+        connection.broker.state.waiters.register(&connection.broker, recipient.client.principal.clone());
     request.set_id(&waiter.id.to_string());
-    if inbox.try_send(request).is_err() {
-        return refuse(REFUSED, "the client is not reading");
+    if recipient.inbox.try_send(request).is_err() {
+        let failure = CheckedMessage::failure(&server_id, REFUSED, "the client is not reading");
+        return answer(connection, recipient_id, failure);
     }
-    lock(&connection.mux).add_question(&server_id, Recipient { id: recipient, client, inbox }, waiter.id);
+    lock(&connection.mux).add_question(&server_id, recipient, waiter.id);
+
     // The wait is independent of the call, which may end first.
     let connection = Arc::clone(connection);
     tokio::spawn(async move {
@@ -110,14 +121,14 @@ fn ask(
         let expired = || CheckedMessage::failure(&server_id, REFUSED, "the client did not respond");
         let mut response = reply.map_or_else(expired, |reply| reply.message);
         response.set_id(&server_id);
-        answer(&connection, recipient, response);
+        answer(&connection, recipient_id, response);
         drop(permit);
     });
 }
 
 /// Fails a request that was queued for a client, but never sent.
 pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
-    // If `ask` has given the request a gateway ID, its task sends the failure once the wait is withdrawn.
+    // If `ask_in_session` has given the request a gateway ID, its task sends the failure once the wait is withdrawn.
     match QuestionId::of_message(request) {
         Some(id) => connection.broker.state.waiters.withdraw(id),
         None => connection.write_later(CheckedMessage::failure(

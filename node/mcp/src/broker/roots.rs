@@ -1,8 +1,11 @@
-//! A client's roots on a connection: they are refreshed for each client, and kept within the directories that a stdio
-//! server's arguments name.
+//! Manages *roots*, the directories that an MCP client exposes to a server.
+//!
+//! Clients of one connection can have different roots, but the server remembers only the last ones that it asked for.
+//! [`refresh`] makes it ask again before another client's call.
 //!
 //! Roots are paths on the client's machine, but a stdio server opens them on the node's. The official filesystem server
-//! replaces its allowed directories with them, so a client could otherwise read the node's keys.
+//! replaces its allowed directories with them, so a client could read the node's keys. [`restrict`] therefore keeps
+//! only the roots within the directories that the server's arguments name.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -62,7 +65,7 @@ pub(super) async fn refresh(connection: &Arc<Connection>, client: &Client) {
         Reaction::Asks => SHORT_TIMEOUT,
     };
     let has_asked = timeout(wait, state.changed()).await.is_ok();
-    // Other calls wait for a change of `client` or `pending`, so this one does not wake them.
+    // Returning `false` wakes nobody. Other calls would mistake a wake-up for the server's request.
     connection.roots.send_if_modified(|state| {
         state.reaction = if has_asked { Reaction::Asks } else { Reaction::Ignores };
         false
@@ -128,7 +131,8 @@ fn directories(program: &Program) -> Vec<PathBuf> {
     program.args.iter().map(String::as_str).chain(words).filter_map(resolve).collect()
 }
 
-/// URIs that a server could resolve differently than the gateway are not within any directory.
+/// Whether a `file://` URI is in one of `directories`. A URI that a server could resolve differently than the gateway,
+/// such as one with `..`, is rejected.
 fn is_within(uri: &str, directories: &[PathBuf]) -> bool {
     let path = uri.strip_prefix("file://").and_then(|path| percent_decode_str(path).decode_utf8().ok());
     let is_plain = |path: &str| {

@@ -1,4 +1,4 @@
-//! What all connections of a node share.
+//! The state that all of the broker's connections to MCP servers share on one node, and the handle to it.
 
 use std::sync::Arc;
 

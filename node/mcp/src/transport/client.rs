@@ -22,7 +22,7 @@ pub(crate) struct ServerCaches {
     pub(crate) is_stateless: Cache<String, bool>,
     /// For each server, the path to which it redirects.
     pub(super) redirects: Cache<String, String>,
-    /// The servers that accept their bare token only as a bearer token.
+    /// The servers whose configured `Authorization` value works only with `Bearer ` in front.
     pub(super) needs_bearer: Cache<String, ()>,
 }
 

@@ -74,27 +74,29 @@ impl Target {
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
-        // `None` sends the configured value as written. `known` has the servers that needed the bearer form before.
-        let send = |token| self.send_with(client, address, token, outgoing, timeout);
+        // `send(None)` uses the configured value as written.
+        let send = |authorization| self.send_with(client, address, authorization, outgoing, timeout);
         let bearer = self.bare_token_as_bearer();
-        let known = &client.servers.needs_bearer;
-        let starts_with_bearer = bearer.is_some() && known.get(&self.key).is_some();
-        let result = send(if starts_with_bearer { bearer.as_ref() } else { None }).await;
-        if bearer.is_none() || !matches!(result, Err(Failure::CredentialRejected)) {
+        let needs_bearer = &client.servers.needs_bearer;
+        // Start with the bearer form if the server has needed it before.
+        let is_bearer_first = bearer.is_some() && needs_bearer.get(&self.key).is_some();
+        let result = send(if is_bearer_first { bearer.as_ref() } else { None }).await;
+        let can_try_other_form = bearer.is_some() && matches!(result, Err(Failure::CredentialRejected));
+        if !can_try_other_form {
             return result;
         }
 
         // Try the other form, and remember it if it works.
-        let response = Box::pin(send(if starts_with_bearer { None } else { bearer.as_ref() })).await?;
-        if starts_with_bearer {
-            known.remove(&self.key);
+        let response = Box::pin(send(if is_bearer_first { None } else { bearer.as_ref() })).await?;
+        if is_bearer_first {
+            needs_bearer.remove(&self.key);
         } else {
-            known.insert(self.key.clone(), ());
+            needs_bearer.insert(self.key.clone(), ());
         }
         Ok(response)
     }
 
-    /// `None` unless the gateway's own `Authorization` value has no scheme.
+    /// Returns `Bearer TOKEN` if the gateway's own `Authorization` value is a bare token, without a scheme.
     fn bare_token_as_bearer(&self) -> Option<HeaderValue> {
         if self.uses_client_token {
             return None;
@@ -128,14 +130,7 @@ impl Target {
         let path = outgoing.path.clone().or_else(|| client.servers.redirects.get(&self.key));
         let mut path = path.unwrap_or_else(|| self.path.clone());
         for _ in 0..MAX_ATTEMPTS {
-            // Append the API key, unless a redirect's location already has it.
-            let full_path = match &self.query {
-                Some(query) if !path.contains(query) => {
-                    let separator = if path.contains('?') { '&' } else { '?' };
-                    format!("{path}{separator}{query}")
-                }
-                Some(_) | None => path,
-            };
+            let full_path = self.with_api_key(path);
             let method = &outgoing.method;
             let body = &outgoing.body;
             let request =
@@ -159,6 +154,17 @@ impl Target {
             }
         }
         Err(Failure::NotSent("too many redirects".to_owned()))
+    }
+
+    /// Appends the API key to a path, if it belongs in the query. A redirect's location may already have it.
+    fn with_api_key(&self, path: String) -> String {
+        match &self.query {
+            Some(query) if !path.contains(query) => {
+                let separator = if path.contains('?') { '&' } else { '?' };
+                format!("{path}{separator}{query}")
+            }
+            Some(_) | None => path,
+        }
     }
 
     /// The failure for a response that rejects the credential: 401 for a missing or invalid token, or 403 for missing
