@@ -3,6 +3,8 @@
 //! The ledger records only the cost that applied. The list cost is derived from it, with the ratio between the
 //! catalog's price and the price that the PriceLists give for that day. A ratio keeps the effects of service tiers and
 //! long prompts, which a row's token counts do not show.
+//!
+//! The *list* price is the one in the built-in catalog. The *own* price is the one that the operator pays.
 
 use std::collections::BTreeMap;
 
@@ -56,11 +58,12 @@ impl<'a> ListCosts<'a> {
         }
         let backend = self.backends.get(backend)?;
         let is_search = billed_model == SEARCH;
+        // Prices are looked up by the sent and the served model. A search row has no served model of its own.
         let names =
             (sent_model, if is_search || billed_model.is_empty() { sent_model } else { billed_model });
         let table = &self.snapshot.quota.prices;
         let list = table.find_list_price(backend, names, day)?;
-        // An own price that was added later has not applied to a discounted row.
+        // A discounted row was priced from the catalog, so ignore any price that a PriceList has set for it since.
         let own_prices =
             if source == PriceSource::Discount.name() { OwnPrices::Skip } else { OwnPrices::Use };
         let own = table.find_for_response(backend, names, own_prices, day)?.price;
@@ -70,10 +73,11 @@ impl<'a> ListCosts<'a> {
         if is_search {
             return scaled(row.cost_nano_usd, list.prices.searches.web, own.prices.searches.web);
         }
+        // The row's tokens cost nothing, so it can only have been billed by the minute of audio.
         if at_list == 0 {
             return scaled(row.cost_nano_usd, list.per_audio_minute?, own.per_audio_minute?);
         }
-        // Free usage has no ratio, and neither has usage whose PriceList was deleted. Only its tokens are left.
+        // There is no ratio for free usage, or if the row's PriceList was deleted. Price its tokens directly.
         if row.cost_nano_usd == 0 || own.origin == PriceOrigin::Catalog {
             return Some(at_list);
         }
@@ -89,6 +93,7 @@ fn base_cost(price: &Price, row: &Row) -> u64 {
     prices.cost(&row.usage, &ExtraUsage::default()).saturating_add(per_request.saturating_mul(row.requests))
 }
 
+/// Returns `cost * list / own`, or `None` if `own` is 0 or the result overflows.
 fn scaled(cost: u64, list: u64, own: u64) -> Option<u64> {
     let product = u128::from(cost) * u128::from(list);
     product.checked_div(u128::from(own))?.try_into().ok()

@@ -1,4 +1,8 @@
-//! Turns the sum of similar rows into a line of an invoice.
+//! Turns the sum of similar rows of a billing export into a line of an invoice.
+//!
+//! A *charge* is what such rows have in common: what was bought, and who was charged. The latter is its *key*, the
+//! cloud's counterpart of a provider's API key. A *meter* is the cloud's name for what it counts, such as the input
+//! tokens of one model. An [`Item`] classifies the charge as a token type, a search, a fee or other usage.
 
 use super::columns::{Column, Record};
 use super::dialects::{Cloud, Description};
@@ -46,10 +50,11 @@ impl<'a> Charge<'a> {
             name => name,
         };
         let keys = [record.get(Column::Principal), azure_resource, record.get(Column::SubAccountId)];
-        // Azure's `PricingUnit` is mostly `Units`.
-        let units = [record.get(Column::PricingUnit), record.get(Column::UnitDescription)];
-        let unit =
-            if units[0].eq_ignore_ascii_case("units") && !units[1].is_empty() { units[1] } else { units[0] };
+        // Azure's `PricingUnit` is mostly just `Units`, and another column has the real unit.
+        let pricing_unit = record.get(Column::PricingUnit);
+        let unit_description = record.get(Column::UnitDescription);
+        let is_generic = pricing_unit.eq_ignore_ascii_case("units");
+        let unit = if is_generic && !unit_description.is_empty() { unit_description } else { pricing_unit };
 
         Self {
             provider,
@@ -127,7 +132,8 @@ impl<'a> Charge<'a> {
         }
     }
 
-    /// Azure charges a Marketplace offer to a resource of its own, and not to the one that the gateway calls.
+    /// Whether the key does not show whose usage it is. Azure charges a Marketplace offer to a resource of its own, and
+    /// not to the one that the gateway calls.
     fn has_opaque_key(&self) -> bool {
         Cloud::of(self.provider) == Cloud::Azure
             && (is_marketplace(self.description.service) || self.is_claude_meter())
@@ -153,6 +159,7 @@ impl<'a> Charge<'a> {
         ProviderKey { name: String::new(), identity, is_opaque }
     }
 
+    /// Whether this is Azure's single meter for all Claude models, which names neither a model nor a token type.
     fn is_claude_meter(&self) -> bool {
         is_claude_meter(self.description.text) || is_claude_meter(self.description.meter)
     }

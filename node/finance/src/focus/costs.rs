@@ -1,11 +1,14 @@
-//! Reads the cost of a row: in its own currency and in USD, as billed and with reservations amortized.
+//! Reads the cost of a row of a billing export, in the bill's currency and in USD.
+//!
+//! A *reservation* here is capacity that was bought in advance from the cloud. It is *billed* in one purchase row, and
+//! *amortized* over the rows of the usage that it covers. The caller chooses which of the two costs counts.
 
 use super::columns::{Column, Record};
 use super::numbers::Decimals;
 use crate::currency::{Currency, Rates};
 use crate::reconcile::invoice::nano_usd;
 
-/// An amount below this may be 0 when it is converted.
+/// An amount below this counts as 0 USD if no exchange rate is known. A larger one is then an error.
 const NEGLIGIBLE: f64 = 0.01;
 
 /// An amount in the bill's currency and in USD.
@@ -21,7 +24,7 @@ pub(super) struct Costs {
     pub(super) billed: Cost,
     /// The cost that belongs to the row's period, if it differs from the billed one because of a reservation.
     pub(super) amortized: Option<Cost>,
-    /// Whether the conversion needed the operator's rate.
+    /// Whether the conversion to USD used an exchange rate that the operator gave with `--rate`.
     pub(super) has_stated_rate: bool,
 }
 
@@ -52,11 +55,12 @@ impl Costs {
         let effective = if is_prepaid { number(Column::EffectiveCost) } else { None };
         let effective = effective.filter(|effective| (effective - billed).abs() > f64::EPSILON);
 
+        // Converts an amount to USD. `in_usd` is the column in which the row may state the result itself.
         let mut has_stated_rate = false;
         let mut cost = |units: f64, in_usd: Column| {
             let dollars = if currency.is_usd() {
                 units
-            } else if let Some(dollars) = own_dollars(record, units, in_usd, *decimals) {
+            } else if let Some(dollars) = dollars_from_row(record, units, in_usd, *decimals) {
                 dollars
             } else if let Some(rate) = rates.get(&currency) {
                 has_stated_rate = true;
@@ -79,14 +83,16 @@ impl Costs {
     }
 }
 
-/// Converts an amount with what the row itself states (microsoft/finops-toolkit, `docs-mslearn/focus/metadata.md`).
-fn own_dollars(record: &Record<'_>, units: f64, in_usd: Column, mut decimals: Decimals) -> Option<f64> {
+/// Converts an amount to USD with the row's own USD column or exchange rate, if it has one (microsoft/finops-toolkit,
+/// `docs-mslearn/focus/metadata.md`).
+fn dollars_from_row(record: &Record<'_>, units: f64, in_usd: Column, mut decimals: Decimals) -> Option<f64> {
     // Some agreements have 0 in the USD columns.
     let mut stated = |column| decimals.parse(record.get(column)).filter(|number| *number != 0.0);
     if let Some(dollars) = stated(in_usd) {
         return Some(dollars);
     }
-    // The rate leads from the pricing currency to the billing currency. It is 1 if they are the same.
+    // The rate converts the pricing currency to the billing currency, so it helps only if prices are in USD. If the row
+    // does not name the pricing currency, a rate other than 1 is taken to be from USD.
     let rate = stated(Column::ExchangeRate).filter(|rate| *rate > 0.0)?;
     let is_from_usd = match record.get(Column::PricingCurrency) {
         "" => (rate - 1.0).abs() > f64::EPSILON,

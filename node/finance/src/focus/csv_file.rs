@@ -23,7 +23,7 @@ pub(super) fn read(input: impl Read, sums: &mut Sums<'_>) -> Result<(), String> 
     let mut input = BufReader::new(decoded).take(MAX_ROW_BYTES);
 
     let Some(Header { line: header_line, skipped }) = find_header(&mut input)? else {
-        return Ok(()); // A part without rows.
+        return Ok(()); // The file is empty.
     };
     let separator = separator_of(&header_line);
     // With another separator than the comma, the file may have decimal commas. That is learned from its numbers.
@@ -102,9 +102,8 @@ fn find_header(input: &mut impl BufRead) -> Result<Option<Header>, String> {
     let mut titles = 0;
     for skipped in 0.. {
         let mut line = Vec::new();
-        if input.read_until(b'\n', &mut line).map_err(|error| error.to_string())? == 0
-            || titles > MAX_TITLE_LINES
-        {
+        let bytes_read = input.read_until(b'\n', &mut line).map_err(|error| error.to_string())?;
+        if bytes_read == 0 || titles > MAX_TITLE_LINES {
             break;
         }
         if line.trim_ascii().is_empty() || line.starts_with(b"sep=") {
@@ -112,7 +111,7 @@ fn find_header(input: &mut impl BufRead) -> Result<Option<Header>, String> {
         }
         let text = String::from_utf8_lossy(&line).replace('"', "");
         let names: Vec<&str> = text.split([char::from(separator_of(&line)), '\r']).collect();
-        // A title may name one column by chance.
+        // The header must have two known columns, because a title may name one by chance.
         if columns::positions(&names).iter().flatten().count() > 1 {
             return Ok(Some(Header { line, skipped }));
         }

@@ -1,4 +1,7 @@
-//! Reads times, including the local formats in which spreadsheets save them.
+//! Reads the times in a billing export, including the local formats in which spreadsheets save them.
+//!
+//! A date such as `3/4/2026` has two *readings*: March 4 and April 3. The row's `BillingPeriodStart` decides between
+//! them, because it has the same format and is known to be the first of a month.
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
@@ -13,7 +16,7 @@ const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 /// Spreadsheets store a time as the days since 1899-12-30. This is 1970-01-01 (ECMA-376, part 1, 18.17.4).
 const SERIAL_EPOCH: f64 = 25_569.0;
-/// The numbers that are read that way: the years 2009 to 2091.
+/// A number in this range is read as such a count of days. It covers the years 2009 to 2091.
 const SERIAL_DAYS: std::ops::Range<f64> = 40_000.0..70_000.0;
 
 /// A UTC hour, counted from 1970-01-01.
@@ -22,6 +25,7 @@ pub(super) type Hour = u32;
 /// Reads the times of one column. It caches the last one, because neighboring rows mostly have the same time.
 #[derive(Default)]
 pub(super) struct Times {
+    /// This field and the next are the arguments of the last successful call, and `hour` is its result.
     text: String,
     first_of_month: String,
     hour: Option<Hour>,
@@ -65,19 +69,25 @@ fn local_time(text: &str, first_of_month: &str) -> Result<DateTime, &'static str
     let date = match readings(date)[..] {
         [] => return Err(A_DATE),
         [only] => only,
-        ref both => choose(both, &readings(split_hour(first_of_month).0)).ok_or(AMBIGUOUS)?,
+        ref both => {
+            let (period_start, _hour) = split_hour(first_of_month);
+            choose(both, &readings(period_start)).ok_or(AMBIGUOUS)?
+        }
     };
     DateTime::from(date).checked_add(hour.hours()).map_err(|_| A_DATE)
 }
 
-/// Chooses between the two readings of a date, by those of the first day of a month in the same format.
-fn choose(both: &[Date], first_of_month: &[Date]) -> Option<Date> {
-    let order = first_of_month.iter().position(|date| date.day() == 1)?;
-    if first_of_month.len() == both.len() {
-        return Some(both[order]);
+/// Chooses between the two readings of a date. `period_start` has the readings of the first day of a month in the same
+/// format. For example, `1/3/2026` must be March 1, so the format has the day first.
+fn choose(both: &[Date], period_start: &[Date]) -> Option<Date> {
+    // Both lists are in the same order, so the index of the correct reading carries over.
+    let index = period_start.iter().position(|date| date.day() == 1)?;
+    if period_start.len() == both.len() {
+        return Some(both[index]);
     }
-    // `1/1/2026` shows no order. The reading in that month, or else in the month before, is the likely one.
-    let month = first_of_month[order];
+    // `1/1/2026` has only one reading, and so does not show the format. Prefer the reading that lies in the billing
+    // period's month, or else in the month before.
+    let month = period_start[index];
     let in_month = |month: Date| both.iter().copied().find(|date| date.first_of_month() == month);
     in_month(month).or_else(|| in_month(month.checked_sub(1.month()).ok()?))
 }
@@ -97,16 +107,17 @@ fn split_hour(text: &str) -> (&str, i8) {
     }
 }
 
-/// The dates that a text can mean. Of two, the one with the month first comes first.
+/// The dates that a text can mean. If there are two, the month-first reading precedes the day-first one.
 fn readings(text: &str) -> Vec<Date> {
     let parts: Vec<&str> = text.split(['/', '.', '-', ' ', ',']).filter(|part| !part.is_empty()).collect();
     let month_named = |part: &&str| {
         let start = part.get(..3)?.to_ascii_lowercase();
         MONTHS.into_iter().zip(1..).find(|(name, _)| *name == start).map(|(_, month)| month)
     };
-    // A weekday's name has no digits, and is skipped like a month's.
+    // This skips the names of months and weekdays.
     let numbers: Vec<i16> = parts.iter().filter_map(|part| part.parse().ok()).collect();
-    let orders = match (parts.iter().find_map(month_named), numbers.as_slice()) {
+    // Each candidate is (year, month, day).
+    let candidates = match (parts.iter().find_map(month_named), numbers.as_slice()) {
         (Some(month), &[year, day]) if year >= 1970 => vec![(year, month, day)],
         (Some(month), &[day, year]) => vec![(year, month, day)],
         (None, &[year, month, day]) if year >= 1970 => vec![(year, month, day)],
@@ -119,5 +130,5 @@ fn readings(text: &str) -> Vec<Date> {
         let year = if year < 100 { year + 2000 } else { year };
         Date::new(year, month.try_into().ok()?, day.try_into().ok()?).ok()
     };
-    orders.into_iter().filter_map(date).filter(|date| date.year() >= 1970).collect()
+    candidates.into_iter().filter_map(date).filter(|date| date.year() >= 1970).collect()
 }

@@ -10,7 +10,7 @@ use super::services::is_marketplace;
 use crate::names::vocabulary::{MODALITIES, has_any, is_brand, words};
 use crate::reconcile::invoice::Item;
 
-/// Who has written an export.
+/// The cloud that an export comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cloud {
     Azure,
@@ -44,13 +44,17 @@ impl Cloud {
 
     /// The token type that a description names.
     pub(super) fn token_type(self, Description { text, meter, .. }: Description<'_>) -> Option<Item> {
-        let in_all = Item::token_type_in(&words(&format!("{text} {meter}")));
+        let in_description = Item::token_type_in(&words(&format!("{text} {meter}")));
         if self != Self::Azure {
-            return in_all;
+            return in_description;
         }
-        // Azure also writes `In` for input. Elsewhere in the description, that is a region in India.
+        // At Azure, the SKU takes precedence. It may have `In` for input, which elsewhere in the description is a
+        // region in India.
         let sku = words(if meter.is_empty() { azure_sku(text) } else { meter });
-        Item::token_type_in(&sku).or_else(|| has_any(&sku, &["in"]).then_some(Item::Input)).or(in_all)
+        if let Some(token_type) = Item::token_type_in(&sku) {
+            return Some(token_type);
+        }
+        if has_any(&sku, &["in"]) { Some(Item::Input) } else { in_description }
     }
 
     /// The parts of a description that start with the model's name, in order of preference.
@@ -72,7 +76,8 @@ impl Cloud {
             Self::Other => Vec::new(),
         };
         all.retain(|spelling| !spelling.is_empty());
-        all.dedup_by(|next, kept| kept.starts_with(next.as_str()));
+        // Drop a spelling that is only a prefix of the one before it.
+        all.dedup_by(|next, previous| previous.starts_with(next.as_str()));
         all
     }
 }
@@ -82,10 +87,11 @@ fn azure_sku(description: &str) -> &str {
     let mut parts = description.split(" - ");
     let first = parts.next().unwrap_or_default();
     let has_type = |part: &str| Item::token_type_in(&words(part)).is_some();
-    match parts.next() {
-        Some(second) if has_type(second) || !has_type(first) || parts.next().is_some() => second,
-        Some(_) | None => first,
-    }
+    let Some(second) = parts.next() else { return first };
+    // Two parts are `PRODUCT - SKU`, unless only the first names a token type. Then they are `SKU - REGION`.
+    let has_two_parts = parts.next().is_none();
+    let lacks_product = has_two_parts && has_type(first) && !has_type(second);
+    if lacks_product { first } else { second }
 }
 
 /// Removes a prefix such as `USE1-` or `EU-`.
@@ -96,7 +102,8 @@ fn without_aws_region(usage_type: &str) -> &str {
     if is_code && !words(prefix).iter().any(|word| is_brand(word)) { rest } else { usage_type }
 }
 
-/// A description from the model's brand on.
+/// The part of Google's description that starts with the model's brand, such as `gemini`. Without a known brand, the
+/// part after `as a Service`, or else the whole description.
 fn google_name(description: &str) -> String {
     let lower_case = description.to_ascii_lowercase();
     let parts: Vec<&str> = lower_case.split(' ').collect();
@@ -112,7 +119,8 @@ fn google_name(description: &str) -> String {
     if matches!(parts[start..], ["gemini", "3" | "3.0", "pro", ..]) {
         name = format!("gemini 3.0 / 3.1 {}", parts[start + 2..].join(" "));
     }
-    // In `input token count gemini 3 flash image`, the last word is the modality of the input.
+    // In `input token count gemini 3 flash image`, the last word may be the modality of the input, and not part of the
+    // name. Appending `input` gives `image input`, which `ModelName::in_description` recognizes as that.
     let before = words(&parts[..start].join(" "));
     if has_any(&before, &["input"]) && !has_any(&before, MODALITIES) && !has_any(&before, &["text"]) {
         name.push_str(" input");

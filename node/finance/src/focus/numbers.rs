@@ -8,9 +8,9 @@ use std::borrow::Cow;
 pub(super) struct Decimals {
     /// The file's decimal separator, once it is known.
     known: Option<char>,
-    /// The separator that was assumed for an ambiguous number, while none was known.
+    /// The decimal separator that was guessed for an ambiguous number, while none was known.
     assumed: Option<char>,
-    /// Whether a point is assumed, whichever separator a number has.
+    /// Whether an ambiguous number is read with a decimal point, so that `1,234` is about a thousand.
     prefers_point: bool,
 }
 
@@ -31,21 +31,16 @@ impl Decimals {
             let (_sign, text) = strip_formatting(text);
             self.known = Self::separator(&text);
         }
-        self.known.zip(self.assumed).is_none_or(|(known, assumed)| known == assumed)
+        let (Some(known), Some(assumed)) = (self.known, self.assumed) else { return true };
+        known == assumed
     }
 
     /// Parses a number such as `1,234.5`, `1.234,5` or `($12)`. Returns `None` if it is malformed.
     pub(super) fn parse(&mut self, text: &str) -> Option<f64> {
         let (sign, text) = strip_formatting(text);
-        let last = text.chars().rfind(|c| matches!(c, ',' | '.'));
-        // The decimal separator is the one that the number shows, or else the file's. If neither is known, the first
-        // ambiguous separator is assumed to be it.
-        let point = match (Self::separator(&text).or(self.known), last) {
-            (Some(point), _) => point,
-            (None, Some(',')) if self.prefers_point => *self.assumed.insert('.'),
-            (None, Some(_)) if self.prefers_point => '.',
-            (None, Some(last)) => *self.assumed.get_or_insert(last),
-            (None, None) => '.',
+        let point = match Self::separator(&text).or(self.known) {
+            Some(point) => point,
+            None => self.guess_separator(&text),
         };
 
         let (whole, fraction) = text.split_once(point).unwrap_or((&text, ""));
@@ -59,6 +54,21 @@ impl Decimals {
             format!("{}.{fraction}", whole.replace(group, "")).trim_end_matches('.').parse()
         };
         number.ok().filter(|number| number.is_finite()).map(|number| sign * number)
+    }
+
+    /// Guesses the decimal separator when neither the number nor the file shows it. Records the guess in `assumed`, so
+    /// that `observe` can check it later.
+    fn guess_separator(&mut self, text: &str) -> char {
+        let Some(last) = text.chars().rfind(|c| matches!(c, ',' | '.')) else { return '.' };
+        if !self.prefers_point {
+            // The first ambiguous separator in the file is taken to be the decimal one.
+            return *self.assumed.get_or_insert(last);
+        }
+        // Reading `1.234` with a decimal point is the normal case here, so only `1,234` counts as a guess.
+        if last == ',' {
+            self.assumed = Some('.');
+        }
+        '.'
     }
 
     /// The decimal separator, if the number alone shows it.

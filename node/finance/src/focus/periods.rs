@@ -24,13 +24,14 @@ pub(super) struct Calendar {
     period_ends: Times,
 }
 
-/// When a row counts.
+/// The day and the billing period that a row is booked to.
 #[derive(Clone, Copy)]
 pub(super) struct When {
-    /// The UTC day of the charge, or the nearest day of its billing period.
+    /// The day on which the row counts: `charge_day` or, if that is outside the billing period, the period's nearest
+    /// day.
     pub(super) day: Day,
-    /// The UTC day of the charge.
-    pub(super) own_day: Day,
+    /// The UTC day of `ChargePeriodStart`.
+    pub(super) charge_day: Day,
     /// Whether the charge is from before its billing period.
     pub(super) is_late: bool,
     /// The first day of the month whose invoice has the row.
@@ -45,27 +46,35 @@ pub(super) struct Coverage {
     last_day: Day,
     /// The start of the earliest billing period and the end of the latest. `None` if a row lacks them.
     hours: Option<[Hour; 2]>,
+    /// The end of the latest billing period that any row states, or 0 if none does.
     latest_end: Hour,
 }
 
 impl Calendar {
     pub(super) fn when(&mut self, record: &Record<'_>) -> Result<When, String> {
-        // A billing period starts and ends on the first of a month, which shows whether `3/4/2026` has the day first.
-        let first = record.get(Column::BillingPeriodStart);
-        let end = record.get(Column::BillingPeriodEnd);
-        let period_start = self.period_starts.hour(first, first).ok();
-        let period_end = self.period_ends.hour(end, end).ok().filter(|end| Some(*end) > period_start);
-        let own_hour = self.charge_starts.hour(record.get(Column::ChargePeriodStart), first);
-        let own_hour = own_hour.map_err(|expected| record.invalid(Column::ChargePeriodStart, expected))?;
+        // The second argument of `hour` is a first of a month, which shows whether `3/4/2026` has the day first. A
+        // billing period starts and ends on such a day, so its bounds serve as their own reference.
+        let start_text = record.get(Column::BillingPeriodStart);
+        let end_text = record.get(Column::BillingPeriodEnd);
+        let period_start = self.period_starts.hour(start_text, start_text).ok();
+        let period_end = self.period_ends.hour(end_text, end_text).ok();
+        // Ignore an end that is not after the start.
+        let period_end = period_end.filter(|end| period_start.is_none_or(|start| *end > start));
+        let charge_hour = self.charge_starts.hour(record.get(Column::ChargePeriodStart), start_text);
+        let charge_hour =
+            charge_hour.map_err(|expected| record.invalid(Column::ChargePeriodStart, expected))?;
 
-        let hour = own_hour
-            .min(period_end.map_or(Hour::MAX, |end| end.saturating_sub(1)))
-            .max(period_start.unwrap_or(0));
+        // Move the charge into its billing period.
+        let first_hour = period_start.unwrap_or(0);
+        let last_hour = period_end.map_or(Hour::MAX, |end| end.saturating_sub(1));
+        let hour = charge_hour.min(last_hour).max(first_hour);
+        // East of UTC, a period starts in the last UTC hours of the previous month.
+        let hour_in_month = period_start.map_or(hour, |start| start + MAX_ZONE_HOURS);
         Ok(When {
             day: hour / 24,
-            own_day: own_hour / 24,
-            is_late: own_hour / 24 < hour / 24,
-            month: first_of_month(period_start.map_or(hour, |start| start + MAX_ZONE_HOURS) / 24),
+            charge_day: charge_hour / 24,
+            is_late: charge_hour / 24 < hour / 24,
+            month: first_of_month(hour_in_month / 24),
             period_start,
             period_end,
         })
@@ -76,7 +85,7 @@ impl Calendar {
         let end = self
             .charge_ends
             .hour(record.get(Column::ChargePeriodEnd), record.get(Column::BillingPeriodStart));
-        end.is_ok_and(|end| end / 24 > when.own_day + 1)
+        end.is_ok_and(|end| end / 24 > when.charge_day + 1)
     }
 }
 
@@ -105,9 +114,11 @@ impl Coverage {
         self.hours
     }
 
-    /// The billing period up to today, and at least every day that has a row.
+    /// The days from the first row to the end of the billing period, but not past today. Every day with a row is
+    /// included.
     pub(super) fn days(&self, today: Day) -> Range<Day> {
-        // Without its exact hours, a period's last part of a day would bring in the ledger's usage of that whole day.
+        // A period may end in the middle of a UTC day. Include that day only if the exact hours are known, because the
+        // comparison would otherwise count the ledger's usage of the whole day.
         let end = if self.hours.is_some() { self.latest_end.div_ceil(24) } else { self.latest_end / 24 };
         self.first_day..end.min(today + 1).max(self.last_day + 1)
     }

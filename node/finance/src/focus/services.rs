@@ -29,15 +29,18 @@ const OTHER_PRODUCTS: &[&str] = &[
     "code assist", "cloud assist", "cloud foundry", "vector search", "matching engine", "workbench", "notebooks",
     "colab", "pipelines", "feature store", "tensorboard", "automl", "agent engine", "reasoningengine",
 ];
-/// The same for Azure's products whose whole name is one word.
+/// Further Azure products that are not models. These words are common, so they must be the whole product name.
 const OTHER_AZURE_PRODUCTS: [&str; 4] = ["speech", "language", "vision", "face"];
 
-/// Whether a row belongs in the comparison. Otherwise it is excluded, under this name.
+/// The kind of service that a row is for.
 pub(super) enum Service {
+    /// The row is for a model, and is compared with the ledger.
     Models,
+    /// The row is excluded from the comparison. Reports list it under this name.
     Other(String),
 }
 
+/// Classifies a row by its model ID, or else by its service's name, or else by its description.
 pub(super) fn of(record: &Record<'_>) -> Service {
     let service = record.get(Column::ServiceName);
     let description = record.get(Column::ChargeDescription);

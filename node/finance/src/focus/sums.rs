@@ -1,4 +1,8 @@
-//! Adds up the rows of exports, and turns the sums into one invoice per provider.
+//! Adds up the rows of billing exports, and turns the sums into one invoice per provider.
+//!
+//! The file readers pass each row to [`Sums::add`]. Rows for models are added up by day and [`Charge`]. All other rows
+//! are *excluded*: they are not compared with the ledger, but are added up by service, so that the invoice still has
+//! the bill's total. [`Sums::into_exports`] then builds the invoices.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +26,8 @@ const MAX_NOTES: usize = 20;
 const SEPARATOR: char = '\u{1f}';
 /// The name of the excluded charge that makes amortized costs add up to the bill.
 const PREPAID: &str = "reservations: the amount paid, less the part that is amortized in this period";
-/// The key of excluded charges. If a BillMapping includes one, it must not seem to be for a foreign key.
+/// The provider key of all excluded rows, whose real keys are not read. It is marked as opaque, so that a row that a
+/// BillMapping brings back into the comparison does not look like the usage of somebody else's key.
 const UNREAD_KEY: &str = "(any key)";
 const UNKNOWN_SEPARATOR: &str = "numbers such as 1,500 or 1.500 can be read in two ways, and no other number \
     shows the decimal separator; save the file without thousands separators, and with two or four decimal places";
@@ -37,21 +42,23 @@ pub(super) struct Sums<'a> {
     /// The first spelling of each provider, by its lower-case letters and digits.
     spellings: HashMap<String, String>,
     /// The totals of model services. Their names are the joined values of a [`Charge`].
-    charges: HashMap<Key, Total>,
+    charges: HashMap<SumKey, Total>,
     /// The totals of excluded rows. Their names are a provider and a service, joined.
-    excluded: HashMap<Key, Cost>,
+    excluded: HashMap<SumKey, Cost>,
     /// The months of the rows that were skipped because they are on another invoice, by provider.
     other_months: BTreeMap<String, BTreeSet<Day>>,
     pub(super) rows: u64,
     notes: BTreeSet<String>,
 }
 
+/// What the rows of one sum have in common.
 #[derive(PartialEq, Eq, Hash)]
-struct Key {
+struct SumKey {
     day: Day,
     /// For a correction, the day of the usage that it corrects.
     corrects: Option<Day>,
     currency: Currency,
+    /// Several values in one string: see `join`.
     name: String,
 }
 
@@ -112,8 +119,8 @@ impl<'a> Sums<'a> {
         }
     }
 
-    /// Reports that a file does not show its decimal separator. Version 0.2.0 read such bills in USD, so only those in
-    /// other currencies are refused.
+    /// Reports that a file does not show its decimal separator. That is an error, except for a bill in USD, which only
+    /// gets a note, for compatibility with version 0.2.0.
     pub(super) fn note_guessed_separator(&mut self) -> Result<(), String> {
         if self.charges.keys().any(|key| !key.currency.is_usd()) {
             return Err(UNKNOWN_SEPARATOR.to_owned());
@@ -122,6 +129,7 @@ impl<'a> Sums<'a> {
         Ok(())
     }
 
+    /// Adds one row. A row of another month than the requested one is skipped.
     pub(super) fn add(&mut self, record: &Record<'_>, decimals: &mut Decimals) -> Result<(), String> {
         let when = self.calendar.when(record)?;
         for column in
@@ -176,16 +184,18 @@ impl<'a> Sums<'a> {
         self.add_charge(record, when, costs, decimals)
     }
 
-    /// One name for `AWS` and `aws`. Two bills would each be compared with all of the provider's usage.
+    /// The row's provider, in the spelling that was seen first. `AWS` and `aws` must give one invoice, because two
+    /// would each be compared with all of the provider's usage.
     fn provider_name(&mut self, record: &Record<'_>) -> String {
         let name = truncate(record.get(Column::Provider));
         let plain = name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
         self.spellings.entry(plain).or_insert_with(|| name.to_owned()).clone()
     }
 
+    /// Adds a cost to the excluded total of a service.
     fn exclude(&mut self, provider: &str, service: &str, (day, currency): (Day, Currency), cost: Cost) {
         let service = if self.excluded.len() < MAX_CHARGES { service } else { "(other services)" };
-        let key = Key { day, corrects: None, currency, name: join(&[provider, service]) };
+        let key = SumKey { day, corrects: None, currency, name: join(&[provider, service]) };
         self.excluded.entry(key).or_default().add(cost);
     }
 
@@ -206,19 +216,19 @@ impl<'a> Sums<'a> {
         let provider = self.provider_name(record);
         let mut charge = Charge::of(record);
         charge.provider = &provider;
-        // Usage that is invoiced in a later period cannot be compared with that period's ledger either.
+        // Usage from before its billing period counts as a correction too, because this period's ledger lacks it.
         let is_correction =
             record.is(Column::ChargeClass, "correction") || (when.is_late && charge.is_usage());
         if !is_correction && self.calendar.spans_days(record, when) && charge.item().is_tokens() {
             return Err("the charge spans several days; export the costs by day or by hour".to_owned());
         }
 
-        let cost = amortized.filter(|_| self.options.amortizes).unwrap_or(billed);
+        let cost = if self.options.amortizes { amortized.unwrap_or(billed) } else { billed };
         if cost.nano_usd != billed.nano_usd {
             self.exclude(charge.provider, PREPAID, (when.day, currency.clone()), billed.minus(cost));
         }
-        let corrects = is_correction.then_some(when.own_day);
-        let key = Key { day: when.day, corrects, currency, name: join(&charge.to_values()) };
+        let corrects = is_correction.then_some(when.charge_day);
+        let key = SumKey { day: when.day, corrects, currency, name: join(&charge.to_values()) };
         let total = self.charges.entry(key).or_default();
         total.cost.add(cost);
         match tokens::count(record, quantity, *decimals) {
@@ -238,8 +248,10 @@ impl<'a> Sums<'a> {
     pub(super) fn into_exports(mut self, today: Day) -> Result<Vec<Export>, String> {
         let mut invoices = self.take_invoices();
         for (provider, months) in &self.other_months {
-            let lines = invoices.get(provider).into_iter().flat_map(|invoice| &invoice.lines);
-            if lines.into_iter().all(|line| line.is_excluded) {
+            let has_model_charges = invoices
+                .get(provider)
+                .is_some_and(|invoice| invoice.lines.iter().any(|line| !line.is_excluded));
+            if !has_model_charges {
                 let months: Vec<_> =
                     months.iter().map(|month| date_of(*month).strftime("%Y-%m").to_string()).collect();
                 return Err(format!(
@@ -280,8 +292,22 @@ impl<'a> Sums<'a> {
         Ok(exports)
     }
 
+    /// Turns the sums into invoice lines, by provider.
     fn take_invoices(&mut self) -> BTreeMap<String, Invoice> {
         let mut invoices = BTreeMap::<String, Invoice>::new();
+        self.move_charges_to(&mut invoices);
+        self.move_excluded_to(&mut invoices);
+        // A fixed order gives the same rounding each time.
+        for Invoice { lines, .. } in invoices.values_mut() {
+            lines.sort_by(|one, other| {
+                (one.day, &one.model, &one.key).cmp(&(other.day, &other.model, &other.key))
+            });
+        }
+        invoices
+    }
+
+    /// Adds a line for each charge, and a note for those whose token count is unreliable.
+    fn move_charges_to(&mut self, invoices: &mut BTreeMap<String, Invoice>) {
         let mut miscounted = BTreeSet::new();
         for (key, total) in self.charges.drain() {
             let mut values = key.name.split(SEPARATOR);
@@ -304,13 +330,16 @@ impl<'a> Sums<'a> {
             );
             invoices.entry(provider).or_default().notes.push(note);
         }
+    }
 
+    /// Adds a line for each excluded service.
+    fn move_excluded_to(&mut self, invoices: &mut BTreeMap<String, Invoice>) {
         for (key, cost) in self.excluded.drain() {
             let mut values = key.name.split(SEPARATOR).map(str::to_owned);
             let provider = values.next().unwrap_or_default();
-            let model = values.next().unwrap_or_default();
+            let service = values.next().unwrap_or_default();
             let line = InvoiceLine {
-                model,
+                model: service,
                 key: UNREAD_KEY.to_owned(),
                 is_description: true,
                 is_excluded: true,
@@ -320,17 +349,10 @@ impl<'a> Sums<'a> {
             invoice.keys.insert(line.key.clone(), ProviderKey { is_opaque: true, ..ProviderKey::default() });
             invoice.lines.push(key.with_amounts(line, cost));
         }
-        // A fixed order gives the same rounding each time.
-        for Invoice { lines, .. } in invoices.values_mut() {
-            lines.sort_by(|one, other| {
-                (one.day, &one.model, &one.key).cmp(&(other.day, &other.model, &other.key))
-            });
-        }
-        invoices
     }
 }
 
-impl Key {
+impl SumKey {
     fn with_amounts(&self, line: InvoiceLine, Cost { units, nano_usd }: Cost) -> InvoiceLine {
         let billed = (!self.currency.is_usd())
             .then(|| Money { currency: self.currency.clone(), micros: micros(units) });

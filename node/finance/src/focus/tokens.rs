@@ -1,4 +1,7 @@
-//! Counts the tokens of a row, and checks the count against the row's cost and unit price.
+//! Counts the tokens of a row of a billing export, and checks the count against the row's cost and unit price.
+//!
+//! A row's quantity is in blocks of some *size*: 2.5 with the unit `1K tokens` is 2,500 tokens. Each cloud states the
+//! size in another way, and some state it wrongly or not at all.
 
 use super::columns::{Column, Record};
 use super::numbers::Decimals;
@@ -31,9 +34,16 @@ pub(super) fn count(record: &Record<'_>, quantity: f64, mut decimals: Decimals) 
     let size = size.unwrap_or_else(|| if is_in_millions(record, quantity, cost) { 1e6 } else { 1.0 });
 
     let price = positive(Column::ContractedUnitPrice).or_else(|| positive(Column::ListUnitPrice));
-    let Some(price) = price.filter(|_| cost > 0.0 && quantity > 0.0) else { return Some(quantity * size) };
-    let excess = cost / price / quantity;
-    let is_about = |factor: f64| (factor / MAX_PRICE_FACTOR..factor * MAX_PRICE_FACTOR).contains(&excess);
+    // Without a price, a cost and a quantity, there is nothing to check.
+    let Some(price) = price else { return Some(quantity * size) };
+    let can_check = cost > 0.0 && quantity > 0.0;
+    if !can_check {
+        return Some(quantity * size);
+    }
+
+    // The cost should be about price times quantity, which makes this ratio about 1.
+    let ratio = cost / price / quantity;
+    let is_about = |factor: f64| (factor / MAX_PRICE_FACTOR..factor * MAX_PRICE_FACTOR).contains(&ratio);
     if is_about(1.0) {
         Some(quantity * size)
     } else if is_about(size) {
@@ -46,8 +56,8 @@ pub(super) fn count(record: &Record<'_>, quantity: f64, mut decimals: Decimals) 
     }
 }
 
-/// AWS Marketplace has the unit `Units`. The description may state the size. In older exports of the services named
-/// `… Bedrock Edition`, only the price shows it.
+/// Whether a row with the unit `Units`, as at AWS Marketplace, counts millions of tokens. The description may say so.
+/// In older exports of the services named `… Bedrock Edition`, only the price shows it.
 fn is_in_millions(record: &Record<'_>, quantity: f64, cost: f64) -> bool {
     if !record.is(Column::PricingUnit, "units") {
         return false;

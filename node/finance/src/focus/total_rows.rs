@@ -1,4 +1,7 @@
-//! Recognizes the rows that people add below a table: totals and remarks.
+//! Recognizes the rows that people add to a billing export in a spreadsheet: totals and remarks.
+//!
+//! Such rows must be skipped, but a damaged charge must not be. So a row counts as a charge unless it clearly is none,
+//! and the caller then reports what is wrong with it.
 
 use std::borrow::Cow;
 
@@ -28,7 +31,8 @@ pub(super) enum RowKind {
 }
 
 impl Totals {
-    /// `cells` has the whole row.
+    /// Classifies the next row, and updates the sums. `cells` has the whole row, including the columns that `record`
+    /// lacks.
     pub(super) fn classify<'c>(
         &mut self,
         record: &Record<'_>,
@@ -43,26 +47,37 @@ impl Totals {
             return RowKind::Charge;
         }
 
-        let filled: Vec<_> = cells.filter(|cell| !cell.trim().is_empty()).collect();
-        let agrees = |amount: f64| {
-            [self.all, self.since_last_total].iter().any(|sum| (sum - amount).abs() < TOLERANCE)
-        };
-        let has_label = filled.iter().any(|cell| is_label(cell));
         // A charge that has only lost its date must not be taken for a total.
-        let is_bare = record.get(Column::ServiceName).is_empty() || record.get(Column::Provider).is_empty();
-        let kind = match amount {
-            _ if !is_bare => return RowKind::Charge,
-            Some(amount) if agrees(amount) => RowKind::Total,
-            Some(amount) if has_label => RowKind::Other(format!(
-                "it states a total of {amount}, but the rows before it add up to {:.2}",
-                self.all
-            )),
-            None if has_label => RowKind::Total,
-            None if filled.len() <= 1 => RowKind::Other("it is not a charge, and was skipped".to_owned()),
-            Some(_) | None => return RowKind::Charge,
-        };
+        if !record.get(Column::ServiceName).is_empty() && !record.get(Column::Provider).is_empty() {
+            return RowKind::Charge;
+        }
+        let filled: Vec<_> = cells.filter(|cell| !cell.trim().is_empty()).collect();
+        let Some(kind) = self.total_or_remark(amount, &filled) else { return RowKind::Charge };
         self.since_last_total = 0.0;
         kind
+    }
+
+    /// Classifies a row without a date, from its cost and its non-empty cells. `None` if it may be a damaged charge.
+    fn total_or_remark(&self, amount: Option<f64>, filled: &[Cow<'_, str>]) -> Option<RowKind> {
+        let has_label = filled.iter().any(|cell| is_label(cell));
+        let Some(amount) = amount else {
+            if has_label {
+                return Some(RowKind::Total);
+            }
+            let is_remark = filled.len() <= 1;
+            return is_remark.then(|| RowKind::Other("it is not a charge, and was skipped".to_owned()));
+        };
+
+        // The amount may be a grand total or a subtotal.
+        if [self.all, self.since_last_total].iter().any(|sum| (sum - amount).abs() < TOLERANCE) {
+            return Some(RowKind::Total);
+        }
+        has_label.then(|| {
+            RowKind::Other(format!(
+                "it states a total of {amount}, but the rows before it add up to {:.2}",
+                self.all
+            ))
+        })
     }
 }
 

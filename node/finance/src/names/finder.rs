@@ -1,4 +1,8 @@
-//! Finds known models in the descriptions of charges.
+//! Finds known models in the descriptions of charges on a cloud's bill.
+//!
+//! A *family* is a model's name without a reseller's prefix or a date. The families are indexed by their [`Core`]: the
+//! words and the version that a bill must match exactly. Among the families with the right core, the smallest
+//! [`Distance`] wins. A *brand*, such as `gpt` or `claude`, may appear anywhere in the description.
 
 use std::collections::BTreeSet;
 
@@ -37,27 +41,34 @@ impl<'a> Finder<'a> {
     /// Finds the models of a charge. `spellings` are the parts of its description that start with the model's name, in
     /// order of preference. If there are none, the name may start anywhere.
     pub(crate) fn find(&self, description: &str, spellings: &[String]) -> Found<'a> {
-        let mut text = words(description);
-        text.truncate(MAX_WORDS);
         let mut brands = brands_in(description);
-        let is_found = |found: &Found<'_>| !found.closest.is_empty();
         if spellings.is_empty() {
-            // A name does not start in the middle of another: `5.1 codex mini` is not `codex-mini`.
-            let is_start = |index: &usize| {
-                let previous = index.checked_sub(1).map_or("", |previous| text[previous].as_str());
-                let follows_number = previous.starts_with(|c: char| c.is_ascii_digit());
-                !is_brand(previous) && (!follows_number || is_brand(&text[*index]))
-            };
-            let mut all = (0..text.len()).filter(is_start).map(|start| self.find_at(&text[start..], &brands));
-            return all.find(is_found).unwrap_or_default();
+            return self.find_anywhere(description, &brands);
         }
 
         brands.extend(spellings.iter().flat_map(|spelling| words(spelling)).filter(|word| is_brand(word)));
-        let mut all = spellings.iter().map(|spelling| self.find_alternatives(spelling, &brands));
-        all.find(is_found).unwrap_or_default()
+        let mut results = spellings.iter().map(|spelling| self.find_alternatives(spelling, &brands));
+        results.find(|found| !found.closest.is_empty()).unwrap_or_default()
     }
 
-    /// Reads `Gemini 3.0 / 3.1 Pro` as two names.
+    /// Tries each word of the description as the start of a name, and returns the first match.
+    fn find_anywhere(&self, description: &str, brands: &BTreeSet<String>) -> Found<'a> {
+        let mut text = words(description);
+        text.truncate(MAX_WORDS);
+        // A name must not start in the middle of another: `5.1 codex mini` is not `codex-mini`. So it cannot follow a
+        // brand, and can follow a number only if it starts with a brand itself.
+        let can_start_name = |index: &usize| {
+            let previous = index.checked_sub(1).map_or("", |previous| text[previous].as_str());
+            let follows_number = previous.starts_with(|c: char| c.is_ascii_digit());
+            !is_brand(previous) && (!follows_number || is_brand(&text[*index]))
+        };
+        let mut results =
+            (0..text.len()).filter(can_start_name).map(|start| self.find_at(&text[start..], brands));
+        results.find(|found| !found.closest.is_empty()).unwrap_or_default()
+    }
+
+    /// Finds the models of one spelling. `Gemini 3.0 / 3.1 Pro` is read as two names. If the first is a known model,
+    /// the second counts as related to it.
     fn find_alternatives(&self, spelling: &str, brands: &BTreeSet<String>) -> Found<'a> {
         let alternatives = spelling.split_once(" / ").and_then(|(before, after)| {
             let (start, first) = before.rsplit_once(' ')?;
@@ -74,6 +85,7 @@ impl<'a> Finder<'a> {
         first
     }
 
+    /// Finds the models whose name is at the start of `words`.
     fn find_at(&self, words: &[String], brands: &BTreeSet<String>) -> Found<'a> {
         let billed = ModelName::in_description(words);
         let candidates = self.by_core.get(&billed.core).into_iter().flatten();
@@ -94,7 +106,7 @@ impl<'a> Finder<'a> {
     }
 }
 
-/// The brands that a description names. Without any, the products of OpenAI are GPT models.
+/// The brands that a description names. One that mentions OpenAI and no brand is taken to be about `gpt`.
 fn brands_in(description: &str) -> BTreeSet<String> {
     let text = words(description);
     let mut brands: BTreeSet<String> = text.iter().filter(|word| is_brand(word)).cloned().collect();

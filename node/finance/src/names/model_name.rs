@@ -1,4 +1,9 @@
-//! The parts of a model's name, in whatever order and spelling they are written.
+//! Parses a model's name into parts, so that a bill's spelling can be compared with the ledger's.
+//!
+//! For example, `llama-3.3-70b-instruct` has the *brand* `llama`, the version `33`, the *size* `70b` and the
+//! *qualifier* `instruct`. The version and all unclassified words, such as `mini`, form the [`Core`], which must
+//! match exactly. Most other parts are *optional*: one side may omit them, but the two must not contradict each
+//! other. A *modality* is a word such as `audio`. The lists of words are in `vocabulary`.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +28,7 @@ pub(super) struct ModelName {
     revision: String,
 }
 
-/// What two names of one model have in common exactly.
+/// The parts that must be equal in two names of the same model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Core {
     words: BTreeSet<String>,
@@ -77,10 +82,13 @@ impl ModelName {
         if name.core.version == "1" {
             name.core.version.clear();
         }
-        // One meter covers both modes of a Grok model.
+        // Bills have one name for the `reasoning` and `non-reasoning` modes of a Grok model, so make those optional.
         if name.brands.contains("grok") {
-            name.qualifiers
-                .extend(["reasoning", "non"].into_iter().filter_map(|word| name.core.words.take(word)));
+            for word in ["reasoning", "non"] {
+                if let Some(word) = name.core.words.take(word) {
+                    name.qualifiers.insert(word);
+                }
+            }
         }
         name
     }
@@ -88,7 +96,7 @@ impl ModelName {
     /// Adds the part at the start of `words`, and returns the words after it.
     fn take_part<'w>(&mut self, words: &'w [&'w str]) -> &'w [&'w str] {
         match words {
-            // A price unit, or the format of the weights.
+            // Skip a price unit such as `1k`, or a format of the weights such as `fp8`.
             ["1", "k" | "m", rest @ ..] | ["fp", "4" | "8" | "16", rest @ ..] => rest,
             // `a22b` counts the active parameters.
             ["a", number, "b", rest @ ..] if is_number(number) => {
@@ -106,31 +114,31 @@ impl ModelName {
                 rest
             }
             ["v" | "g", number, rest @ ..] if is_number(number) => match rest {
-                // `v3.1` is a version.
+                // `v3.1` is a version. Drop only the `v`, so that the next calls read the numbers.
                 [minor, ..] if minor.len() == 1 && is_number(minor) && *minor != "0" => &words[1..],
+                // `v2` and `v2.0` are revisions.
                 _ => {
                     (*number).clone_into(&mut self.revision);
                     rest
                 }
             },
+            [number, rest @ ..] if is_number(number) && starts_date(number, rest) => {
+                // The date includes the numbers after it, up to one that is a size.
+                let is_size =
+                    |index: usize| rest.get(index + 1).is_some_and(|unit| SIZE_UNITS.contains(unit));
+                let length =
+                    (0..rest.len()).take_while(|index| is_number(rest[*index]) && !is_size(*index)).count();
+                self.date = words[..=length].concat();
+                &rest[length..]
+            }
             [number, rest @ ..] if is_number(number) => {
-                if starts_date(number, rest) {
-                    // A date takes the numbers after it, unless they are sizes.
-                    let is_size =
-                        |index: usize| rest.get(index + 1).is_some_and(|unit| SIZE_UNITS.contains(unit));
-                    let length = (0..rest.len())
-                        .take_while(|index| is_number(rest[*index]) && !is_size(*index))
-                        .count();
-                    self.date = words[..=length].concat();
-                    return &rest[length..];
-                }
                 // `2.0` is version 2.
                 if *number != "0" {
                     self.core.version.push_str(number);
                 }
                 rest
             }
-            // The name of a fine-tuned model goes on with its owner and its job.
+            // Ignore the rest of a fine-tuned model's name, which is its owner and its job.
             ["ft", ..] if !self.core.version.is_empty() => {
                 self.core.words.insert("ft".to_owned());
                 &[]
@@ -170,7 +178,7 @@ impl ModelName {
         if !fits {
             return None;
         }
-        // A model that has the input's modality in its name comes after all that do not.
+        // `Flash Image Input` may be image input to `flash`, or any input to `flash-image`. Prefer the former.
         let needs_input_modality = !self.modalities.is_subset(&billed.modalities);
         Some(Distance {
             only_billed: billed.count_parts_not_in(self) + usize::from(needs_input_modality),
@@ -178,12 +186,14 @@ impl ModelName {
         })
     }
 
+    /// Whether the description has all of this model's brands, and the billed name has no other.
     fn has_brands_of(&self, billed: &Self, brands: &BTreeSet<String>) -> bool {
-        // A name such as `mixtral` needs no brand, but a bill may add one.
-        let is_own_brand = self.brands.is_empty() && self.core.words.iter().any(|word| word.len() > 1);
-        self.brands.is_subset(brands) && (is_own_brand || billed.brands.is_subset(&self.brands))
+        // A name such as `mixtral` identifies the model without a brand, so the bill may add any.
+        let needs_no_brand = self.brands.is_empty() && self.core.words.iter().any(|word| word.len() > 1);
+        self.brands.is_subset(brands) && (needs_no_brand || billed.brands.is_subset(&self.brands))
     }
 
+    /// Whether the bill names all of this model's modalities. It may name further ones only for a multimodal model.
     fn has_modalities_of(&self, billed: &Self) -> bool {
         let is_billed = |modality: &String| {
             billed.modalities.contains(modality) || billed.input_modality.as_ref() == Some(modality)
@@ -193,7 +203,8 @@ impl ModelName {
         self.modalities.iter().all(is_billed) && (is_multimodal || billed.modalities.is_empty())
     }
 
-    /// Whether the bill says more than the brand. For `deepseek-v3` and `mistral-7b`, the optional parts are the name.
+    /// Whether the names agree in more than the brand. `deepseek-v3` and `mistral-7b` have an empty core, so the bill
+    /// must state their revision or size, although those are normally optional.
     fn is_identified_by(&self, billed: &Self) -> bool {
         self.core != Core::default()
             || !self.modalities.is_empty()

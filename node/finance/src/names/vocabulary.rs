@@ -26,15 +26,15 @@ const BILLING_WORDS: &[&str] = &[
     "for", "per", "with", "on", "model", "models",
 ];
 
-/// The first words of model names. Azure's meters leave them to the name of the product.
+/// The first words of model names. Azure's meters omit them, because the product's name has them.
 #[rustfmt::skip]
 const BRANDS: &[&str] = &[
     "gpt", "claude", "gemini", "gemma", "llama", "grok", "deepseek", "mistral", "qwen", "phi", "nova", "titan", "kimi",
     "glm", "minimax", "mai", "fw", "command", "jamba",
 ];
 
-/// Words that mean nothing in a name: companies, and what goes without saying. Azure's `Rsng` marks the GPT-5 that is
-/// not GPT-5 Chat.
+/// Words that are ignored in a name, such as companies. Azure's `Rsng` (reasoning) marks the plain GPT-5, as opposed
+/// to GPT-5 Chat.
 #[rustfmt::skip]
 pub(super) const FILLERS: &[&str] = &[
     "openai", "anthropic", "amazon", "aws", "google", "meta", "microsoft", "azure", "cohere", "xai", "moonshot",
@@ -70,7 +70,7 @@ const ABBREVIATIONS: &[(&str, &[&str])] = &[
     ("txt", &["text"]),
 ];
 
-/// Two words that stand for one. Most are split by their capitals.
+/// Two adjacent words, and the one word that replaces them. Most undo a split at a capital, as in `DeepSeek`.
 const PAIRS: &[([&str; 2], &str)] = &[
     (["ai", "21"], "ai"),
     (["deep", "seek"], "deepseek"),
