@@ -50,6 +50,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) has_fallback: bool,
     /// The time that must pass before the attempt is sent, because the backend has just refused the call.
     pub(crate) delay: Duration,
+    /// Set if the call has spilled over to this backend.
     pub(crate) origin: Option<Origin>,
 }
 
@@ -57,7 +58,7 @@ pub(crate) struct Entry<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Origin {
     pub(crate) candidate: usize,
-    /// As in [`Entry`].
+    /// The time that must pass before the call is sent there again.
     pub(crate) delay: Duration,
 }
 
@@ -95,7 +96,7 @@ pub(crate) async fn enter(
     context: &mut RequestContext,
 ) -> Result<Option<PickerHeaders>, Refusal> {
     let routed @ Routed { plan, call, .. } = entry.routed;
-    let brought = returning.take();
+    let turn_at_origin = returning.take();
     let candidate = &plan.rule.candidates[admission.candidate];
     let model = candidate.model(&call.peek.model);
     let destination = Destination { candidate, model: &model, tier: separate_tier(plan.terms) };
@@ -109,7 +110,7 @@ pub(crate) async fn enter(
     for cap in gates.iter().filter_map(|gate| fitting_cap(&gate.claim)) {
         admission.limit_cap(cap);
     }
-    if let Some(turn) = brought
+    if let Some(turn) = turn_at_origin
         && let Some(gate) = gates.iter_mut().find(|gate| turn.is_of(&gate.queue))
     {
         gate.turn = Some(*turn);
@@ -131,7 +132,8 @@ pub(crate) async fn enter(
     Ok(picker)
 }
 
-/// Attributes a request's wait to the gate of its origin, which has ended it.
+/// Records the wait of a request that has returned to its origin. The wait is attributed to the origin's `gate`,
+/// because that gave the request its turn.
 fn record_return(gate: &Gate<'_>, context: &mut RequestContext) {
     let Some(wait) = &mut context.capacity_wait else { return };
     let capacity = gate.claim.capacity;
@@ -182,7 +184,8 @@ async fn take_turns(waiter: &mut Waiter<'_>, gates: &mut [Gate<'_>]) -> Result<(
             continue;
         }
 
-        // The turns that cost no wait go back at once, and the earned one after `MAX_HOLD`.
+        // The request must wait at this gate, so it gives back the turns that it got without waiting. The turn that it
+        // last waited for is held for up to `MAX_HOLD`.
         let mut held = earned.and_then(|earned: usize| gates[earned].turn.take());
         for gate in &mut *gates {
             gate.turn = None;
@@ -198,14 +201,15 @@ async fn take_turns(waiter: &mut Waiter<'_>, gates: &mut [Gate<'_>]) -> Result<(
     Ok(())
 }
 
-/// The largest output cap that a budget may add, if the Capacity declares a limit toward which caps count.
+/// The largest output cap that a budget may add to the request. Some providers count the cap toward their token limit,
+/// so it must fit into that. `None` if the provider does not, or the Capacity has no configured token limit.
 fn fitting_cap(claim: &Claim<'_>) -> Option<u64> {
     let limit = claim.capacity.settings.per_minute[Meter::Tokens as usize]?;
     let counts_cap = !matches!(claim.counting, Counting::Anthropic | Counting::Gemini | Counting::Usage);
     counts_cap.then(|| TokenLimit { limit, remaining: limit }.fitting_cap())
 }
 
-/// What a request would find at the candidate.
+/// For a dry run, the state of each queue that the request would enter at the candidate with this index.
 pub(crate) fn preview(
     routed @ Routed { gateway, plan, call }: Routed<'_>,
     index: usize,

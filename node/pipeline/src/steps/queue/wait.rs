@@ -1,4 +1,8 @@
 //! A request's wait in the queue of one Capacity: how long it may take, and how it ends.
+//!
+//! A Capacity describes a provider's limits. A `Gate` is one Capacity that the request must pass, and a `Turn` is its
+//! permission to send. Instead of waiting, a request may *spill* over to another backend. If it has to wait there too,
+//! it also waits at its *origin*, the backend that it came from, and goes to whichever has a turn first.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -44,6 +48,8 @@ enum Ending {
     /// The backend has gone out of service, and another one is left.
     OutOfService,
     TurnAtOrigin(Turn),
+    /// The node is shutting down.
+    Draining,
 }
 
 impl Waiter<'_> {
@@ -128,7 +134,7 @@ impl Waiter<'_> {
         let drain = &self.entry.routed.gateway.drain;
         let drain = if self.context.attempts == 0 { &drain.started } else { &drain.timed_out };
         let ended = if let Some(decision) = known {
-            Some(Ending::Decided(decision))
+            Ending::Decided(decision)
         } else {
             self.entry.client.begin_queueing(Queueing {
                 queue: Arc::clone(&gate.queue),
@@ -145,7 +151,7 @@ impl Waiter<'_> {
                     Some(turn) = await_turn(at_origin) => Ending::TurnAtOrigin(turn),
                 }
             };
-            let ended = drain.unless_set(pin!(ending)).await;
+            let ended = drain.unless_set(pin!(ending)).await.unwrap_or(Ending::Draining);
             self.entry.client.end_queueing();
             ended
         };
@@ -158,32 +164,38 @@ impl Waiter<'_> {
         }
 
         let reason = match ended {
-            Some(Ending::Decided(Ok(turn))) => {
+            Ending::Decided(Ok(turn)) => {
                 gauge.outcome = Outcome::Waited;
                 return Ok(turn);
             }
-            None => {
+            Ending::Draining => {
                 gauge.outcome = Outcome::Refused;
                 return Err(Refusal::Draining);
             }
-            Some(Ending::TurnAtOrigin(turn)) => {
+            Ending::TurnAtOrigin(turn) => {
                 *self.returning = Some(Box::new(turn));
                 Reason::Returned
             }
-            Some(Ending::OutOfService) => Reason::Spilled,
-            Some(Ending::Decided(Err(_))) if self.spills(gate) => Reason::Spilled,
-            Some(Ending::Decided(Err(Dismissal::Full))) => Reason::QueueFull,
-            Some(Ending::Decided(Err(Dismissal::TimedOut))) => Reason::TimedOut,
-            Some(Ending::Decided(Err(Dismissal::Hopeless))) => Reason::Hopeless,
+            Ending::OutOfService => Reason::Spilled,
+            Ending::Decided(Err(_)) if self.spills(gate) => Reason::Spilled,
+            Ending::Decided(Err(Dismissal::Full)) => Reason::QueueFull,
+            Ending::Decided(Err(Dismissal::TimedOut)) => Reason::TimedOut,
+            Ending::Decided(Err(Dismissal::Hopeless)) => Reason::Hopeless,
         };
         let moves_on = matches!(reason, Reason::Spilled | Reason::Returned);
         gauge.outcome = if moves_on { Outcome::Spilled } else { Outcome::Refused };
+        Err(self.refusal(gate, limit, reason, delay))
+    }
+
+    /// The refusal of a request that leaves a gate's queue without a turn. The client is told to retry once the queue
+    /// has cleared, and not before `delay` has passed.
+    fn refusal(&self, gate: &Gate<'_>, limit: &'static str, reason: Reason, delay: Duration) -> Refusal {
         let clears_in_ms =
             status(&gate.queue, &gate.claim, gate.priority, self.destination.limit()).clears_in_ms;
         let waited = self.waited();
         let retry_after = Duration::from_millis(clears_in_ms.max(1)).max(delay.saturating_sub(waited));
         let capacity = Arc::clone(&gate.claim.capacity.name);
-        Err(Refusal::NoCapacity(Box::new(NoCapacity { capacity, limit, reason, waited, retry_after })))
+        Refusal::NoCapacity(Box::new(NoCapacity { capacity, limit, reason, waited, retry_after }))
     }
 
     /// The request's record of a wait that begins now, with the state of the queue as the request finds it.
@@ -212,6 +224,7 @@ impl Waiter<'_> {
         let Routed { plan, call, .. } = self.entry.routed;
         // An SDK's timeout for a stream starts again with each keep-alive.
         let gets_keep_alives = call.peek.stream && gate.claim.capacity.max_wait > LONGEST_SILENT_WAIT;
+        // So the stated timeout is ignored, unless it would expire before the keep-alives begin.
         let stated = stated_timeout(&call.headers)
             .filter(|timeout| !gets_keep_alives || *timeout < LONGEST_SILENT_WAIT);
         stated.into_iter().chain(plan.rule.request_timeout).min()
@@ -241,7 +254,7 @@ async fn await_decision(
     let since = Instant::now();
     loop {
         if let Ok(decision) = tokio::time::timeout(HEALTH_INTERVAL, &mut waiting.decision).await {
-            // The queue drops a request's sender only together with a decision.
+            // The channel never closes without a decision, so the fallback value is not used in practice.
             return Ending::Decided(decision.unwrap_or(Err(Dismissal::Full)));
         }
         if since.elapsed() >= MAX_HOLD {

@@ -13,6 +13,7 @@ use crate::call::response::ClientLink;
 use crate::detach::detach;
 use crate::refusal::Refusal;
 
+/// The result of the attempt loop, which also gives the request's context back.
 pub(crate) type Outcome = (Result<Response<ResponseBody>, Refusal>, RequestContext);
 
 /// The attempt loop of a model call, as a future. If the client disconnects while the provider generates a response
@@ -21,6 +22,7 @@ pub(crate) struct Forwarding {
     /// None once it has finished.
     pub(crate) future: Option<Pin<Box<dyn Future<Output = Outcome> + Send>>>,
     pub(crate) client: Arc<ClientLink>,
+    /// Whether the request has been sent to a provider.
     pub(crate) was_sent: Arc<AtomicBool>,
 }
 

@@ -55,6 +55,8 @@ pub(crate) struct ResponseGuard {
 struct Parts {
     /// `None` after its end.
     body: Option<ResponseBody>,
+    /// The start of the body, which was read before this was created. `None` once it has been checked.
+    start: Option<Bytes>,
     owner: ResponseGuard,
     framing: Framing,
     /// The output that has been checked, and waits for the client to read it.
@@ -185,6 +187,8 @@ impl ResponseGuard {
             if ends_first_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole) {
                 return Ok(self.in_parts(body, Framing::Lines(BytesMut::new()), whole.freeze()));
             }
+            // A binary file is recognized by its signature. It cannot be checked, unless it is a document whose text
+            // the rules read.
             let is_too_large = whole.len() > MAX_BYTES;
             let shows_kind = is_too_large || (is_first_chunk && whole.len() >= MIN_BINARY_SIGNATURE_BYTES);
             let binary = if shows_kind { files::binary_kind(&whole) } else { None };
@@ -214,25 +218,13 @@ impl ResponseGuard {
 
     /// Returns a body that checks each part as it arrives. `start` is what has been read of `body` already.
     fn in_parts(self, body: ResponseBody, framing: Framing, start: Bytes) -> ResponseBody {
-        let parts = Parts { body: Some(body), owner: self, framing, ready: VecDeque::new() };
-        // Each call yields the next checked chunk. It reads the body until one is ready, and returns `None` at the end.
-        let next = async |(mut parts, mut start): (Parts, Option<Bytes>)| loop {
-            if let Some(chunk) = parts.ready.pop_front() {
-                if chunk.is_err() {
-                    // When a body fails, hyper discards what it has not written, so let it write first.
-                    tokio::task::yield_now().await;
-                }
-                return Some((chunk, (parts, start)));
-            }
-            let chunk = match start.take() {
-                Some(start) => Some(Ok(start)),
-                None => {
-                    parts.body.as_mut()?.frame().await.map(|frame| Ok(frame?.into_data().unwrap_or_default()))
-                }
-            };
-            parts.push(chunk).await;
+        let parts =
+            Parts { body: Some(body), start: Some(start), owner: self, framing, ready: VecDeque::new() };
+        let next = |mut parts: Parts| async move {
+            let chunk = parts.next_checked().await?;
+            Some((chunk, parts))
         };
-        ResponseBody::Guarded(stream::unfold((parts, Some(start)), next).fuse().boxed())
+        ResponseBody::Guarded(stream::unfold(parts, next).fuse().boxed())
     }
 
     /// Returns an error message to replace one refused MCP message or batch result, so that the rest of the response
@@ -278,6 +270,26 @@ impl Drop for ResponseGuard {
 }
 
 impl Parts {
+    /// Reads the body until a checked chunk is ready. Returns `None` at the end.
+    async fn next_checked(&mut self) -> Option<Result<Bytes, ResponseAborted>> {
+        loop {
+            if let Some(chunk) = self.ready.pop_front() {
+                if chunk.is_err() {
+                    // When a body fails, hyper discards what it has not written, so let it write first.
+                    tokio::task::yield_now().await;
+                }
+                return Some(chunk);
+            }
+            let chunk = if let Some(start) = self.start.take() {
+                Some(Ok(start))
+            } else {
+                let frame = self.body.as_mut()?.frame().await;
+                frame.map(|frame| Ok(frame?.into_data().unwrap_or_default()))
+            };
+            self.push(chunk).await;
+        }
+    }
+
     /// Takes the next chunk of the body, or its end.
     async fn push(&mut self, chunk: Option<Result<Bytes, ResponseAborted>>) {
         let is_end = !matches!(chunk, Some(Ok(_)));

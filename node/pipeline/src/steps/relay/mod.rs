@@ -169,7 +169,7 @@ impl ModelStream {
                 let _turn = ready!(wait.as_mut().poll(cx));
                 self.unparsed = None;
                 self.finish();
-                // Yield, so that the task returns to its worker.
+                // The task has run on a compute thread for this turn. Yield, so that it returns to its worker.
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }

@@ -1,4 +1,7 @@
-//! Builds the client's response. Its body owns the settlement.
+//! Builds the client's response from the upstream's.
+//!
+//! A body that is already complete is settled here. Otherwise the body owns the `SettlementGuard`, and settles the
+//! request when it ends or the client disconnects.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use tollgate_cluster::wallet::PendingWrite;
@@ -19,7 +22,7 @@ const COST_HEADER: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
 /// The budget that truncated the response.
 const ENDED_BY_HEADER: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
 
-/// A response, and the journal record of its settlement.
+/// A response, and the pending journal write of its settlement, if it is already settled.
 pub(crate) struct Relayed {
     pub(crate) response: Response<ResponseBody>,
     pub(crate) unwritten: Option<PendingWrite>,

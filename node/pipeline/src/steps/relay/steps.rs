@@ -1,4 +1,5 @@
-//! What a response passes on its way to the client: its Guardrails, and then its ContentLogs.
+//! The steps that a response passes on its way to the client. First its Guardrails check it, and may mask or block
+//! content. Then its ContentLogs record it.
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::Response;
@@ -34,6 +35,8 @@ impl ResponseSteps {
         response: Result<Response<ResponseBody>, Refusal>,
     ) -> Result<Response<ResponseBody>, Refusal> {
         let Some(mut recorder) = recorder else { return response };
+        // The recorder writes its record when it is dropped. A backend's error is recorded too, even for an endpoint
+        // whose normal responses are omitted.
         if let Err(Refusal::Upstream { body, .. }) = &response {
             recorder.extent = Extent::Whole;
             recorder.push(body);

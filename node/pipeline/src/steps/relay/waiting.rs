@@ -75,7 +75,8 @@ pub(crate) async fn respond(
 async fn header_delay(client: &ClientLink, may_send_early: bool) {
     tokio::time::sleep(MAX_HEADER_DELAY).await;
     loop {
-        // A short wait for capacity holds the headers back, so that its refusal has a status that SDKs retry.
+        // While the request is queued for provider capacity, the headers are sent only if that wait may be long. After
+        // a short wait, a refusal should still get its own status, which SDKs retry.
         if client.is_queued_for_long().unwrap_or(may_send_early) {
             return;
         }
