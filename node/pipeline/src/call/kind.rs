@@ -1,14 +1,13 @@
-//! The kinds of call, and the one table of the steps that do not apply to them.
-//!
-//! A backend or API key is *paused*, for example after a rate limit, so that calls avoid it for a while. Pauses are
-//! normally recorded per model name.
+//! The kinds of call that the gateway serves, and the table of which processing steps each kind skips. The driver and
+//! the steps consult that table through [`Kind::passes`].
 
 use tollgate_api::endpoint::{Dialect, Endpoint};
 use tollgate_crds::Candidate;
 
 use crate::state::objects;
 
-/// The name under which pauses of token counting are recorded, because it has rate limits and permissions of its own.
+/// A backend or API key is *paused*, for example after a rate limit, so that calls avoid it for a while. Pauses are
+/// normally recorded per model name. Token counting uses this name, because it has its own rate limits and permissions.
 /// <https://docs.anthropic.com/en/docs/build-with-claude/token-counting#pricing-and-rate-limits>
 const COUNTING: &str = "token counting";
 /// The name under which pauses of the Realtime API are recorded. A key may lack that API and still work for model

@@ -44,7 +44,8 @@ pub const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
 /// Model names are stored in logs, metric labels and the ledger, so their length is limited.
 pub const MAX_MODEL_BYTES: usize = 256;
 
-/// The socket buffers and queued chunks of a body that is forwarded as it arrives, and the start that the sender keeps.
+/// The memory of a body that is forwarded as it arrives: socket buffers, queued chunks, and the first bytes, which the
+/// sender keeps.
 const STREAM_BUFFER_BYTES: usize = 256 * 1024 + tollgate_upstream::body::MAX_KEPT_BYTES;
 /// Parsing a body up to this size is assumed to need only as much memory as the body itself, which saves a scan. The
 /// error is small, because a worker parses only one body at a time.

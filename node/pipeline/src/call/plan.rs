@@ -1,4 +1,7 @@
-//! What the route step decides about a call.
+//! The result of routing a call: its route rule, its caller, and what limits the choice of backend.
+//!
+//! The route step makes a [`Plan`], and the admit and send steps read it. A *candidate* is one of the rule's backends,
+//! and is identified by its index in the rule.
 
 use std::sync::Arc;
 
@@ -30,12 +33,14 @@ pub(crate) struct Plan {
     pub(crate) is_dry_run: bool,
     /// The backend and key that the call prefers or needs, for its conversation or its stored objects.
     pub(crate) affinity: Affinity,
-    /// A random number, so that all choices for this call agree on whether it returns to a recovering backend.
+    /// A recovering backend gets only some of the calls. This random number decides whether this call is among them,
+    /// so that all its attempts get the same answer.
     pub(crate) draw: u32,
     /// Set for a model call that may use or create objects that the provider stores, such as files. `Scope` translates
     /// their IDs for this caller.
     pub(crate) objects: Option<Box<(Scope, Involvement)>>,
-    /// Set for a request of the Responses API, in case its backend does not keep it.
+    /// Set for a request of the Responses API. If the backend stores no responses, the gateway stores this turn of the
+    /// conversation itself.
     pub(crate) turn: Option<Box<NewTurn>>,
 }
 

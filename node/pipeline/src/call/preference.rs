@@ -1,4 +1,7 @@
-//! Describes a call to the health model and to the choice among a backend's addresses.
+//! Converts a call into the inputs of health tracking and load balancing, whose crates do not know `Call`.
+//!
+//! Health tracking gets a [`Request`]: who calls which model, and which *class* of requests has a comparable latency.
+//! Load balancing gets a [`Preference`], by which it chooses among the addresses of one backend.
 
 use std::borrow::Cow;
 
@@ -50,23 +53,26 @@ pub(crate) fn of<'a>(plan: &'a Plan, call: &Call, model: &'a str, failed: &'a [u
     Preference { request: health_request(plan, call, model), algorithm, hash, failed }
 }
 
-/// Calls are compared only with those that ask for the same work before the first output.
+/// The call's latency class. Calls in one class need similar work before their first output, so their latencies can be
+/// compared.
 fn class(Call { kind, peek, body, .. }: &Call) -> RequestClass {
-    // A response that is not streamed arrives only when all of it has been generated.
-    let length = peek.output_cap.filter(|_| !peek.stream).and_then(|cap| cap.checked_ilog(4));
+    // A response that is not streamed arrives only when all of it has been generated, so its length matters. Output
+    // caps are grouped by powers of 4: 256 to 1,023 tokens form one group, 1,024 to 4,095 the next.
+    let output_cap = if peek.stream { None } else { peek.output_cap };
+    let length_group = output_cap.and_then(|cap| cap.checked_ilog(4));
     let numbers = [
         kind.endpoint().map_or(0, |endpoint| endpoint as u32),
         peek.stream.into(),
         peek.background.into(),
         peek.reasoning,
-        length.unwrap_or(u32::MAX),
+        length_group.unwrap_or(u32::MAX),
     ];
     // A cheaper service tier may be much slower.
     let bytes = numbers.into_iter().flat_map(u32::to_le_bytes).chain(peek.terms.tier.as_str().bytes());
     RequestClass::new(stable_hash(bytes), body.len())
 }
 
-/// `None` if the call lacks the value.
+/// Hashes the part of the call that a consistent-hash policy names. Returns `None` if the call lacks that part.
 fn hash(key: &HashKey, Call { headers, uri, remote, .. }: &Call) -> Option<u32> {
     let of_text = |text: &str| stable_hash(text.bytes());
     let combine = |one: u32, other: u32| one.rotate_left(5) ^ other;

@@ -1,4 +1,9 @@
-//! A backend's response, from the step that receives it to the step that relays it.
+//! The values that the send step, which receives a backend's response, passes to the relay step, which returns it to
+//! the client.
+//!
+//! [`ModelResponse`] is the response to a model call, and [`PermitBody`] is a body that the gateway does not meter.
+//! [`ClientLink`] connects the two steps before a response exists, because a call's attempts may continue after the
+//! client has disconnected.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,7 +43,7 @@ pub(crate) struct ModelResponse {
     pub(crate) idle_timeout: Option<Duration>,
     /// The budget that truncated the response, if the response was assembled from a stream.
     pub(crate) truncated_by: Option<ExhaustedBudget>,
-    /// Whose share of the compute threads parses a large body.
+    /// The consumer whose share of the compute threads is used to parse a large body.
     pub(crate) owner: Owner,
     /// The number of the API key, or 0 without one. `None` if the response is translated.
     pub(crate) key: Option<u32>,
@@ -50,7 +55,7 @@ pub(crate) struct ResponseGuards {
     pub(crate) _in_flight: InFlightGuard,
     pub(crate) _permit: StreamPermit,
     pub(crate) key: Option<KeyGuard>,
-    /// Tells the responding endpoint's health how the response goes on.
+    /// Reports the response's progress to the health tracking of its endpoint.
     pub(crate) observation: Observation,
 }
 
@@ -73,7 +78,7 @@ pub(crate) struct ClientLink {
     queueing: Mutex<Option<Queueing>>,
     /// The client has disconnected, so no further attempt is made.
     pub(crate) is_gone: AtomicBool,
-    /// The current attempt, which may outlive the client.
+    /// Reports a disconnect to health tracking, if the current attempt continues without the client.
     attempt: Mutex<Option<Abandonment>>,
 }
 
@@ -99,7 +104,7 @@ impl ClientLink {
         }
     }
 
-    /// While the call waits for provider capacity, whether that may take long.
+    /// Whether the call's wait for provider capacity may take long, or `None` if it is not waiting.
     pub(crate) fn is_queued_for_long(&self) -> Option<bool> {
         let queueing = self.queueing();
         queueing.as_ref().filter(|queueing| queueing.waited.is_none()).map(|queueing| queueing.is_long)
@@ -115,7 +120,8 @@ impl ClientLink {
         self.queueing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Names the attempt that the client now waits for. Any other attempt ends with its client.
+    /// Registers the current attempt, so that [`ClientLink::leave`] can report a disconnect to its `observation`. That
+    /// is needed only if the attempt outlives the client.
     pub(crate) fn wait_for(&self, observation: &Observation) {
         if self.needs_final_usage.load(Ordering::Relaxed) {
             *self.attempt.lock().unwrap_or_else(PoisonError::into_inner) = Some(observation.abandonment());
@@ -131,19 +137,19 @@ impl ClientLink {
     }
 }
 
+/// Whether an error inside a 200 response counts against the backend's health. A generation that fails because of its
+/// prompt does not.
+pub(crate) fn is_server_fault(error: &ApiError) -> bool {
+    matches!(error.kind, ErrorKind::Overloaded | ErrorKind::Timeout | ErrorKind::Internal)
+        || (error.kind == ErrorKind::Upstream && !error.is_generation_failure())
+}
+
 /// An upstream's response body with its stream permit.
 pub struct PermitBody {
     pub(crate) body: IncomingBody,
     pub(crate) permit: StreamPermit,
     /// Masks the gateway's credentials if the upstream repeats them.
     pub(crate) redactor: Redactor,
-}
-
-/// Whether an error inside a 200 response counts against the backend's health. A generation that fails because of its
-/// prompt does not.
-pub(crate) fn is_server_fault(error: &ApiError) -> bool {
-    matches!(error.kind, ErrorKind::Overloaded | ErrorKind::Timeout | ErrorKind::Internal)
-        || (error.kind == ErrorKind::Upstream && !error.is_generation_failure())
 }
 
 impl Body for PermitBody {

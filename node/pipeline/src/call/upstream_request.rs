@@ -1,4 +1,5 @@
-//! A model call in the form that one backend receives.
+//! A model call in the form that one backend receives. The translate step builds a [`PreparedRequest`] from the call
+//! and its [`RequestOptions`], and the send step sends it to one of the backend's endpoints after another.
 
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
@@ -91,6 +92,6 @@ pub(crate) fn target<'a>(
     }
 }
 
-/// Asks a candidate for the input tokens of a call. Admission gets it from the driver, because only the driver sends.
-/// The `usize` is the candidate's index.
+/// Asks a candidate for the input tokens of a call. The `usize` is the candidate's index.
+/// The driver passes this function to the admit step, because only the driver may send requests.
 pub(crate) type InputCounter = for<'a> fn(Routed<'a>, usize) -> BoxFuture<'a, Option<u64>>;

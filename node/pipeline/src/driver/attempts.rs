@@ -66,12 +66,8 @@ pub(super) async fn run<E: Exchange>(
         exchange.end_attempt(candidate, &error);
 
         let relevance = Relevance::of(&error, role);
-        // The client gets this error unless another candidate had a more relevant one. A request that the primary finds
-        // invalid, an expired deadline or a drain is always reported.
-        let is_invalid =
-            role == Role::Primary && matches!(error.cause, Cause::Request | Cause::ContextOverflow);
-        let is_conclusive =
-            is_invalid || error.is_past_deadline() || matches!(error.refusal, Refusal::Draining);
+        // The client gets this error unless another candidate had a more relevant one.
+        let is_conclusive = is_always_reported(&error, role);
         let hides_this_error = |earlier: &Failure| {
             !is_conclusive && earlier.candidate != candidate && earlier.relevance > relevance
         };
@@ -93,11 +89,22 @@ pub(super) async fn run<E: Exchange>(
     }
 }
 
+/// Whether `error` replaces any earlier one: the primary finds the request invalid, the deadline has passed, or the
+/// node is draining.
+fn is_always_reported(error: &AttemptError, role: Role) -> bool {
+    let is_invalid = role == Role::Primary && matches!(error.cause, Cause::Request | Cause::ContextOverflow);
+    is_invalid || error.is_past_deadline() || matches!(error.refusal, Refusal::Draining)
+}
+
 impl Relevance {
     fn of(error: &AttemptError, role: Role) -> Self {
+        if error.is_unfit() {
+            return Self::Unfit;
+        }
+        if !error.refusal.is_retryable() {
+            return Self::Final;
+        }
         match role {
-            _ if error.is_unfit() => Self::Unfit,
-            _ if !error.refusal.is_retryable() => Self::Final,
             Role::Fallback => Self::RetryableAtFallback,
             Role::Primary => Self::RetryableAtPrimary,
         }

@@ -1,4 +1,8 @@
 //! Admits a batch: the cost of its lines is reserved together, as a job.
+//!
+//! Each *line* of a batch's input is one model request, and is authorized as a call of its own. `add_to_batch` adds its
+//! max cost to a [`BatchCost`]. If the input is a file, [`BatchFile`] uploads a copy that has the checked lines.
+//! `submit_batch` then reserves the total cost and creates the batch at the provider.
 
 use bytes::Bytes;
 use http::HeaderValue;
@@ -40,12 +44,12 @@ impl BatchFile {
     /// Starts the form for a file of `length` bytes, with these further `fields`. Also returns the body to send.
     pub fn start(name_prefix: &str, fields: &[(&'static str, &'static str)], length: u64) -> (Self, Payload) {
         let boundary = format!("{:032x}", rand::random::<u128>());
-        let part = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
+        let part_start = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
         let fields = [("purpose", "batch")].iter().chain(fields);
         let mut head: Vec<_> =
-            fields.map(|(name, value)| format!("{part}\"{name}\"\r\n\r\n{value}\r\n")).collect();
+            fields.map(|(name, value)| format!("{part_start}\"{name}\"\r\n\r\n{value}\r\n")).collect();
         let name = format!("{name_prefix}batch_input.jsonl");
-        head.push(format!("{part}\"file\"; filename=\"{name}\"\r\n{FILE_TYPE_HEADER}\r\n\r\n"));
+        head.push(format!("{part_start}\"file\"; filename=\"{name}\"\r\n{FILE_TYPE_HEADER}\r\n\r\n"));
         let head = head.concat();
         let tail = format!("\r\n--{boundary}--\r\n");
         let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"));
@@ -75,7 +79,7 @@ impl BatchFile {
 }
 
 impl Authorized {
-    /// Adds a line to `cost`, and returns it as the candidate must get it.
+    /// Adds this line's max cost to `cost`, and returns the line as it must be sent to the candidate backend.
     pub async fn add_to_batch(
         &self,
         candidate: usize,

@@ -40,24 +40,26 @@ impl Authorized {
         let state = &mut *self.0;
         let guard = state.request_guard(context)?;
 
-        // A ContentLog gets every placeholder. The server gets the real values where a rule restores them.
+        // A ContentLog gets the message with all its sensitive values masked. A rule may restore the real values for
+        // tools, and then the server gets a version of its own.
         let json = message.to_json();
-        let masked = state.inspect(&json, Format::API, context).await?;
-        let changed = if guard.is_some_and(|guard| guard.has_restoring_rule()) {
+        // Each version is `None` if no Guardrail has changed the message.
+        let for_log = state.inspect(&json, Format::API, context).await?;
+        let for_server = if guard.is_some_and(|guard| guard.has_restoring_rule()) {
             state.inspect_for(Recipient::Tool, &json, Format::API, context).await?
         } else {
-            masked.clone()
+            for_log.clone()
         };
-        state.record_request(masked.as_deref().unwrap_or(&json), context).await?;
+        state.record_request(for_log.as_deref().unwrap_or(&json), context).await?;
 
         if let Some(info) = &mut context.mcp {
             info.request = (json.len() <= MAX_PROMPT_BYTES).then_some(json);
         }
 
-        let is_masked = changed.is_some();
-        if let Some(changed) = changed {
-            let read = || Message::read(&changed);
-            message = state.call.memory.owner().run_sized(Effort::Parse, changed.len(), read).await?;
+        let is_masked = for_server.is_some();
+        if let Some(for_server) = for_server {
+            let read = || Message::read(&for_server);
+            message = state.call.memory.owner().run_sized(Effort::Parse, for_server.len(), read).await?;
         }
         Ok(MessageCheck { message: Checked::new(message), is_masked })
     }

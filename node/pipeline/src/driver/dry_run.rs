@@ -1,5 +1,8 @@
 //! Runs a sample request through the pipeline's own steps, up to the point where it would reserve budget and go
 //! upstream. Nothing is charged or logged.
+//!
+//! A *candidate* is one of the matched rule's backends. A *Capacity* is a queue that keeps requests within a provider's
+//! rate limits.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,7 +27,7 @@ use crate::steps::admit::preview::{self, Unpaid};
 use crate::steps::queue::{self, Preview};
 use crate::steps::route;
 
-/// What the steps of a dry run have found. Those that the request would not reach leave their fields empty.
+/// What the steps of a dry run have found. A step that the request would not reach leaves its fields empty.
 #[derive(Default)]
 pub struct DryRun {
     pub rule: Option<Arc<Rule>>,
@@ -40,7 +43,7 @@ pub struct DryRun {
     pub headers: HeaderMap,
     /// The verdict of the budgets for each of the rule's candidates.
     pub verdicts: Vec<Result<(), Unpaid>>,
-    /// The candidate whose verdict applies.
+    /// The index of the candidate whose verdict decides what the client would get.
     deciding: Option<usize>,
     refusal: Option<Refusal>,
     /// Whether the run ends before the budgets and Capacities.
@@ -94,8 +97,8 @@ impl DryRun {
         if let Some(refusal) = &self.refusal {
             return Some(refusal);
         }
-        // No step has refused, so the budgets of the deciding candidate do. Their `OnExhausted` action is not needed.
-        let (refusal, _) = self.verdicts[self.deciding?].as_ref().err()?;
+        // No step has refused the request, but the budgets of the deciding candidate may.
+        let (refusal, _on_exhausted) = self.verdicts[self.deciding?].as_ref().err()?;
         Some(refusal)
     }
 
@@ -123,8 +126,7 @@ impl DryRun {
 
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;
-        // A dry run does not run the Guardrails, but selecting them can already refuse the call. The empty list names
-        // none besides those that cover it.
+        // A dry run does not run the Guardrails, but selecting them can already refuse the call.
         state.select_guard(&[], context)?;
         let routed @ Routed { plan, call, .. } = state.routed();
         if self.skips_limits {

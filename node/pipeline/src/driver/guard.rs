@@ -3,6 +3,9 @@
 //! A *Guardrail* is a policy whose rules block, mask or flag text in requests and responses. A `Guard` holds all
 //! Guardrails of one call. A *candidate* is one of the backends of a route rule. A *protocol* is the code above the
 //! driver that handles one API, such as batches or MCP.
+//!
+//! Masking replaces a value with a *placeholder*, and a *restoring* rule puts the value back in the response. A rule
+//! with a *service* sends the text to an external checker.
 
 use std::sync::Arc;
 
@@ -70,7 +73,10 @@ impl State {
         false
     }
 
-    /// The Guardrails that cover the call, and those that are `named`. A named rule must not call its service.
+    /// Builds the guard from the Guardrails that cover the call. Returns `None` if there are none.
+    ///
+    /// `named` is empty except for the part of an upload, where it comes from [`Admitted::upload_parameters`]. It has
+    /// the names of further Guardrails to apply, and of rules that must not call their service.
     pub(super) fn select_guard(
         &self,
         named: &[&str],
@@ -114,7 +120,7 @@ impl State {
         };
         let rules = guard.guardrails.iter().flat_map(|guardrail| &guardrail.rules);
         guard.forbidden = rules.filter(is_forbidden).map(|rule| Arc::clone(&rule.name)).collect();
-        // A response that could not be checked would be paid for in vain.
+        // If residency rules would keep the response from being checked, refuse now, before the response is paid for.
         if call.kind.endpoint().is_some() {
             guard.check_residency(Phase::Response)?;
         }
@@ -208,12 +214,12 @@ impl State {
         // protocol upgrade, that applies to both directions. A URL-encoded body counts as unreadable too, but unless
         // that blocks it, its text is still inspected.
         let kind = opaque_kind.unwrap_or(spans::Kind::Unreadable);
-        let result = match self.call.upgrade {
-            Some(_) => [Phase::Request, Phase::Response]
-                .into_iter()
-                .try_for_each(|phase| guard.unreadable(phase, kind)),
-            None if is_opaque || is_url_encoded => guard.unreadable(Phase::Request, kind),
-            None => Ok(()),
+        let result = if self.call.upgrade.is_some() {
+            guard.unreadable(Phase::Request, kind).and_then(|()| guard.unreadable(Phase::Response, kind))
+        } else if is_opaque || is_url_encoded {
+            guard.unreadable(Phase::Request, kind)
+        } else {
+            Ok(())
         };
         context.guardrails.extend(&guard.take_results());
         result?;
@@ -251,10 +257,41 @@ impl State {
         result
     }
 
-    /// The guard for the response, or `None` if no rule reads responses. `protocol` tells it the response's format.
-    fn response_guard(&self, protocol: Protocol, context: &mut RequestContext) -> Option<ResponseGuard> {
+    /// The guard for the response, or `None` if no rule reads responses.
+    fn response_guard(&self, context: &mut RequestContext) -> Option<ResponseGuard> {
         let guard = self.guard().filter(|guard| guard.reads(Phase::Response))?;
-        Some(ResponseGuard::new(Arc::clone(guard), protocol, self.call.memory.sibling(), context))
+        Some(ResponseGuard::new(
+            Arc::clone(guard),
+            self.response_format(),
+            self.call.memory.sibling(),
+            context,
+        ))
+    }
+
+    /// The format in which the Guardrails must read the call's response.
+    fn response_format(&self) -> Protocol {
+        let call = &self.call;
+        match call.kind {
+            Kind::Http => Protocol::Http,
+            Kind::McpMessage | Kind::ToolCall => Protocol::Mcp,
+            Kind::ObjectRead if self.is_download() => Protocol::File,
+            Kind::Model(_)
+            | Kind::BatchLine(_)
+            | Kind::Realtime
+            | Kind::ObjectWrite
+            | Kind::ObjectRead
+            | Kind::NewBatch
+            | Kind::UploadPart
+            | Kind::Lookup => {
+                // A call about stored objects has no endpoint. The only such objects that can be streamed are
+                // responses and interactions.
+                let endpoint = call.kind.endpoint().unwrap_or_else(|| {
+                    let is_interaction = call.uri.path().contains(Endpoint::Interactions.path());
+                    if is_interaction { Endpoint::Interactions } else { Endpoint::Responses }
+                });
+                Protocol::Model(ClientStream::new(endpoint, &call.peek))
+            }
+        }
     }
 }
 
@@ -285,7 +322,6 @@ impl Admitted {
     /// The Guardrails that the call's response has to pass, and the recorder that writes it to a ContentLog.
     pub fn response_steps(&self, context: &mut RequestContext) -> ResponseSteps {
         let state = &self.state;
-        let call = &self.state.call;
         if state.guard().is_none() && !state.has_content_logs() {
             return ResponseSteps::default();
         }
@@ -298,28 +334,7 @@ impl Admitted {
         let recorder = download_recorder.as_ref().or(state.recorder.as_ref());
         let recorder = recorder.map(|recorder| Box::new(recorder.response(state.guard().cloned())));
 
-        let protocol = match call.kind {
-            Kind::Http => Protocol::Http,
-            Kind::McpMessage | Kind::ToolCall => Protocol::Mcp,
-            Kind::ObjectRead if is_download => Protocol::File,
-            // A call about stored objects has no endpoint. The only such objects that can be streamed are responses
-            // and interactions.
-            Kind::Model(_)
-            | Kind::BatchLine(_)
-            | Kind::Realtime
-            | Kind::ObjectWrite
-            | Kind::ObjectRead
-            | Kind::NewBatch
-            | Kind::UploadPart
-            | Kind::Lookup => Protocol::Model(ClientStream::new(
-                call.kind.endpoint().unwrap_or_else(|| {
-                    let is_interaction = call.uri.path().contains(Endpoint::Interactions.path());
-                    if is_interaction { Endpoint::Interactions } else { Endpoint::Responses }
-                }),
-                &call.peek,
-            )),
-        };
-        ResponseSteps { guard: state.response_guard(protocol, context), recorder }
+        ResponseSteps { guard: state.response_guard(context), recorder }
     }
 
     /// The names of the call's Guardrails, as a query parameter for the ID of a resumable upload. The upload's parts

@@ -62,18 +62,8 @@ pub(super) async fn caller(
     if let Some(changes) = changes {
         changes.apply(&mut call.headers);
     }
-    // The service's headers may select another rule, but not one for which the client was never authenticated.
     if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
-        let before = matched.take();
-        let after = route::find(config, call);
-        let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
-        if let Some(after) = &after
-            && before.as_ref().map(scope) != Some(scope(after))
-        {
-            tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
-            return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
-        }
-        matched = after;
+        matched = recompute_route(ingress, call, matched.as_ref(), &settings)?;
     }
 
     context.read_attributes(&call.headers); // The headers may now hold claims.
@@ -93,6 +83,23 @@ pub(super) async fn caller(
             sessions::named(&ingress.gateway.lineage, caller.consumer.name(), &call.headers);
     }
     Ok(Identified { caller, matched })
+}
+
+/// Routes the call again after the external authorization service has changed its headers. They may select another rule
+/// than `before`, but not one for which the client was never authenticated.
+fn recompute_route(
+    ingress: Ingress<'_>,
+    call: &Call,
+    before: Option<&Matched>,
+    settings: &ExtAuth,
+) -> Result<Option<Matched>, Refusal> {
+    let Some(after) = route::find(ingress.config, call) else { return Ok(None) };
+    let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
+    if before.map(scope) != Some(scope(&after)) {
+        tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
+        return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
+    }
+    Ok(Some(after))
 }
 
 /// Adds the caller's agent session, which groups the requests of one run of an agent. It is looked up only if budgets

@@ -1,4 +1,7 @@
-//! Keeps and deletes the turns of a caller, for backends that do not store responses.
+//! Stores and deletes a caller's Responses API conversations, for backends that do not store responses themselves.
+//!
+//! A *turn* is one request with its response. The gateway keeps it in memory (`state::kept`), so that the client can
+//! continue the conversation with `previous_response_id`.
 
 use tollgate_api::objects::turns;
 

@@ -36,6 +36,7 @@ mod session_guard;
 mod token_count;
 mod tools;
 mod upload;
+mod upload_part;
 mod watch;
 
 use std::sync::Arc;
@@ -267,7 +268,7 @@ impl Admitted {
 }
 
 /// Waits in the queue of the reserved candidate until the provider has capacity. Returns the headers for the backend's
-/// endpoint picker, if it needs any.
+/// endpoint picker, if it needs any. See [`queue::enter`] for `returning`.
 async fn take_turn(
     entry: queue::Entry<'_>,
     returning: &mut Option<Box<Turn>>,

@@ -2,7 +2,10 @@
 //! sent again.
 //!
 //! Some OpenAI-compatible servers have only Chat Completions. If the path of the requested API is unknown to a server,
-//! the request is translated to that API instead.
+//! the request is translated to Chat Completions and sent again.
+//!
+//! A *hint* is an optional field that is left out if the server rejects it. A *part* is one of the requests into which
+//! a request with too many inputs is split (see `parts`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -82,8 +85,8 @@ impl<'a> ModelRequest<'a> {
         // If the address fails and the backend has another, this leaves the request in `self.unsent`.
         match attempt.request(addressed, &mut self.unsent).await {
             Ok(response) => {
-                // Chat Completions worked where the requested API did not, so later calls go there directly. Many
-                // servers lack only compaction.
+                // Chat Completions worked where the requested API did not, so later calls go there directly. The
+                // compaction endpoint is an exception, because many servers lack it and have the rest of its API.
                 if self.unknown_path.is_some() && attempt.endpoint != Endpoint::Compact {
                     upstream.mark_chat_only(attempt.gateway.elapsed_ms());
                 }
@@ -179,7 +182,7 @@ impl<'a> ModelRequest<'a> {
 }
 
 impl Attempt<'_> {
-    /// The requests for which the backend would reject the same optional fields.
+    /// The key under which rejected hints are remembered. The backend rejects the same hints for requests of one kind.
     fn request_kind(&self) -> RequestKind<'_> {
         RequestKind {
             consumer: self.plan.caller.consumer.name(),

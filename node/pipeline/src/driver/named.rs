@@ -1,5 +1,8 @@
-//! Authenticates the caller of a dry run who is given by name. The gateway stores no secrets, so the request carries a
-//! placeholder key. If authentication gets as far as looking that key up, the named key takes its place.
+//! Authenticates a dry run as a key or consumer that is given by name, without its secret.
+//!
+//! The gateway stores no secrets, so it first authenticates the request with a random *placeholder* key. The refusal
+//! shows how the rule authenticates: by looking up keys, by verifying tokens, or both. If the named caller could pass
+//! that way, the dry run continues with its identity.
 
 use std::sync::Arc;
 
@@ -34,37 +37,14 @@ pub(super) async fn caller(
     let placeholder = HeaderValue::try_from(format!("Bearer dry-run-{:032x}", rand::random::<u128>()));
     call.headers.insert(header::AUTHORIZATION, placeholder.expect("hex digits are a valid header value"));
     let refusal = match identify::caller(ingress, call, context).await {
+        // The placeholder is no valid credential, so it passes only where anonymous clients do.
         Ok(anonymous) => return Ok(anonymous),
         Err(refusal) => refusal,
     };
     call.headers.remove(header::AUTHORIZATION);
 
     let rule = route::find(config, call);
-    let consumers = &config.snapshot.consumers;
-    // The API keys that the rule's SecurityPolicy lists. If it has any, they replace the consumers' keys.
-    let policy_keys = rule.as_ref().and_then(Matched::access).and_then(|access| access.api_keys.as_ref());
-    let check = |key| check_key(key, consumers, policy_keys.map(|keys| &keys.clients));
-    // An optional JWT policy refuses the placeholder, but lets a real key pass.
-    let jwt = rule.as_ref().and_then(Matched::access).and_then(|access| access.jwt.as_ref());
-    let skips_jwt = matches!(refusal, Refusal::BadToken { .. }) && jwt.is_some_and(|jwt| jwt.optional);
-    let looks_up_keys = skips_jwt || matches!(refusal, Refusal::UnknownKey);
-    // The placeholder's refusal shows how the rule authenticates: by a key lookup, by a token, or by both.
-    let takes_tokens =
-        policy_keys.is_none() && (looks_up_keys || matches!(refusal, Refusal::BadToken { .. }));
-    let identity = match named {
-        Named::Key(key) if looks_up_keys => {
-            check(key)?;
-            key.clone()
-        }
-        Named::Consumer(consumer) if takes_tokens && consumers.has_subject(consumer) => keyless(consumer),
-        Named::Consumer(consumer) if looks_up_keys => {
-            // One usable key is enough.
-            let verdicts = consumers.keys_of(consumer).map(check);
-            verdicts.reduce(Result::or).unwrap_or(Err(refusal))?;
-            keyless(consumer)
-        }
-        Named::Key(_) | Named::Consumer(_) => return Err(refusal),
-    };
+    let identity = named_identity(named, &config.snapshot.consumers, rule.as_ref(), refusal)?;
 
     // The model was an alias of this consumer's. The real model may match another rule, so start again.
     if call.resolve_alias(&identity.consumer)? {
@@ -80,6 +60,42 @@ pub(super) async fn caller(
     let mut caller = Caller::new(Some(identity));
     identify::find_session(ingress, &mut caller, call).await;
     Ok(Identified { caller, matched: rule })
+}
+
+/// Returns the identity of `named` if it could authenticate for `rule`. `refusal` is what the placeholder key got.
+fn named_identity(
+    named: &Named,
+    consumers: &ConsumerTable,
+    rule: Option<&Matched>,
+    refusal: Refusal,
+) -> Result<KeyRecord, Refusal> {
+    let access = rule.and_then(Matched::access);
+    // The API keys that the rule's SecurityPolicy lists. If it has any, they replace the consumers' keys.
+    let policy_keys = access.and_then(|access| access.api_keys.as_ref());
+    let check = |key| check_key(key, consumers, policy_keys.map(|keys| &keys.clients));
+
+    let was_tried_as_key = matches!(refusal, Refusal::UnknownKey);
+    let was_tried_as_token = matches!(refusal, Refusal::BadToken { .. });
+    // An optional JWT policy refuses the placeholder as a bad token, but lets a real key pass.
+    let is_jwt_optional = access.and_then(|access| access.jwt.as_ref()).is_some_and(|jwt| jwt.optional);
+    let takes_keys = was_tried_as_key || (was_tried_as_token && is_jwt_optional);
+    let takes_tokens = policy_keys.is_none() && (was_tried_as_key || was_tried_as_token);
+
+    match named {
+        Named::Key(key) if takes_keys => {
+            check(key)?;
+            Ok(key.clone())
+        }
+        // A consumer with a token subject can authenticate without any key.
+        Named::Consumer(consumer) if takes_tokens && consumers.has_subject(consumer) => Ok(keyless(consumer)),
+        Named::Consumer(consumer) if takes_keys => {
+            // One usable key is enough.
+            let verdicts = consumers.keys_of(consumer).map(check);
+            verdicts.reduce(Result::or).unwrap_or(Err(refusal))?;
+            Ok(keyless(consumer))
+        }
+        Named::Key(_) | Named::Consumer(_) => Err(refusal),
+    }
 }
 
 /// Fails if the key is revoked or expired, or if the route has a list of `clients` that lacks it.

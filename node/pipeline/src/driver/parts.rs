@@ -26,7 +26,17 @@ const MAX_JOINED_BYTES: usize = 4 * MAX_COLLECTED_BYTES;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
+/// The complete response to one part.
+struct PartResponse {
+    /// The part's position in the request.
+    index: usize,
+    processor: exchange::ResponseProcessor,
+    body: Bytes,
+}
+
 impl Attempt<'_> {
+    /// Sends the parts, and joins their responses in order.
+    ///
     /// After a failure no more parts are sent. In-flight parts are read to the end, because they must be charged.
     pub(crate) async fn call_in_parts(&self, parts: &[Bytes]) -> Result<ModelResponse, AttemptError> {
         let send = |(index, part)| async move { (index, self.call_part(part).await) };
@@ -35,22 +45,22 @@ impl Attempt<'_> {
             unsent.by_ref().take(MAX_CONCURRENT_PARTS).map(send).collect();
         let mut responses = Vec::with_capacity(parts.len());
         // The joined response gets the status, headers and timeouts of the part that arrives first.
-        let mut first = None;
+        let mut first_head = None;
         let mut failure = None;
-        let mut length = 0;
+        let mut total_bytes = 0;
         while let Some((index, result)) = in_flight.next().await {
             match result {
                 Ok((response, body)) => {
-                    length += body.len();
+                    total_bytes += body.len();
                     let ModelResponse { processor, status, headers, deadline, idle_timeout, .. } = response;
-                    responses.push((index, (*processor, body)));
-                    first.get_or_insert((status, headers, deadline, idle_timeout));
+                    responses.push(PartResponse { index, processor: *processor, body });
+                    first_head.get_or_insert((status, headers, deadline, idle_timeout));
                 }
                 Err(error) => {
                     failure.get_or_insert(error);
                 }
             }
-            if length > MAX_JOINED_BYTES {
+            if total_bytes > MAX_JOINED_BYTES {
                 failure.get_or_insert_with(|| self.join_error("the joined response is too large"));
             }
             if failure.is_none() {
@@ -58,23 +68,18 @@ impl Attempt<'_> {
             }
         }
 
-        responses.sort_by_key(|(index, _)| *index);
+        responses.sort_by_key(|response| response.index);
         if let Some(error) = failure {
-            // The successful parts are charged. If one reported no usage, its input is estimated from its size.
-            let typical_input = |index: usize| Bound::default().typical_input(parts[index].len());
-            let spent = responses
-                .iter()
-                .map(|(index, (processor, _))| meter::count(processor.stats(), typical_input(*index)).usage);
-            return Err(AttemptError { spent: spent.reduce(Usage::plus).map(Box::new), ..error });
+            return Err(AttemptError { spent: total_usage(&responses, parts).map(Box::new), ..error });
         }
 
         let responses: Vec<(exchange::ResponseProcessor, Bytes)> =
-            responses.into_iter().map(|(_, result)| result).collect();
+            responses.into_iter().map(|response| (response.processor, response.body)).collect();
         let join = move || exchange::join(&responses);
-        let joined = self.call.memory.owner().run_sized(Effort::Parse, length, join).await;
+        let joined = self.call.memory.owner().run_sized(Effort::Parse, total_bytes, join).await;
         let (processor, body) = joined.map_err(|error| self.join_error(&error.message))?;
         let (status, mut headers, deadline, idle_timeout) =
-            first.ok_or_else(|| self.join_error("the batch is empty"))?;
+            first_head.ok_or_else(|| self.join_error("the batch is empty"))?;
         headers.insert(header::CONTENT_TYPE, JSON);
         let content = Content::Complete(vec![body]);
         Ok(ModelResponse {
@@ -118,4 +123,14 @@ impl Attempt<'_> {
         let refusal = Refusal::InvalidResponse { backend: self.backend_name(), reason: reason.to_owned() };
         AttemptError::new(refusal, Cause::Backend)
     }
+}
+
+/// The usage of the parts that have succeeded, or `None` if none has. If a part reported no usage, its input is
+/// estimated from its size.
+fn total_usage(responses: &[PartResponse], parts: &[Bytes]) -> Option<Usage> {
+    let usages = responses.iter().map(|response| {
+        let typical_input = Bound::default().typical_input(parts[response.index].len());
+        meter::count(response.processor.stats(), typical_input).usage
+    });
+    usages.reduce(Usage::plus)
 }

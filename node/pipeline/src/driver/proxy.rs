@@ -1,4 +1,7 @@
-//! Sends the call of an HTTPRoute. There is no failover, because a streamed body is not kept.
+//! Proxies the call of an HTTPRoute to its backend. There is no failover, because a streamed body is not kept.
+//!
+//! A backend may be an inference *pool* of self-hosted model servers. Its *endpoint picker* chooses a server by the
+//! prompt, so the body of a call to a pool is buffered.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,7 +10,7 @@ use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::Either;
 use hyper::body::Body as _;
 use tollgate_api::edit::Segments;
-use tollgate_crds::{Candidate, LoadBalancing, MatchedHttpRule, is_pool};
+use tollgate_crds::{Candidate, LoadBalancing, MatchedHttpRule, Rule, is_pool};
 use tollgate_routing::health::Outcome;
 use tollgate_telemetry::context::RequestContext;
 use tollgate_upstream::body::{Stream, UpstreamBody};
@@ -77,8 +80,8 @@ impl Admitted {
         headers
             .extend(hop::end_to_end(response.headers()).map(|(name, value)| (name.clone(), value.clone())));
 
-        // Watch for a revoked credential only if the response has no known length, so that it can last forever, and if
-        // the client has a credential to lose.
+        // A response of unknown length can last forever, so it is ended if the client's credential is revoked. An
+        // anonymous client has no credential to watch.
         let State { gateway, plan, .. } = &*self.state;
         let is_endless =
             status == StatusCode::SWITCHING_PROTOCOLS || response.body().size_hint().exact().is_none();
@@ -151,7 +154,7 @@ impl Admitted {
         let observation = endpoint.monitor.observe(&preference.request);
         let blame =
             if is_arriving { Blame::ConnectFailure(&observation) } else { Blame::AnyFailure(&observation) };
-        // `admit` has checked the body. It leaves one unread only if no rule reads it.
+        // `admit` has checked the body. It leaves a body unread only if no Guardrail needs it.
         let body: UpstreamBody =
             unread.map_or_else(|| buffered.into(), |unread| Stream::Client(unread).into());
         let mut request = Request::new(Checked::new(body));
@@ -164,12 +167,7 @@ impl Admitted {
         self.admission.start_attempt();
         let response = transport::send(&endpoint, request, Sending::new(Some(timeout), blame)).await;
         let response = response.map_err(|cause| transport::refusal(cause, backend.name.to_string()))?;
-        // An error may be the application's answer to this request, so it moves others only if a policy asks for that.
-        let counts_errors = rule
-            .balancing
-            .health_check
-            .as_ref()
-            .is_some_and(|check| check.errors_in_row.is_some() || check.base_ejection_time.is_some());
+        let counts_errors = counts_server_errors(&rule);
         if response.status().is_server_error() {
             observation.end(if counts_errors { Outcome::Failed } else { Outcome::Denied });
         }
@@ -177,4 +175,11 @@ impl Admitted {
         let in_flight = selection.record_response(&endpoint, &response).with(observation);
         Ok((response, in_flight))
     }
+}
+
+/// Whether a 5xx response counts against the endpoint's health. It may only be the application's answer to one request,
+/// so it counts only if the rule's health check asks for that.
+fn counts_server_errors(rule: &Rule) -> bool {
+    let Some(check) = &rule.balancing.health_check else { return false };
+    check.errors_in_row.is_some() || check.base_ejection_time.is_some()
 }

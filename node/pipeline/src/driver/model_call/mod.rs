@@ -3,13 +3,15 @@
 //! A *candidate* is one of the backends of the route rule. An *attempt* has one candidate and one reservation. It may
 //! send several requests, for example with another API key. `attempts::run` decides what follows a failure, and acts
 //! through the [`Exchange`] methods of `ModelCall`.
+//!
+//! If a backend's rate limits are used up, the call waits in its capacity queue for a [`Turn`]. A call that has moved
+//! on to a fallback's queue *returns* to its *origin*, the earlier candidate, if it gets a turn there first.
 
 mod rate_limits;
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use http::Response;
 use tollgate_api::endpoint::Endpoint;
@@ -46,6 +48,7 @@ use crate::steps::send::failover::Failover;
 use crate::steps::send::{Attempt, Tracking};
 use crate::steps::settle::Handover;
 use crate::steps::{admit, route};
+use rate_limits::Throttled;
 
 /// The attempts of one model call.
 struct ModelCall<'a> {
@@ -59,8 +62,8 @@ struct ModelCall<'a> {
     has_output: bool,
     /// The addresses at which attempts have failed.
     failed_addresses: Vec<u32>,
-    /// The candidate that has last refused the call with 429, and when it may be asked again.
-    throttled: Option<(usize, Instant)>,
+    /// The latest 429 that waiting can cure.
+    throttled: Option<Throttled>,
     /// The turn with which the call returns to an earlier candidate. It is boxed, because most calls have none.
     returning: Option<Box<Turn>>,
 }
@@ -88,7 +91,7 @@ impl Admitted {
         let peek = &state.call.peek;
         let stream = (peek.stream && endpoint.has_output()).then(|| ClientStream::new(endpoint, peek));
         // A slow stream normally gets its 200 headers early, with keep-alives. That is not possible if the rule sets
-        // its own timeouts, because they must result in a 504. `headers_timeout` is set only if it does not.
+        // its own timeouts, because they must result in a 504. Only the default policy has a `headers_timeout`.
         let has_default_timeouts = state.plan.rule.retry_policy.headers_timeout.is_some();
         // `client` tells the attempts when the client has gone, and tells `Forwarding` whether they must then continue.
         let client = Arc::new(ClientLink::default());
@@ -163,7 +166,8 @@ impl Admitted {
         let candidate = admission.candidate;
 
         // `output.key` is the number of the API key that was used, or `None` if the response was translated from
-        // another API. The gateway keeps a turn that the provider does not know or does not store.
+        // another API. If it was translated, or if the provider stores no responses, the gateway stores this turn of
+        // the conversation itself. (That `turn` is unrelated to a queue's `Turn`.)
         let rules =
             || admission.model_rules().unwrap_or_else(|| Arc::new(state.routed().model_rules(candidate)));
         let is_stateless = || rules().stores_responses == Some(false);
@@ -206,7 +210,7 @@ impl<'a> ModelCall<'a> {
     ) -> Result<(ModelRequest<'a>, Tracking), Refusal> {
         let Routed { plan, call, .. } = self.routed;
         let index = failover.index;
-        // The turn is given back if no budget pays for the attempt.
+        // If no budget pays for the attempt, dropping `turn` gives it back to its queue.
         let mut turn = self.returning.take();
         admit::switch_candidate(self.admission, self.routed, index, token_count::count_input).await?;
         self.admission.max_cap = u64::MAX;
@@ -254,8 +258,8 @@ impl<'a> ModelCall<'a> {
         } else {
             None
         };
-        // A request that only counts tokens has its own path. A request with too many inputs for the backend is sent in
-        // parts.
+        // `split` returns the parts of an embeddings request that has too many inputs for the backend, and otherwise
+        // `None`. A request that only counts tokens ignores that result, because it is sent in a way of its own.
         let body = &attempt.call.body;
         let split = || exchange::parts(self.endpoint, body, &request.target(&attempt));
         let parsed_bytes = if self.endpoint == Endpoint::Embeddings { body.len() } else { 0 };

@@ -1,5 +1,8 @@
-//! Connects a model call to the provider's rate limits: its cap has to fit them, and its responses teach them to the
-//! backend's capacity queues.
+//! Connects a model call to the provider's rate limits.
+//!
+//! Before a request is sent, the output *cap* (`max_tokens`) that the gateway adds is lowered to fit the provider's
+//! token limit. Afterwards, the response's rate limit headers and any 429 are reported to the backend's capacity
+//! queues, which learn the limits from them. The call holds a *turn* in each of those queues.
 
 use std::time::{Duration, Instant};
 
@@ -14,11 +17,19 @@ use crate::state::limits::RateLimited;
 use crate::steps::retry::Cause;
 use crate::steps::send::error::AttemptError;
 
-/// A request is never held back for longer after a 429. It is refused instead, because no queue lets it wait that long.
+/// The upper limit of the delay after a 429. No queue lets a request wait this long, so it would be refused.
 const MAX_DELAY: Duration = Duration::from_hours(24);
 
+/// A candidate that has refused the call with 429.
+#[derive(Clone, Copy)]
+pub(super) struct Throttled {
+    candidate: usize,
+    /// When the candidate may be asked again.
+    until: Instant,
+}
+
 impl ModelCall<'_> {
-    /// Lowers the cap that a budget has added to what fits the limit that the candidate's provider has stated.
+    /// Lowers the gateway's output cap, if there is one, so that it fits the token limit that the provider has stated.
     pub(super) fn fit_cap(&mut self, candidate: usize) {
         if !self.admission.has_cap() {
             return;
@@ -35,8 +46,8 @@ impl ModelCall<'_> {
     /// The time that must still pass before the candidate is asked again.
     pub(super) fn delay_at(&self, candidate: usize) -> Duration {
         match self.throttled {
-            Some((throttled, until)) if throttled == candidate => {
-                until.saturating_duration_since(Instant::now())
+            Some(throttled) if throttled.candidate == candidate => {
+                throttled.until.saturating_duration_since(Instant::now())
             }
             Some(_) | None => Duration::ZERO,
         }
@@ -60,8 +71,11 @@ impl ModelCall<'_> {
         }
         let rate_limited =
             self.attempt.as_ref().and_then(|(_, tracking)| tracking.rate_limited.get().copied());
-        // `spent` is usage that the failed attempt is charged for. Such an attempt does not count as throttled.
-        let Some(rate_limited) = rate_limited.filter(|_| error.spent.is_none()) else { return error };
+        let Some(rate_limited) = rate_limited else { return error };
+        // An attempt that is charged for usage does not count as throttled.
+        if error.spent.is_some() {
+            return error;
+        }
 
         let mut may_wait = false;
         for turn in &mut self.admission.turns {
@@ -70,7 +84,8 @@ impl ModelCall<'_> {
         if may_wait && let RateLimited::Throttled(throttle) = rate_limited {
             error.cause = Cause::Throttled;
             let delay = Duration::from_millis(throttle.delay_ms()).min(MAX_DELAY);
-            self.throttled = Some((self.admission.candidate, Instant::now() + delay));
+            self.throttled =
+                Some(Throttled { candidate: self.admission.candidate, until: Instant::now() + delay });
         }
         error
     }
