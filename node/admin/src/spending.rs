@@ -94,7 +94,8 @@ pub(super) async fn ledger(
         let text =
             join_rows(focus::header(), found.lines.iter().map(|line| focus::row(line, &list_costs)), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
-    } else if request.format == Format::Csv {
+    }
+    if request.format == Format::Csv {
         let columns = lines::csv_columns(query);
         let text =
             join_rows(lines::csv_header(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
@@ -105,12 +106,12 @@ pub(super) async fn ledger(
     // node lacks segments (`found.missing`), which could also explain the result. Nor is there one for a caller with a
     // limited scope, because it would reveal which teams exist.
     let may_be_typo = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
-    let suspects = query.filters.iter().filter(|_| may_be_typo);
+    let suspects: &[Filter] = if may_be_typo { &query.filters } else { &[] };
     let report = LedgerReport {
         freshness: freshness.into(),
         fields: Some(query.group_by.iter().map(ToString::to_string).collect()),
         notes: notes(query, &found),
-        unmatched: suspects.filter_map(|filter| unmatched(&admin, filter)).collect(),
+        unmatched: suspects.iter().filter_map(|filter| unmatched(&admin, filter)).collect(),
         missing_regions,
         rows: Vec::new(),
     };

@@ -15,8 +15,8 @@ use tollgate_crds::Severity;
 use tollgate_pipeline::state::readiness::Readiness as NodeReadiness;
 
 use super::admin_request::AdminRequest;
-use super::backend_health;
 use super::reply::{Content, Json, Reply, response};
+use super::{Admin, backend_health};
 
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -40,22 +40,25 @@ pub(super) async fn ready(AdminRequest { admin, .. }: AdminRequest) -> Result<St
     if *admin.draining.borrow() {
         return Err(ApiError::unavailable("draining: this node is shutting down"));
     }
-    let reason = if config.revision == 0 {
-        "no configuration yet"
-    } else if !*admin.is_serving.borrow() {
-        "starting: this node does not accept clients yet"
-    } else {
-        return match admin.gateway.readiness() {
-            NodeReadiness::Ready => Ok(format!("ready\n{}", warnings(&config))),
-            NodeReadiness::Partitioned(cause) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
-            NodeReadiness::NotReady(reason) => Err(ApiError::unavailable(reason)),
-        };
-    };
-    // A node can start without a quorum. That is then the lasting problem, so every phase of the start names it.
-    Err(match admin.gateway.member.node.quorum_problem() {
+    if config.revision == 0 {
+        return Err(still_starting(&admin, "no configuration yet"));
+    }
+    if !*admin.is_serving.borrow() {
+        return Err(still_starting(&admin, "starting: this node does not accept clients yet"));
+    }
+    match admin.gateway.readiness() {
+        NodeReadiness::Ready => Ok(format!("ready\n{}", warnings(&config))),
+        NodeReadiness::Partitioned(cause) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
+        NodeReadiness::NotReady(reason) => Err(ApiError::unavailable(reason)),
+    }
+}
+
+/// The readiness error of a node that is still starting. It also names a missing quorum, which will outlast the start.
+fn still_starting(admin: &Admin, reason: &str) -> ApiError {
+    match admin.gateway.member.node.quorum_problem() {
         Some(problem) => ApiError::unavailable(format!("{reason}; {problem}")),
         None => ApiError::unavailable(reason),
-    })
+    }
 }
 
 /// The liveness probe. Fails only if the node needs a restart.

@@ -20,6 +20,7 @@ pub(super) enum Creator {
     Admin(Option<String>),
     /// A team admin or member, for whom the token acts.
     Person(Box<Person>),
+    /// The stored claims cannot be parsed, so the token is refused.
     Unreadable,
 }
 

@@ -152,6 +152,6 @@ fn visible<'a>(snapshot: &'a Snapshot, principal: &'a Principal) -> impl Iterato
     snapshot.admin_tokens.all().filter(|AdminToken { grant, .. }| {
         let user = grant.user.as_deref();
         let is_in_scope = principal.is_user(user) || principal.sees(grant.team.as_deref(), user);
-        principal.scope().is_none() || is_in_scope && grant.role <= Role::TeamAdmin
+        principal.scope().is_none() || (is_in_scope && grant.role <= Role::TeamAdmin)
     })
 }

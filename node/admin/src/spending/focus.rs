@@ -1,5 +1,6 @@
-//! Writes the ledger as a FOCUS cost and usage dataset, version 1.2, with the provider columns of version 1.3 as well:
-//! <https://focus.finops.org/>.
+//! Writes the ledger as CSV in FOCUS, the FinOps Foundation's format for cost and usage data:
+//! <https://focus.finops.org/>. It follows version 1.2, and has the provider columns of version 1.3 as well. Columns
+//! that the standard does not define start with `x_`.
 
 use jiff::tz::TimeZone;
 use serde_json::{Map, Value, json};
@@ -81,11 +82,13 @@ fn cells(
     let priced = Priced { backend, sent_model, billed_model: billed, source, day: first / 24 };
     let list_cost = list_costs.map_or(0, |list_costs| list_costs.of(priced, &row));
     let list_cost = format_dollars(list_cost.try_into().unwrap_or(i64::MAX));
-    let (quantity, unit, what) = match row.usage.total {
+    let (quantity, unit, what) = if model == SEARCH {
         // These rows hold the fees for a provider's searches, and count as one unit.
-        _ if model == SEARCH => (1, "Units", "fees"),
-        0 => (row.requests, "Requests", "requests"),
-        tokens => (tokens, "Tokens", "tokens"),
+        (1, "Units", "fees")
+    } else if row.usage.total == 0 {
+        (row.requests, "Requests", "requests")
+    } else {
+        (row.usage.total, "Tokens", "tokens")
     };
 
     let mut tags: Map<String, Value> = serde_json::from_str(tags).unwrap_or_default();
@@ -98,7 +101,7 @@ fn cells(
     );
 
     // Each value goes into all the columns that are listed with it.
-    let text: [(&[&'static str], &str); 25] = [
+    let columns: [(&[&'static str], &str); 25] = [
         (&["BilledCost", "EffectiveCost"], &cost),
         (&["ListCost"], &list_cost),
         (&["ContractedCost"], &cost),
@@ -135,18 +138,20 @@ fn cells(
         (&["x_PriceSource"], source),
     ];
 
-    let own = [
+    let attribution = [
         ("x_Organization", organization),
         ("x_Team", team),
         ("x_User", user),
         ("x_Consumer", consumer),
         ("x_RequestedModel", requested),
     ];
-    let text =
-        text.into_iter().flat_map(|(names, value)| names.iter().map(move |name| (*name, value))).chain(own);
-    text.map(|(name, value)| (name, value.to_owned()))
-        .chain(counts(counters).map(|(name, count)| (name, count.to_string())))
-        .collect()
+    let mut all = Cells::new();
+    for (names, value) in columns {
+        all.extend(names.iter().map(|name| (*name, value.to_owned())));
+    }
+    all.extend(attribution.map(|(name, value)| (name, value.to_owned())));
+    all.extend(counts(counters).map(|(name, count)| (name, count.to_string())));
+    all
 }
 
 fn counts(counters: &Counters) -> [(&'static str, u64); 7] {

@@ -1,4 +1,5 @@
-//! The forms that create, change and remove a team.
+//! The forms that create, change and remove a team. They write a Team resource, and up to two Budgets: one for the team
+//! as a whole, and one for each of its members (see [`super::limits`]).
 
 use std::collections::BTreeMap;
 
@@ -43,17 +44,17 @@ pub(crate) async fn set(
         }
         Ok(written)
     };
-    let surprises = surprises(&team, &form, &admin.gateway.config.latest().view.resources);
+    let limit_warnings = limit_warnings(&team, &form, &admin.gateway.config.latest().view.resources);
     let Json(mut result) = forms::submit(&admin, uri.query(), &operator, &write).await?;
-    result.change.warnings.extend(surprises);
+    result.change.warnings.extend(limit_warnings);
     // A new team is expected to have no keys and no members yet.
     let is_expected = |warning: &str| warning.contains(BINDS_NOBODY) || warning.contains("spec.match.user");
     result.change.warnings.retain(|warning| !is_expected(warning));
     Ok(Json(result))
 }
 
-/// Warns where a new limit does not do what it seems to.
-fn surprises(team: &str, form: &TeamForm, resources: &ResourceMap) -> Vec<String> {
+/// Warns if a new period restarts the count of spending, or if an override hides the new limit.
+fn limit_warnings(team: &str, form: &TeamForm, resources: &ResourceMap) -> Vec<String> {
     let mut warnings = Vec::new();
     for (holder, new) in [(Holder::Team, &form.budget), (Holder::Member, &form.member_budget)] {
         let Some(new) = new.as_ref().filter(|new| !new.limit.trim().is_empty()) else { continue };
@@ -130,8 +131,10 @@ fn read_name(text: &str) -> Result<String, ApiError> {
     names::team(text).map_err(|error| ApiError::bad_request(format!("team: {error}")))
 }
 
-/// An older node would ignore a Team, and would reject a Budget with an override that ends.
+/// Fails until the cluster has data format 9. An older node would ignore a Team, and would reject a Budget with an
+/// override that ends.
 fn check_upgraded(admin: &Admin) -> Result<(), ApiError> {
+    // The store has a history only from that format on.
     match admin.store.history() {
         Some(_) => Ok(()),
         None => {

@@ -1,4 +1,7 @@
 //! The two cost Budgets that the forms of a team write: one for the team, and one for each of its members.
+//!
+//! They are ordinary Budgets, which are found again by their names. For the team `search`, these are `team.search` and
+//! `members.search`, with a suffix such as `.week` unless the period is a month.
 
 use jiff::Timestamp;
 use jiff::civil::Date;
@@ -34,7 +37,7 @@ pub(super) struct TeamBudget<'a> {
 }
 
 impl Holder {
-    /// The dimension that splits the Budget. The team's own Budget has one too, because an override needs it.
+    /// The Budget's `per`. The team's own Budget has one too, because an override names a bucket by its `per` value.
     const fn dimension(self) -> &'static str {
         match self {
             Self::Team => "team",
@@ -133,10 +136,11 @@ impl TeamBudget<'_> {
             )));
         }
         let current = self.status();
-        let new_period =
-            every.as_ref().filter(|_| current.as_ref().is_none_or(|current| current.every != *every));
-        // A form may repeat the values of a Budget that is read-only.
-        if new_period.is_none() && current.as_ref().is_some_and(|current| current.limit == limit) {
+        let is_same_period = current.as_ref().is_some_and(|current| current.every == *every);
+        let new_period = if is_same_period { None } else { every.as_ref() };
+        let is_same_limit = current.as_ref().is_some_and(|current| current.limit == limit);
+        // Nothing changes, which is allowed even if the Budget is read-only.
+        if new_period.is_none() && is_same_limit {
             self.keep(written);
             return Ok(());
         }
@@ -145,15 +149,12 @@ impl TeamBudget<'_> {
         object["spec"]["limit"] = format_usd(limit).into();
         if let Some(every) = new_period {
             let key = self.key_for(every);
+            // Another period means another Budget, which replaces the old one.
             if key != self.key() {
                 self.remove(written);
             }
-            let zone = object["spec"]["window"]["timeZone"].take();
             object["metadata"]["name"] = key.name.into();
-            object["spec"]["window"] = json!({"every": every});
-            if !zone.is_null() {
-                object["spec"]["window"]["timeZone"] = zone;
-            }
+            set_period(&mut object, every);
         }
         written.apply.push(object);
         Ok(())
@@ -200,9 +201,11 @@ impl TeamBudget<'_> {
         let bucket = json!({self.holder.dimension(): value});
 
         let mut overrides = object["spec"]["overrides"].as_array().cloned().unwrap_or_default();
+        // A bucket can have both a permanent and a temporary override. The form replaces the one of its own kind, or
+        // removes both if it has neither a limit nor an end.
         let removes_both = limit.is_none() && until.is_none();
-        let is_replaced =
-            |one: &Value| one["for"] == bucket && (removes_both || end_of(one).is_some() == until.is_some());
+        let is_same_kind = |one: &Value| end_of(one).is_some() == until.is_some();
+        let is_replaced = |one: &Value| one["for"] == bucket && (removes_both || is_same_kind(one));
         overrides.retain(|one| !is_replaced(one) && !has_ended(one));
         if let Some(limit) = limit {
             let mut new = json!({"for": bucket, "limit": format_usd(limit)});
@@ -222,6 +225,17 @@ impl TeamBudget<'_> {
     }
 }
 
+/// Replaces the window of a Budget's manifest, and keeps its time zone.
+fn set_period(object: &mut Value, every: &str) {
+    let window = &mut object["spec"]["window"];
+    let zone = window["timeZone"].take();
+    *window = json!({"every": every});
+    if !zone.is_null() {
+        window["timeZone"] = zone;
+    }
+}
+
+/// When an override ends. `None` for a permanent one.
 fn end_of(entry: &Value) -> Option<Timestamp> {
     entry["until"].as_str()?.parse().ok()
 }
@@ -242,7 +256,7 @@ fn read_dollars(text: &str) -> Result<Option<u64>, ApiError> {
     tollgate_crds::read_amount(&amount, &Unit::Cost).map(Some).map_err(invalid)
 }
 
-/// Reads when an override ends. A date is its last day in `zone`.
+/// Reads when an override ends: an RFC 3339 time, or a date, which means the end of that day in `zone`.
 fn read_end(text: &str, zone: &str) -> Result<Timestamp, ApiError> {
     let end_of_day =
         || Ok::<_, jiff::Error>(Date::strptime("%Y-%m-%d", text)?.tomorrow()?.in_tz(zone)?.timestamp());

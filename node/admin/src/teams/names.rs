@@ -35,7 +35,8 @@ impl<'a> KnownTeams<'a> {
         Self { exact, by_lower_case }
     }
 
-    /// The team that `name` means. Without this, `Search` would be a new team that the limits of `search` do not bind.
+    /// The known team with this name, ignoring case if none matches exactly. Otherwise `Search` would become a new
+    /// team, to which the limits of `search` do not apply.
     pub(super) fn find(&self, name: &str) -> Option<&'a str> {
         self.exact.get(name).or_else(|| self.by_lower_case.get(&name.to_lowercase())).copied()
     }
@@ -67,7 +68,7 @@ pub(super) fn team(text: &str) -> Result<String, NameError> {
     }
 }
 
-/// Reads a user's name. One with an `@` must be an e-mail address.
+/// Reads a user's name. One with an `@` must be an e-mail address. Any other follows the rules for a team's name.
 pub(super) fn user(text: &str) -> Result<String, NameError> {
     if text.contains(['@', '＠']) { address(text) } else { team(text) }
 }

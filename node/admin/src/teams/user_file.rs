@@ -1,4 +1,8 @@
-//! Reads a CSV file of users, as spreadsheets save it. One bad row refuses the whole file.
+//! Reads a CSV file of users, as spreadsheets save it, for the import in [`super::users`].
+//!
+//! The encoding, the separator and the columns are detected. The table may follow some title lines. It has either a
+//! header that names the user's column, or no header and rows of the form `address[,team]`. One bad row refuses the
+//! whole file.
 
 use std::collections::HashMap;
 
@@ -30,7 +34,7 @@ pub(super) struct UserFile {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Row {
-    /// The first is 1.
+    /// The line number in the file, from 1.
     pub(super) line: u64,
     pub(super) user: String,
     pub(super) team: Option<String>,
@@ -69,10 +73,20 @@ struct Layout {
     /// The first row. It is a user's if the file has no header.
     first: StringRecord,
     has_header: bool,
+    /// The index of the column with the user.
     user: usize,
     /// Whether the column of the user must hold e-mail addresses.
     is_address: bool,
+    /// The index of the column with the team.
     team: Option<usize>,
+}
+
+/// Collects the rows of a file, and keeps the first of each user.
+struct Collector {
+    file: UserFile,
+    bad_rows: Vec<BadRow>,
+    /// The position in `file.rows` of each user.
+    positions: HashMap<String, usize>,
 }
 
 /// Reads a file in UTF-8, UTF-16 or Windows-1252, whose fields are separated by commas, semicolons, tabs or bars.
@@ -83,17 +97,16 @@ pub(super) fn read(bytes: &[u8]) -> Result<UserFile, FileError> {
     layout.check_columns(&mut file.warnings)?;
 
     let (titles, table) = text.split_at(start);
-    let mut line = 1 + line_breaks(titles);
-    let mut bad_rows = Vec::new();
-    // The position in `file.rows` of each user.
-    let mut positions: HashMap<String, usize> = HashMap::new();
-    for (index, (written, record)) in records(table, layout.separator).enumerate() {
-        let content = written.trim_start_matches('\n');
-        let own_line = line + line_breaks(&written[..written.len() - content.len()]);
-        line += line_breaks(written);
+    let mut collector = Collector { file, bad_rows: Vec::new(), positions: HashMap::new() };
+    let mut next_line = 1 + line_breaks(titles);
+    for (index, (raw, record)) in records(table, layout.separator).enumerate() {
+        // The raw text of a record starts with the empty lines that the CSV reader skipped.
+        let empty_lines = raw.bytes().take_while(|byte| *byte == b'\n').count();
+        let line = next_line + empty_lines as u64;
+        next_line += line_breaks(raw);
         // An open quote takes all later rows into its field.
-        if record.as_slice().contains('\n') && written.matches('"').count() % 2 == 1 {
-            return Err(FileError::OpenQuote(own_line));
+        if record.as_slice().contains('\n') && raw.matches('"').count() % 2 == 1 {
+            return Err(FileError::OpenQuote(line));
         }
         // Files that were joined repeat the header.
         let is_header = layout.has_header && (index == 0 || Layout::is_heading(&record, layout.user));
@@ -101,34 +114,41 @@ pub(super) fn read(bytes: &[u8]) -> Result<UserFile, FileError> {
             continue;
         }
 
-        match layout.row(own_line, &record) {
-            Err(bad) => bad_rows.push(bad),
-            Ok(row) => match positions.get(&row.user).map(|position| &file.rows[*position]) {
-                Some(earlier) if earlier.team != row.team => {
-                    let reason = format!("line {} has {} in another team", earlier.line, row.user);
-                    bad_rows.push(BadRow { line: own_line, reason });
-                }
-                Some(earlier) if file.warnings.len() < MAX_NAMED_ROWS => {
-                    file.warnings.push(format!("line {own_line} repeats line {}", earlier.line));
-                }
-                Some(_) => {}
-                None => {
-                    positions.insert(row.user.clone(), file.rows.len());
-                    file.rows.push(row);
-                }
-            },
+        match layout.row(line, &record) {
+            Ok(row) => collector.add(row),
+            Err(bad) => collector.bad_rows.push(bad),
         }
-        if file.rows.len() > MAX_USERS {
+        if collector.file.rows.len() > MAX_USERS {
             return Err(FileError::TooMany);
         }
     }
 
+    let Collector { file, bad_rows, .. } = collector;
     if !bad_rows.is_empty() {
         return Err(FileError::Rows(bad_rows));
     }
     if file.rows.is_empty() { Err(FileError::NoUsers) } else { Ok(file) }
 }
 
+impl Collector {
+    /// Adds a new user. A repeated user is a warning, or a bad row if the team differs.
+    fn add(&mut self, row: Row) {
+        let Some(&position) = self.positions.get(&row.user) else {
+            self.positions.insert(row.user.clone(), self.file.rows.len());
+            self.file.rows.push(row);
+            return;
+        };
+        let earlier = &self.file.rows[position];
+        if earlier.team != row.team {
+            let reason = format!("line {} has {} in another team", earlier.line, row.user);
+            self.bad_rows.push(BadRow { line: row.line, reason });
+        } else if self.file.warnings.len() < MAX_NAMED_ROWS {
+            self.file.warnings.push(format!("line {} repeats line {}", row.line, earlier.line));
+        }
+    }
+}
+
+/// Detects the encoding, and decodes the file.
 fn decode(bytes: &[u8], warnings: &mut Vec<String>) -> Result<String, FileError> {
     if bytes.len() > MAX_USER_FILE_BYTES {
         return Err(FileError::TooLarge);
@@ -139,6 +159,7 @@ fn decode(bytes: &[u8], warnings: &mut Vec<String>) -> Result<String, FileError>
             return Err(FileError::NotText);
         }
         _ if let Some((marked, _)) = Encoding::for_bom(bytes) => marked,
+        // Without a byte order mark, UTF-16 shows in the zero byte of its first ASCII character.
         [_, 0, ..] => UTF_16LE,
         [0, ..] => UTF_16BE,
         _ if str::from_utf8(bytes).is_ok() => UTF_8,
@@ -163,7 +184,7 @@ fn find_layout(text: &str) -> Result<(usize, Layout), FileError> {
         if let Some(layout) = best.and_then(|(separator, record)| Layout::of(separator, record)) {
             return Ok((start, layout));
         }
-        // Skipping a line with an address could lose a user.
+        // This line is skipped as a title. If it has an address and no header follows, that could lose a user.
         if line.contains('@') && !text[start..].lines().take(MAX_TITLE_LINES).any(is_header_line) {
             break;
         }
@@ -201,7 +222,8 @@ fn line_breaks(text: &str) -> u64 {
     text.matches('\n').count() as u64
 }
 
-/// A cell in the form of the known headings. A cell with an address is no heading.
+/// Normalizes a cell for comparison with the known headings: `E-Mail` becomes `email`. An `@` stays, so that an address
+/// never matches.
 fn heading(cell: &str) -> String {
     cell.to_lowercase().replace(|letter: char| !letter.is_alphanumeric() && letter != '@', "")
 }
@@ -262,7 +284,7 @@ impl Layout {
         }
 
         let invalid = |column: &str, error: NameError| BadRow { line, reason: format!("{column}: {error}") };
-        // After a separator and a space, the reader takes quotes as text.
+        // In `a, "b"`, the space makes the CSV reader keep the quotes, so they are removed here.
         let cell = |column: usize| {
             let text = record.get(column).unwrap_or_default().trim();
             text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text)

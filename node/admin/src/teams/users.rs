@@ -90,6 +90,7 @@ pub(crate) async fn import_users(
         .warnings
         .extend(warning_about(&left_behind, "other Consumers of these users stay in another team"));
     if result.change.dry_run {
+        // The generated keys were not stored, so they are not shown.
         for user in &mut users {
             user.key = None;
         }
@@ -144,14 +145,12 @@ impl Importer<'_> {
         let mut outcome = Outcome::default();
         let mut bad_rows = Vec::new();
         for row in rows {
-            let mut team = row.team.as_deref().or(self.default_team);
-            if let Some(name) = team {
-                match self.teams.find(name) {
-                    Some(known) => team = Some(known),
-                    None => drop(outcome.new_teams.insert(name.to_owned())),
-                }
+            let requested = row.team.as_deref().or(self.default_team);
+            let known = requested.and_then(|name| self.teams.find(name));
+            if known.is_none() {
+                outcome.new_teams.extend(requested.map(str::to_owned));
             }
-            match self.user(row, team) {
+            match self.import_user(row, known.or(requested)) {
                 Ok((user, manifest)) => {
                     let others =
                         self.consumers_of(&row.user).iter().filter(|one| one.full_name != user.consumer);
@@ -168,7 +167,7 @@ impl Importer<'_> {
 
     /// Returns what happens to a user, and their Consumer if it changes. Without a `team`, an existing user stays in
     /// theirs.
-    fn user(
+    fn import_user(
         &self,
         Row { line, user, .. }: &Row,
         team: Option<&str>,

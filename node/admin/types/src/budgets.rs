@@ -1,6 +1,7 @@
 //! Budget balances: `/v1/budgets`.
 //!
-//! An amount that is an `Option` with a schema of its own is always sent, except by older nodes.
+//! Some amounts are an `Option` only so that the CLI can read older nodes, which omit them. This release always sends
+//! them, so `#[schemars(with = ...)]` declares them as plain numbers.
 
 use std::collections::BTreeMap;
 
