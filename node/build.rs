@@ -13,6 +13,7 @@ fn main() {
     println!("cargo::rerun-if-env-changed=TOLLGATE_COMMIT");
     // A source archive may have been unpacked inside another repository.
     let is_tracked = git(&["ls-files", "--error-unmatch", "build.rs"]).is_some();
+    // Every commit and checkout appends to the reflog, so watching it keeps the value current.
     let reflog = git(&["rev-parse", "--git-path", "logs/HEAD"]);
     if let Some(reflog) = reflog.filter(|path| is_tracked && Path::new(path).exists()) {
         println!("cargo::rerun-if-changed={reflog}");

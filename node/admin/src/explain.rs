@@ -9,6 +9,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::explain::{
     BackendVerdict, Caller, CapacityVerdict, ExplainRequest, Explanation, MatchedRoute,
 };
+use tollgate_admin_types::forecast::BucketForecast;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::ActiveConfig;
 use tollgate_config::budgets::wait_until_reconciled;
@@ -157,65 +158,73 @@ fn backends(gateway: &Gateway, config: &ActiveConfig, sample: &Sample, run: &Dry
         return Vec::new();
     };
     // A candidate is one of the rule's backends. The dry run has one verdict and one list of Capacities for each.
-    let verdicts = rule.candidates.iter().zip(&run.verdicts).zip(&run.capacities).map(
-        |((candidate, verdict), capacities)| {
-            let facts = BudgetRequest {
-                consumer: consumer.authenticated(),
-                api_key: api_key.as_deref(),
-                session: run.session.as_deref(),
-                model: &run.model,
-                rule,
-                candidate,
-                headers: &run.headers,
-                method: &Method::POST,
-                path: "/v1/chat/completions",
-                source: Some(sample.source),
-            };
-            let price =
-                snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
-            // Cost budgets do not apply to a model that costs nothing, so they are not listed for it.
-            let is_free = price.as_deref().is_some_and(quota::is_free);
+    let mut backends = Vec::new();
+    for ((candidate, verdict), capacities) in rule.candidates.iter().zip(&run.verdicts).zip(&run.capacities) {
+        let facts = BudgetRequest {
+            consumer: consumer.authenticated(),
+            api_key: api_key.as_deref(),
+            session: run.session.as_deref(),
+            model: &run.model,
+            rule,
+            candidate,
+            headers: &run.headers,
+            method: &Method::POST,
+            path: "/v1/chat/completions",
+            source: Some(sample.source),
+        };
+        let price =
+            snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
+        // Cost budgets do not apply to a model that costs nothing, so they are not listed for it.
+        let is_free = price.as_deref().is_some_and(quota::is_free);
+        let is_listed = |configured: &CompiledBudget| !is_free || configured.budget.unit != Unit::Cost;
+        let budgets = bucket_forecasts(gateway, config, &facts, is_listed);
 
-            let erased = ErasedNames::read(&gateway.history.cluster);
-            let mut budgets = Vec::new();
-            // The closure gets each budget that applies, and its bucket key, or an error if the key is too long. The
-            // string is a buffer for that key.
-            snapshot.quota.budgets.for_request(&facts, &mut String::new(), |configured, key| {
-                if is_free && configured.budget.unit == Unit::Cost {
-                    return;
-                }
-                if let Ok(key) = key
-                    && let Some(status) = bucket_status(gateway, configured, key)
-                {
-                    budgets.push(forecast::bucket_forecast(&gateway.history.cluster, &status, &erased));
-                }
-            });
+        // Why this backend's budgets would refuse the request, and what the gateway would do next.
+        let (unpaid, then) = match verdict {
+            Ok(()) => (None, None),
+            Err((refusal, then)) => (Some(describe(refusal)), Some((*then).into())),
+        };
+        let name = &candidate.backend.name;
+        let summary =
+            backend_health::summary(config, name, Some(&facts.upstream_model()), gateway.elapsed_ms());
+        backends.push(BackendVerdict {
+            condition: backend_health::health(&summary),
+            disabled: config.disabled.contains(name),
+            backend: candidate.backend.name.to_string(),
+            served_model: facts.upstream_model().into_owned(),
+            priority: candidate.priority,
+            weight: candidate.weight,
+            priced: price.is_some(),
+            context_window_fallback: candidate.is_context_fallback,
+            budgets,
+            capacities: capacities.iter().map(capacity_verdict).collect(),
+            unpaid,
+            then,
+        });
+    }
+    backends
+}
 
-            // Why this backend's budgets would refuse the request, and what the gateway would do next.
-            let (unpaid, then) = match verdict {
-                Ok(()) => (None, None),
-                Err((refusal, then)) => (Some(describe(refusal)), Some((*then).into())),
-            };
-            let name = &candidate.backend.name;
-            let summary =
-                backend_health::summary(config, name, Some(&facts.upstream_model()), gateway.elapsed_ms());
-            BackendVerdict {
-                condition: backend_health::health(&summary),
-                disabled: config.disabled.contains(name),
-                backend: candidate.backend.name.to_string(),
-                served_model: facts.upstream_model().into_owned(),
-                priority: candidate.priority,
-                weight: candidate.weight,
-                priced: price.is_some(),
-                context_window_fallback: candidate.is_context_fallback,
-                budgets,
-                capacities: capacities.iter().map(capacity_verdict).collect(),
-                unpaid,
-                then,
-            }
-        },
-    );
-    verdicts.collect()
+/// Describes the buckets that a request would be charged to, in the budgets for which `is_listed` holds.
+fn bucket_forecasts(
+    gateway: &Gateway,
+    config: &ActiveConfig,
+    facts: &BudgetRequest<'_>,
+    is_listed: impl Fn(&CompiledBudget) -> bool,
+) -> Vec<BucketForecast> {
+    let erased = ErasedNames::read(&gateway.history.cluster);
+    let mut forecasts = Vec::new();
+    let mut key_buffer = String::new();
+    // The closure gets each budget that applies, and its bucket key, or an error if the key is too long.
+    config.snapshot.quota.budgets.for_request(facts, &mut key_buffer, |configured, key| {
+        if is_listed(configured)
+            && let Ok(key) = key
+            && let Some(status) = bucket_status(gateway, configured, key)
+        {
+            forecasts.push(forecast::bucket_forecast(&gateway.history.cluster, &status, &erased));
+        }
+    });
+    forecasts
 }
 
 /// Returns a bucket's status. An unused bucket has its full allowance.

@@ -34,7 +34,7 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
 
     let lists_unused = pairs(uri.query()).iter().any(|(name, value)| name == "unused" && value == "true");
-    // A selection knows the callers, which may take a ledger query. The default selects all buckets without one.
+    // `Selection::new` may query the ledger for the known callers. Skip that if all buckets in use are wanted.
     let selection = if lists_unused || principal.scope().is_some() || !listing.filters.is_empty() {
         Selection::new(&admin, &principal, listing.filters.clone())
     } else {

@@ -1,8 +1,10 @@
 //! Makes sure that only one process runs as this node, even if its data directory was copied.
 //!
-//! A process *claims* the node by recording its start in the cluster, with an incarnation above all earlier ones. It
-//! repeats that record before it opens a node session. The repeat is refused once another process has made a claim, and
-//! this process must then stop. Otherwise the two would keep forfeiting each other's leases.
+//! A process *claims* the node by recording its start in the cluster, with an *incarnation* above all earlier ones.
+//! The incarnation counts the node's starts, and is stored in the data directory.
+//!
+//! The process repeats that record before it opens a node session. The repeat is refused once another process has made
+//! a claim, and this process must then stop. Otherwise the two would keep forfeiting each other's leases.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -55,7 +57,7 @@ enum Status {
 }
 
 impl Claim {
-    /// The three handles are those of the global group.
+    /// `forward`, `peers` and `replica` belong to the cluster-wide Raft group, not to a regional one.
     pub(crate) fn new(
         forward: Forward,
         peers: Peers,
@@ -79,13 +81,18 @@ impl Claim {
     /// Makes the claim, and repeats it whenever the log stands still. Runs until the claim is lost.
     pub(crate) async fn keep(self) {
         while self.confirm().await.is_ok() {
-            loop {
-                let (applied_before, _members) = self.0.replica.position();
-                sleep(CHECK_INTERVAL).await;
-                let (applied, _members) = self.0.replica.position();
-                if applied == applied_before {
-                    break;
-                }
+            self.wait_until_log_is_idle().await;
+        }
+    }
+
+    /// Returns once no log entry has been applied for a whole `CHECK_INTERVAL`.
+    async fn wait_until_log_is_idle(&self) {
+        loop {
+            let (applied_before, _members) = self.0.replica.position();
+            sleep(CHECK_INTERVAL).await;
+            let (applied, _members) = self.0.replica.position();
+            if applied == applied_before {
+                return;
             }
         }
     }
@@ -99,23 +106,18 @@ impl Claim {
                 return Err(reason);
             }
             let proposal = Proposal::RecordStart(Box::new(start.clone()));
-            match self
-                .0
-                .forward
-                .write_idempotent(proposal, WRITE_TIMEOUT)
-                .await
-                .map(|written| written.applied)
-            {
+            let result =
+                self.0.forward.write_idempotent(proposal, WRITE_TIMEOUT).await.map(|written| written.applied);
+            match result {
                 Ok(Applied::StartRecorded) => {
-                    self.0
-                        .status
-                        .send_replace(Status::Held(Run { node: start.node, incarnation: start.incarnation }));
+                    let run = Run { node: start.node, incarnation: start.incarnation };
+                    self.0.status.send_replace(Status::Held(run));
                     return Ok(());
                 }
                 Ok(Applied::Refused(Refused::OldIncarnation { newest, .. })) => {
                     self.handle_rival(&mut start, newest).await;
                 }
-                // The node is no member. Opening a session reports that.
+                // The node is not a member. That is reported later, when it tries to open a node session.
                 Ok(_refused) => return Ok(()),
                 Err(error) => {
                     if let CallError::Refused(refusal @ Refusal::Forgotten { .. }) = &error
@@ -134,11 +136,13 @@ impl Claim {
     /// for the next attempt.
     async fn handle_rival(&self, start: &mut NodeStart, newest: u64) {
         let node = start.node;
+        // This process already held the claim, so the other one started later and has taken it over.
         if self.run().is_some() {
             return self.lose(format!(
                 "another process has started as node {node}, with a copy of this data folder. Only one of them can run: start this one with an empty --data folder and --join"
             ));
         }
+        // This process is only starting. It gives way if the other one still runs.
         let (_applied, members) = self.0.replica.position();
         if let Some(address) =
             duplicate::find_running(&self.0.peers, &start.member, members.membership()).await

@@ -14,7 +14,8 @@ use tollgate_runtime::clock::{boot_ms, correct, wall_ms};
 use crate::state::State;
 use crate::sync::lock;
 
-/// Cluster time that is ahead runs 5 % slowly, so it makes up for this lead within twenty minutes.
+/// How far the replicated state's time may be ahead without needing a repair. While it is ahead, it runs 5 % slow, so
+/// this lead disappears within twenty minutes.
 const MAX_HARMLESS_LEAD: Duration = Duration::from_mins(1);
 
 /// Milliseconds since boot.

@@ -1,4 +1,5 @@
-//! The kinds of provider that a form offers, and the fields of each.
+//! The *presets*: the kinds of provider that the console's form offers, such as OpenAI or Bedrock, with the fields of
+//! each. It also maps the other way, from a compiled backend to its preset and field values, to fill in that form.
 
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::providers::{self as api, FieldValues, PresetField, SECRET_FIELDS};
@@ -246,7 +247,8 @@ fn title_of(name: &str) -> String {
         return (*title).to_owned();
     }
     let capitalize = |word: &str| {
-        let (initial, rest) = word.split_at(if word == "ai" { word.len() } else { 1 });
+        let capitals = if word == "ai" { word.len() } else { 1 };
+        let (initial, rest) = word.split_at(capitals);
         initial.to_uppercase() + rest
     };
     name.split('_').map(capitalize).collect::<Vec<_>>().join(" ")
