@@ -1,5 +1,6 @@
-//! A client with a minimal wallet. It opens a session and sends one batch at a time. If a batch gets no response, the
-//! client resends it unchanged. Occasionally it also resends a batch that did get a response.
+//! A client of the Raft simulation that acts as a node with a minimal wallet: it takes leases, spends from them and
+//! reports its usage. It opens a node session and sends one batch at a time. If a batch gets no response, the client
+//! resends it unchanged. Occasionally it also resends a batch that did get a response, to check idempotence.
 //!
 //! A *batch* is a numbered message to the quota state. It has one *item* per budget, which requests or updates a lease,
 //! and a *row* with the usage since the last batch. The async methods return `None` once the run has found a violation.
@@ -73,9 +74,8 @@ impl Spender {
         let name = format!("client {number}");
         let member = Member { name: name.clone(), address: name.clone(), ..Member::default() };
         let registration = Registration { request: [number; 16], member };
-        // `propose` returns the entry's log index, which is not needed, and its result. It passes the time to the
-        // closure.
-        let (_, applied) = propose(&world, |_| Proposal::Register(Box::new(registration.clone()))).await?;
+        let (_log_index, applied) =
+            propose(&world, |_now| Proposal::Register(Box::new(registration.clone()))).await?;
         let Applied::Registered { node } = applied else { return unexpected(&world, &applied) };
         let open = Command::OpenSession { node: NodeId(node), incarnation: 1 };
         let (_, applied) = propose(&world, |at| Proposal::Quota { at, commands: vec![open.clone()] }).await?;

@@ -1,11 +1,16 @@
-//! The regions of a run. If it has a distance, its nodes are assigned to three regions round-robin.
+//! The regions of a run. `distance_ms` is the one-way latency between regions. If it is 0, all nodes are in one region.
+//! Otherwise, the nodes are assigned to three regions round-robin.
 
 /// The regions' names.
 pub(super) const NAMES: [&str; 3] = ["eu", "us", "ap"];
 
 /// The number of regions that have three nodes, and therefore a regional group. These are the first of `NAMES`.
 pub(super) fn group_count(nodes: usize, distance_ms: u64) -> usize {
-    if distance_ms == 0 { 0 } else { nodes.saturating_sub(2 * NAMES.len()).min(NAMES.len()) }
+    if distance_ms == 0 {
+        return 0;
+    }
+    // The first six nodes give each region two. Each further node is the third of one more region.
+    nodes.saturating_sub(2 * NAMES.len()).min(NAMES.len())
 }
 
 /// The nodes whose region has a regional group.

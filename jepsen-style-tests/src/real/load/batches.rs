@@ -1,5 +1,6 @@
 //! A client that creates batch jobs (`/v1/batches`) on each node in turn. It never polls them, so the cluster must
-//! find out by itself when they end, and settle them.
+//! find out by itself when they end, and settle them. The property `batches_are_booked` compares the client's counts
+//! with the ledger afterwards.
 
 use std::time::Duration;
 

@@ -1,23 +1,35 @@
-//! The ledger has each accepted batch once, with the provider's token count, and batches do not exceed their strict
-//! budget. A batch whose node died while creating it may be missing or count as `unknown`.
+//! The property "batches are booked once". A client creates batch jobs (`/v1/batches`) throughout a run, all with one
+//! model name and under one strict budget. At the end:
+//!
+//! - The ledger has each accepted batch once, with the provider's token count. A batch whose node died while creating
+//!   it may be missing, or be recorded with unknown usage.
+//! - The provider's token count does not exceed the budget's limit.
 
 use crate::real::history::History;
 use crate::real::load::batches::{MODEL, REQUESTS_PER_BATCH, limit};
 
-/// Lists what is wrong.
+/// Lists the violations of the two rules.
 pub fn check(history: &History) -> Vec<String> {
     let billed = history.truth.get(MODEL).copied().unwrap_or_default();
     let recorded = history.ledger.get(MODEL).copied().unwrap_or_default();
-    let requests = recorded.requests - recorded.unknown_requests;
-    let tokens = recorded.tokens - recorded.unknown_tokens;
+    let known_requests = recorded.requests - recorded.unknown_requests;
+    let known_tokens = recorded.tokens - recorded.unknown_tokens;
     let accepted = history.batches * REQUESTS_PER_BATCH;
     let limit = limit(history.lasted_ms);
-    // All requests are the same, so each has the same tokens.
-    let is_correct = (accepted..=billed.requests).contains(&requests)
-        && tokens * billed.requests == billed.tokens * requests;
-    let wrong = (!is_correct).then(|| format!("{accepted} requests were accepted; {billed:?}; {recorded:?}"));
-    let overspent = (billed.tokens > limit).then(|| format!("spent {} tokens, limit {limit}", billed.tokens));
-    wrong.into_iter().chain(overspent).collect()
+
+    // The ledger has at least the requests that nodes accepted, and at most those that the provider billed. All
+    // requests are identical, so both must have the same tokens per request. The ratios are cross-multiplied.
+    let is_ledger_correct = (accepted..=billed.requests).contains(&known_requests)
+        && known_tokens * billed.requests == billed.tokens * known_requests;
+
+    let mut violations = Vec::new();
+    if !is_ledger_correct {
+        violations.push(format!("{accepted} requests were accepted; {billed:?}; {recorded:?}"));
+    }
+    if billed.tokens > limit {
+        violations.push(format!("spent {} tokens, limit {limit}", billed.tokens));
+    }
+    violations
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! The property "acknowledged settings stay": at the end, all nodes have the same limit for the scarce budget. That
 //! limit comes from the last acknowledged change, or from an unacknowledged change, which may have taken effect at any
 //! time.
+//!
+//! The test's operator raises that limit throughout a run. A change has a `revision` if a node acknowledged it.
 
 use crate::real::history::History;
 

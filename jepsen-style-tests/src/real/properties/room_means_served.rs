@@ -5,11 +5,16 @@
 //! must have known, it subtracts:
 //!
 //! - everything that the provider or the ledger counted for requests up to that time;
-//! - a reservation for each running request, and a remainder for each node that is too small for a request;
-//! - after a fault that stopped a process, what the cluster reports as forfeited or withheld at the end of the run.
+//! - a reservation for each running request;
+//! - for each node, the remainder of a lease that is too small to pay for a request;
+//! - after a fault that stopped a process, the *stranded* tokens: those that the cluster reports at the end of the run
+//!   as forfeited by lost nodes or withheld for lost regional groups.
 //!
 //! Three of the test's budgets need special care. The limit of `scarce` is raised regularly, that of `swing` is
 //! switched between almost zero and a high value, and `brief` resets every minute.
+//!
+//! The provider and the ledger count usage by model name. Clients use a separate name for each budget, node and time
+//! slice, such as `scarce.2.17`, so a name shows who paid for its usage and roughly when.
 
 use std::collections::BTreeMap;
 
@@ -62,6 +67,12 @@ struct Charge {
     tokens: u64,
 }
 
+impl Charge {
+    const fn during(request: &Request, tokens: u64) -> Self {
+        Self { from_ms: request.from_ms, until_ms: request.until_ms, tokens }
+    }
+}
+
 /// All charges to one budget.
 struct Account {
     budget: Budget,
@@ -73,30 +84,19 @@ struct Account {
 
 impl Account {
     fn new(history: &History, budget: Budget) -> Self {
+        let requests: Vec<&Request> =
+            history.requests.iter().filter(|request| budget.pays(&request.model)).collect();
         let mut spent = Vec::new();
         let mut reserved = Vec::new();
-        // For each model name, the interval of all its requests, and the tokens that clients saw in responses.
-        let mut seen_by_model: BTreeMap<&str, Charge> = BTreeMap::new();
-        for request in history.requests.iter().filter(|request| budget.pays(&request.model)) {
-            let interval = Charge { from_ms: request.from_ms, until_ms: request.until_ms, tokens: 0 };
-            let seen = seen_by_model.entry(&request.model).or_insert(interval);
-            seen.until_ms = seen.until_ms.max(interval.until_ms);
+        for request in &requests {
             if let RequestOutcome::Served(tokens) = request.end {
-                seen.tokens += tokens;
-                spent.push(Charge { tokens, ..interval });
+                spent.push(Charge::during(request, tokens));
             }
             if request.end != RequestOutcome::Refused {
-                reserved.push(Charge { tokens: MAX_RESERVATION, ..interval });
+                reserved.push(Charge::during(request, MAX_RESERVATION));
             }
         }
-
-        // Clients do not see the cost of interrupted requests or of the warm-up. It is known only by model name, so it
-        // is charged to the whole interval of the model's requests. The warm-up has none, and is charged at time 0.
-        for (model, tokens) in counted_tokens(history).into_iter().filter(|(model, _)| budget.pays(model)) {
-            let seen = seen_by_model.get(model).copied().unwrap_or_default();
-            let unseen_tokens = tokens.saturating_sub(seen.tokens);
-            spent.push(Charge { tokens: unseen_tokens, ..seen });
-        }
+        spent.extend(unseen_charges(history, budget, &requests));
         Self { budget, spent, reserved }
     }
 
@@ -115,12 +115,14 @@ impl Account {
         // Forfeits of past minutes are not reported, so a per-minute budget needs a whole minute without faults.
         let fault_free_from_ms = if is_per_minute { window_start_ms } else { request.from_ms };
 
-        let mut earlier_faults = history.faults.iter().filter(|fault| fault.from_ms <= request.until_ms);
-        if earlier_faults.clone().any(|fault| fault_free_from_ms < fault.until_ms + RECOVERY_MS) {
+        let earlier_faults = || history.faults.iter().filter(|fault| fault.from_ms <= request.until_ms);
+        let may_be_recovering =
+            earlier_faults().any(|fault| fault_free_from_ms < fault.until_ms + RECOVERY_MS);
+        if may_be_recovering {
             return None;
         }
         // Only a stopped process can strand tokens, which the cluster then reports as forfeited or withheld.
-        let had_stop = earlier_faults.any(|fault| fault.stops);
+        let had_stop = earlier_faults().any(|fault| fault.stops);
         let stranded = if had_stop { *history.stranded.get(self.budget.name())? } else { 0 };
 
         let spent = sum_within(&self.spent, window_start_ms, request.until_ms);
@@ -146,6 +148,30 @@ impl Account {
             Budget::Brief => Some(BRIEF_LIMIT),
         }
     }
+}
+
+/// The usage that the provider or the ledger counted, but that no client saw in a response. It comes from interrupted
+/// requests, and from the warm-up requests before the run. `requests` are those that `budget` pays for.
+///
+/// This usage is known only by model name, so it is charged to the interval that spans all requests with that name. The
+/// warm-up's requests are not in the history, and are charged at time 0.
+fn unseen_charges(history: &History, budget: Budget, requests: &[&Request]) -> Vec<Charge> {
+    // For each model name, the interval of all its requests, and the tokens that clients saw in responses.
+    let mut seen_by_model: BTreeMap<&str, Charge> = BTreeMap::new();
+    for request in requests {
+        let seen = seen_by_model.entry(&request.model).or_insert(Charge::during(request, 0));
+        seen.until_ms = seen.until_ms.max(request.until_ms);
+        if let RequestOutcome::Served(tokens) = request.end {
+            seen.tokens += tokens;
+        }
+    }
+
+    let mut unseen = Vec::new();
+    for (model, counted) in counted_tokens(history).into_iter().filter(|(model, _)| budget.pays(model)) {
+        let seen = seen_by_model.get(model).copied().unwrap_or_default();
+        unseen.push(Charge { tokens: counted.saturating_sub(seen.tokens), ..seen });
+    }
+    unseen
 }
 
 /// For each model name, the provider's token count (`history.truth`) or the ledger's, whichever is higher.

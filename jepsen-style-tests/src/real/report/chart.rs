@@ -82,6 +82,7 @@ fn draw_faults(page: &mut String, history: &History, node: usize, top: u64) {
 
 /// Draws a green line under the seconds in which this node was reported as the leader.
 fn draw_leadership(page: &mut String, history: &History, node: usize, bottom: u64) {
+    // Every node reports the leader, so several samples can have the same second and term.
     let mut samples: Vec<(u64, u64)> = history
         .leaders
         .iter()
