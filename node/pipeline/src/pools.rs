@@ -68,7 +68,7 @@ pub struct Full {
     pub shortage: Shortage,
 }
 
-/// What prevents a permit.
+/// Which limit a refused permit would have exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     /// The pool is used up.

@@ -1,6 +1,10 @@
 //! Connects a Realtime session to one backend, and passes its events and turns through the steps. A *turn* is one
 //! response of the model, which has its own reservation.
 //!
+//! The WebSocket protocol drives these types. `Authorized::connect` opens a [`RealtimeLink`]. Each client event is
+//! authorized, which gives an [`EventPass`], and then sent. An event that starts a response is also admitted, which
+//! gives a [`RealtimeTurn`] to settle when the response ends.
+//!
 //! A *candidate* is one of the backends of the route rule. A *cap* is a max number of output tokens that the gateway
 //! sends to the provider.
 
@@ -327,8 +331,8 @@ impl RealtimeLink {
         let mut turn = self.latest.fork();
         size.apply(&mut turn.0.call);
 
-        // `scarce` is the index of a budget that is nearly exhausted. It is `None` if the client has set a limit.
-        // A response without a limit is capped under such a budget, so that less has to be reserved.
+        // If the client has set no output limit and a budget is nearly exhausted, cap the response so that less has to
+        // be reserved. `scarce` is the index of that budget.
         let scarce = admit::scarce_budget(turn.0.routed(), index, MAX_CAP).await?;
         if scarce.is_some() {
             turn.0.call.peek.output_cap = Some(MAX_CAP);
@@ -347,7 +351,7 @@ impl RealtimeLink {
         self.write(event.into_inner()).await
     }
 
-    /// Stops a response, or the current one.
+    /// Stops the response with this ID, or the current response if there is no ID.
     pub async fn cancel(&mut self, response_id: Option<&str>) -> Result<(), LinkLost> {
         let mut event = json!({"type": "response.cancel"});
         if let Some(id) = response_id {
@@ -407,7 +411,7 @@ impl RealtimeLink {
     }
 }
 
-/// An event of a session with this model.
+/// Wraps a session's event as the content of a call to `model`, so that it can be routed and authorized.
 pub fn session_content(model: &str, event: Bytes) -> CallContent {
     CallContent { body: event, peek: Peek { model: model.to_owned(), stream: true, ..Peek::default() } }
 }

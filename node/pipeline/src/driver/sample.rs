@@ -1,4 +1,5 @@
-//! Accepts the short chat request of a dry run, or of the console. It has not arrived at a listener.
+//! Builds a `Call` for a short chat request that did not arrive at a listener. Dry runs and the console use it to pass
+//! a made-up request through the pipeline.
 
 use std::net::IpAddr;
 

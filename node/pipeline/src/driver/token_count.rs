@@ -1,5 +1,8 @@
-//! Token counting requests. If the backend cannot count tokens, the gateway estimates the count and sets
-//! `x-tollgate-estimated`. Admission also asks the backend for the size of prompts that it cannot measure.
+//! Asks a backend to count the tokens of a prompt. There are two callers:
+//!
+//! - Admission uses `count_input` for a prompt whose size the gateway cannot measure itself.
+//! - A client's own counting request goes to `count_tokens`. If the backend cannot count, the gateway estimates the
+//!   count and sets `x-tollgate-estimated`.
 
 use std::time::Duration;
 
@@ -37,10 +40,9 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
             return None;
         }
 
-        // From here on, `endpoint` is the counting endpoint of the same API. `peek` parses the routing fields.
-        let (endpoint, body) = bound::counting_request(endpoint, &routed.call.body)?;
-        let mut call = routed.call.without_body().of_kind(Kind::Model(endpoint));
-        let peek = tollgate_api::peek::peek(endpoint, &body).ok()?;
+        let (counting_endpoint, body) = bound::counting_request(endpoint, &routed.call.body)?;
+        let mut call = routed.call.without_body().of_kind(Kind::Model(counting_endpoint));
+        let peek = tollgate_api::peek::peek(counting_endpoint, &body).ok()?;
         call.set_content(CallContent { body, peek }).ok()?;
 
         // Only this candidate's count is of use, so all others are marked as tried.
@@ -49,7 +51,7 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
         let failover = Failover::new(Routed { call: &call, ..routed }, &client, candidate, tried);
         let tracking = Tracking::default();
         // The request ID is empty, because no client sees this response or its error.
-        let attempt = Attempt::new(&failover, endpoint, "", &tracking);
+        let attempt = Attempt::new(&failover, counting_endpoint, "", &tracking);
         let response = tokio::time::timeout(COUNT_TIMEOUT, attempt.send_part(&call.body)).await.ok()?.ok()?;
 
         let Content::Complete(body) = response.content else { return None };

@@ -1,4 +1,5 @@
-//! Gives an authorized MCP message its way to the route's servers.
+//! Routes an authorized MCP message to one of its MCPRoute's servers. Each server has a rule of its own, so selecting
+//! a tool also selects the budgets and policies that apply to the call.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ impl Authorized {
         Some(ToolServers(Arc::clone(route)))
     }
 
-    /// Makes the message a call of a tool at the server with this index. Budgets and prices match the tool's name as
+    /// Turns the message into a call of `tool` at server number `index`. Budgets and prices match the tool's name as
     /// they match a model's.
     pub fn select_tool(&mut self, servers: &ToolServers, index: usize, tool: &str) {
         let State { call, plan, .. } = &mut *self.0;

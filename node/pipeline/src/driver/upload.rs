@@ -1,4 +1,8 @@
-//! Forwards an upload as it arrives. Only a few chunks of it are in memory at a time.
+//! Forwards a file upload to a provider as it arrives, with only a few chunks in memory at a time.
+//!
+//! An [`Upload`] is created by `start` for a multipart form, or by `unchanged` for any other body. `check` passes it
+//! through the call's Guardrails, and buffers the file only if they need to read it. `send` then forwards the bytes
+//! that were already read, followed by the rest of the client's body.
 
 use std::time::Duration;
 
@@ -55,8 +59,7 @@ impl Upload {
         }
         let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
 
-        // `unchanged` is used only to wrap the body in its limits.
-        let mut rest = Self::unchanged(gateway, body).rest;
+        let mut rest = Rest::new(gateway, body);
         let mut reader = HeadReader::new(content_type.unwrap_or_default()).map_err(Refusal::Malformed)?;
         while let Some(chunk) = rest.next().await? {
             if let Some(head) = reader.push(&chunk).map_err(Refusal::Malformed)? {
@@ -68,13 +71,7 @@ impl Upload {
 
     /// Takes a body that is forwarded as it is.
     pub fn unchanged(gateway: &Gateway, body: ClientBody) -> Self {
-        let Limits { body_bytes: max_held, client_timeout: idle_timeout, .. } = gateway.limits;
-        Self {
-            head: None,
-            start: Bytes::new(),
-            _memory: None,
-            rest: Rest { body, received: 0, max_held, idle_timeout },
-        }
+        Self { head: None, start: Bytes::new(), _memory: None, rest: Rest::new(gateway, body) }
     }
 
     /// Reads the file if Guardrails want to, so that nothing of it is sent before they have decided.
@@ -92,7 +89,7 @@ impl Upload {
         let limit = self.rest.max_held;
         // An empty permit, which grows with each chunk.
         let mut memory = grant.call().memory.more(0)?;
-        // The empty prefix leaves the file's name as the client sent it. `send` marks it later.
+        // The empty prefix leaves the file's name as the client sent it. `send` adds the real prefix.
         let mut bytes = self.head.take().map(|head| head.with_name_prefix("")).unwrap_or_default();
         while bytes.len() <= limit
             && let Some(chunk) = self.rest.next().await?
@@ -147,12 +144,12 @@ impl Checked<Upload> {
         F: Future<Output = Result<T, Refusal>>,
     {
         let Upload { head, start, _memory, mut rest } = self.into_inner();
-        let head = head.map_or(start, |head| head.with_name_prefix(prefix).into());
-        let length = rest.body.size_hint().exact().map(|unread| unread + head.len() as u64);
+        let already_read = head.map_or(start, |head| head.with_name_prefix(prefix).into());
+        let length = rest.body.size_hint().exact().map(|unread| unread + already_read.len() as u64);
 
         let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
         let copy = async {
-            let mut next = Some(head);
+            let mut next = Some(already_read);
             while let Some(chunk) = next {
                 if sender.send(Some(chunk)).await.is_err() {
                     break; // The provider has stopped reading, and its response tells why.
@@ -173,6 +170,11 @@ impl Checked<Upload> {
 }
 
 impl Rest {
+    fn new(gateway: &Gateway, body: ClientBody) -> Self {
+        let Limits { body_bytes: max_held, client_timeout: idle_timeout, .. } = gateway.limits;
+        Self { body, received: 0, max_held, idle_timeout }
+    }
+
     /// Reads the next chunk, within the idle timeout and the size limit.
     async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
         let frame = tokio::time::timeout(self.idle_timeout, self.body.frame()).await;

@@ -1,4 +1,7 @@
 //! Authenticates the client of a long response again, so that the response ends when its key is revoked.
+//!
+//! HTTPRoute and MCP streams keep a [`Watch`], which has the original request with its credentials. It repeats the
+//! authentication whenever the configuration changes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,6 +1,9 @@
-//! Settles background responses. The node that admitted one moves its reservation to a job, which the leader settles.
-//! If that is not possible, the node keeps the reservation and polls the provider itself. If it then stops, the whole
-//! reservation is charged.
+//! Settles background responses, which the provider keeps generating after their request has returned.
+//!
+//! The node that admitted one moves its reservation to a job, which the leader settles. If that is not possible, the
+//! node keeps the reservation and polls the provider itself. If the node then stops, the whole reservation is charged.
+//!
+//! The functions at the end query and cancel a background response, for `deletion`.
 
 use std::time::{Duration, Instant};
 
@@ -140,7 +143,7 @@ fn endpoint_of(account: &AccountClient) -> Endpoint {
     }
 }
 
-/// The path segment under which the account has them.
+/// The path segment of the account's background responses: `responses` or `interactions`.
 fn collection(account: &AccountClient) -> &'static str {
     endpoint_of(account).path().trim_start_matches('/')
 }
@@ -176,15 +179,15 @@ pub(crate) enum State {
     Ended,
 }
 
-/// Asks the provider for the state of the response with its `id`. `deletion` uses this and the functions below.
+/// Asks the provider for the state of the response with its `id`.
 pub(crate) async fn state(account: &AccountClient, id: &str) -> Result<State, Refusal> {
     let response: Value =
         serde_json::from_slice(&account.get(&[collection(account), id], &[]).await?).unwrap_or_default();
+    // Only OpenAI's responses say whether they ran in the background. Google's interactions do not.
+    if endpoint_of(account) == Endpoint::Responses && response["background"] != true {
+        return Ok(State::Foreground);
+    }
     Ok(match response["status"].as_str() {
-        // An interaction does not say whether it ran in the background.
-        _ if endpoint_of(account) == Endpoint::Responses && response["background"] != true => {
-            State::Foreground
-        }
         Some("queued") => State::Queued,
         Some("in_progress") => State::Running,
         Some(_) | None => State::Ended,

@@ -16,55 +16,70 @@ use crate::steps::send::account::AccountClient;
 
 const CONCURRENT_POLLS: usize = 8;
 
-/// Prepares the deletion of the object at `path`, which has the provider's IDs.
+/// Settles the jobs whose usage would be lost if the object at `path` were deleted. `path` has the provider's IDs.
 pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> Result<(), Refusal> {
     match path {
         [collection @ ("responses" | "interactions"), id] => {
-            let state = background::state(account, id).await?;
-            if state == State::Foreground {
-                return Ok(());
-            }
-            let job = background_job(account, origin, id, state).await;
-            // A running response is cancelled first, so that its final usage can be read before it is deleted.
-            if state != State::Ended {
-                background::cancel(account, id).await;
-            }
-            let is_settled = match job {
-                Some(job) => job.settle_if_ended().await? == Polled::Settled,
-                // Nearly all such interactions ran in the foreground.
-                None => *collection == "interactions" && state == State::Ended,
-            };
-            if !is_settled {
-                // Without a settled job, a node may still be polling this response for its usage.
-                background::wait_for_poller().await;
-            }
+            settle_response(account, origin, collection, id).await
         }
-        ["batches", id] | ["messages", "batches", id] => {
-            if let Some(job) = open_jobs(account, origin, Some(id)).await.pop()
-                && job.settle_if_ended().await? == Polled::Running
-            {
-                return Err(Refusal::Malformed(Malformed::new(
-                    "the batch is still running; cancel it, and delete it when it has ended",
-                )));
-            }
-        }
-        // Any file may be the output of a batch, so first settle all of the owner's batches that have ended.
-        ["files", _] => {
-            let polls = open_jobs(account, origin, None).await.into_iter().map(|job| async move {
-                match job.settle_if_ended().await {
-                    // 404 means that the batch is already gone from the provider, so there is no usage to protect.
-                    Ok(_) | Err(Refusal::Upstream { status: StatusCode::NOT_FOUND, .. }) => Ok(()),
-                    Err(refusal) => Err(refusal),
-                }
-            });
-            stream::iter(polls.collect::<Vec<_>>())
-                .buffer_unordered(CONCURRENT_POLLS)
-                .try_collect::<()>()
-                .await?;
-        }
-        _ => {}
+        ["batches", id] | ["messages", "batches", id] => settle_batch(account, origin, id).await,
+        // Any file may be the output of a batch.
+        ["files", _] => settle_ended_batches(account, origin).await,
+        _ => Ok(()),
+    }
+}
+
+/// Ends a background response, and waits until its usage has been read. `collection` is `responses` at OpenAI, and
+/// `interactions` at Google.
+async fn settle_response(
+    account: &AccountClient,
+    origin: Origin,
+    collection: &str,
+    id: &str,
+) -> Result<(), Refusal> {
+    let state = background::state(account, id).await?;
+    if state == State::Foreground {
+        return Ok(());
+    }
+    let job = background_job(account, origin, id, state).await;
+    // A running response is cancelled first, so that its final usage can be read before it is deleted.
+    if state != State::Ended {
+        background::cancel(account, id).await;
+    }
+    let is_settled = match job {
+        Some(job) => job.settle_if_ended().await? == Polled::Settled,
+        // An interaction does not say whether it ran in the background. One that has ended and has no job nearly always
+        // ran in the foreground, so it was settled with its request.
+        None => collection == "interactions" && state == State::Ended,
+    };
+    if !is_settled {
+        // Without a settled job, a node may still be polling this response for its usage.
+        background::wait_for_poller().await;
     }
     Ok(())
+}
+
+/// Settles a batch if its job is still open. Fails if the batch is still running.
+async fn settle_batch(account: &AccountClient, origin: Origin, id: &str) -> Result<(), Refusal> {
+    let Some(job) = open_jobs(account, origin, Some(id)).await.pop() else { return Ok(()) };
+    if job.settle_if_ended().await? == Polled::Running {
+        return Err(Refusal::Malformed(Malformed::new(
+            "the batch is still running; cancel it, and delete it when it has ended",
+        )));
+    }
+    Ok(())
+}
+
+/// Settles all of the owner's batches in the account that have ended.
+async fn settle_ended_batches(account: &AccountClient, origin: Origin) -> Result<(), Refusal> {
+    let polls = open_jobs(account, origin, None).await.into_iter().map(|job| async move {
+        match job.settle_if_ended().await {
+            // 404 means that the batch is already gone from the provider, so there is no usage to protect.
+            Ok(_) | Err(Refusal::Upstream { status: StatusCode::NOT_FOUND, .. }) => Ok(()),
+            Err(refusal) => Err(refusal),
+        }
+    });
+    stream::iter(polls.collect::<Vec<_>>()).buffer_unordered(CONCURRENT_POLLS).try_collect::<()>().await
 }
 
 /// Prepares a request to cancel a background response. Returns the job to settle afterwards.

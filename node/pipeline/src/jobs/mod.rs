@@ -1,4 +1,5 @@
-//! Batches and background responses as jobs of the global quota state, where they outlive nodes and windows.
+//! Reserves and settles *jobs*: batches and background responses, which end long after their request. A job's
+//! reservation is in the replicated quota state, so it outlives the node that made it and the budget's window.
 //!
 //! ```text
 //!  any node: reserve ─▶ create at the provider ─▶ record the ID
@@ -66,7 +67,7 @@ pub(crate) struct Task {
     queued_ms: Option<u64>,
 }
 
-/// What a job is at the provider.
+/// Whether a job is a batch or a background response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum JobKind {
     Batch,
@@ -145,12 +146,17 @@ impl Job {
             let command = JobCommand::Reserve { id: self.id, parts: cost.parts(), task: encode(&self.task) };
             let refusal = match self.write(command).await.ok_or(ReserveError::Unknown)? {
                 Ok(()) => return Ok(()),
-                // The missing quota is leased to nodes or regions, which may return it. `pause` sleeps before the next
-                // try, and returns `false` once `max_wait` has passed.
-                Err(Rejected::Unfunded { is_leased: true, .. }) if wait.pause(max_wait).await => continue,
-                // `part` is the index of the budget that cannot pay. Another budget may be allowed to pay in its place.
-                Err(Rejected::Unfunded { part, .. }) if cost.use_alternative(part as usize) => continue,
+                // `part` is the index of the budget that cannot pay.
                 Err(Rejected::Unfunded { part, is_leased }) => {
+                    // Quota that is leased to nodes or regions may come back. `pause` sleeps before the next try, and
+                    // returns `false` once `max_wait` has passed.
+                    if is_leased && wait.pause(max_wait).await {
+                        continue;
+                    }
+                    // Another budget may be allowed to pay in its place.
+                    if cost.use_alternative(part as usize) {
+                        continue;
+                    }
                     cost.refusal(&self.gateway.member, part as usize, is_leased.then_some(max_wait))
                 }
                 Err(Rejected::Full { .. }) => Unavailable::JobLimit.into(),
@@ -167,13 +173,15 @@ impl Job {
     /// must not take them all. A job without an owner is exempt, because it only charges past usage and is settled at
     /// once (see `unreserved`).
     fn has_fair_share(&self) -> bool {
+        if self.task.owner.is_empty() {
+            return true;
+        }
         // This is how the consumer appears in a task's JSON, so tasks can be searched without parsing them.
-        let consumer = format!(r#","consumer":{},"#, encode(&self.task.consumer));
-        self.task.owner.is_empty()
-            || self.gateway.member.node.replica().with_state(|state| {
-                let open = &state.quota().jobs().open;
-                has_room(open.values().map(|job| &*job.task), &consumer, MAX_OPEN_JOBS)
-            })
+        let consumer_json = format!(r#","consumer":{},"#, encode(&self.task.consumer));
+        self.gateway.member.node.replica().with_state(|state| {
+            let open = &state.quota().jobs().open;
+            has_room(open.values().map(|job| &*job.task), &consumer_json, MAX_OPEN_JOBS)
+        })
     }
 
     /// Records the ID of the batch or response that the provider has created. From then on, the leader polls the job.
@@ -291,9 +299,9 @@ impl Job {
 }
 
 /// Whether a consumer may open another job, if the cluster allows `limit` jobs. `tasks` has the JSON of all open jobs,
-/// and the consumer's are those that contain the text `mark`. `is_fair_share` limits the jobs that it holds relative to
+/// and the consumer's are those that contain `consumer_json`. `is_fair_share` limits the jobs that it holds relative to
 /// the number that stay free.
-fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit: usize) -> bool {
+fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, consumer_json: &str, limit: usize) -> bool {
     // Both `used` and `held` include the new job.
     let used = tasks.len() + 1;
     let free = limit.saturating_sub(used);
@@ -303,7 +311,7 @@ fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit
     }
 
     let mut held = 1;
-    for _ in tasks.filter(|task| task.contains(mark)) {
+    for _ in tasks.filter(|task| task.contains(consumer_json)) {
         held += 1;
         if !is_fair_share(held, free) {
             return false;

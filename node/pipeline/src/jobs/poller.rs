@@ -1,4 +1,7 @@
 //! The leader's task that settles jobs, whether or not their clients poll.
+//!
+//! It asks the provider about each open job, less often as the job gets older. A job whose outcome will never be known
+//! is *given up*, which charges its whole reservation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,21 +23,29 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_CONCURRENT_POLLS: usize = 32;
 /// A job without an ID is given up after this time, which is longer than the timeout of its creation.
 const START_TIMEOUT: Duration = Duration::from_mins(5);
-/// A provider may not find an object that it has just created.
+/// Errors are tolerated silently up to this age, because a provider may not find an object that it has just created.
 const MIN_MISSING_AGE: Duration = Duration::from_mins(1);
 /// Batches expire after 24 hours, and Gemini's after 48. The rest is time for an operator to repair a backend.
 const MAX_BATCH_AGE: Duration = Duration::from_hours(7 * 24);
 
+/// Where an open job is in its cycle of polls.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextPoll {
+    DueAt(Instant),
+    InProgress,
+}
+
 /// Runs until the node stops.
 pub async fn run(gateway: Arc<Gateway>) {
-    // When each job is due. `None` while it is being polled.
-    let mut schedule: BTreeMap<JobId, Option<Instant>> = BTreeMap::new();
+    let mut schedule: BTreeMap<JobId, NextPoll> = BTreeMap::new();
     let mut polls = FuturesUnordered::new();
     let mut ticks = tokio::time::interval(MIN_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            Some((id, next)) = polls.next() => drop(schedule.insert(id, Some(next))),
+            Some((id, next)) = polls.next() => {
+                schedule.insert(id, NextPoll::DueAt(next));
+            }
             _ = ticks.tick() => if gateway.member.node.is_leader() {
                 let due = take_due(&gateway, &mut schedule, MAX_CONCURRENT_POLLS - polls.len());
                 polls.extend(due.into_iter().map(|(job, age)| poll(job, age)));
@@ -46,7 +57,7 @@ pub async fn run(gateway: Arc<Gateway>) {
 /// Returns up to `max` jobs with their ages. Those that have been due longest come first, so that none starves.
 fn take_due(
     gateway: &Arc<Gateway>,
-    schedule: &mut BTreeMap<JobId, Option<Instant>>,
+    schedule: &mut BTreeMap<JobId, NextPoll>,
     max: usize,
 ) -> Vec<(Job, Duration)> {
     gateway.member.node.replica().with_state(|state| {
@@ -54,13 +65,13 @@ fn take_due(
         let now = Instant::now();
         let open = &quota_state.jobs().open;
         // Forget the jobs that are no longer open, unless a poll of them is still running.
-        schedule.retain(|id, due| due.is_none() || open.contains_key(id));
+        schedule.retain(|id, next| *next == NextPoll::InProgress || open.contains_key(id));
 
         let mut due = Vec::new();
         for (id, job) in open {
             // A new job is due at once.
-            let due_at = *schedule.entry(*id).or_insert(Some(now));
-            if let Some(at) = due_at
+            let next = *schedule.entry(*id).or_insert(NextPoll::DueAt(now));
+            if let NextPoll::DueAt(at) = next
                 && at <= now
             {
                 due.push((at, *id, job));
@@ -70,7 +81,7 @@ fn take_due(
 
         let mut started = Vec::new();
         for (_, id, stored) in due.into_iter().take(max) {
-            schedule.insert(id, None);
+            schedule.insert(id, NextPoll::InProgress);
             if let Some(job) = Job::stored(gateway, id, &stored.task) {
                 let age = Duration::from_millis(quota_state.now().since(stored.at));
                 started.push((job, age));

@@ -229,10 +229,12 @@ impl Job {
             context.end = EndReason::Complete;
             // `prices` is the version of the price list, which is 0 if no price was known.
             context.cost_nano_usd = (row.prices != 0).then_some(row.cost_nano_usd);
-            let certainty = match (row.unknown_requests, row.estimated_requests) {
-                (0, 0) => Certainty::Reported,
-                (0, _) => Certainty::Estimated,
-                _ => Certainty::Unknown,
+            let certainty = if row.unknown_requests > 0 {
+                Certainty::Unknown
+            } else if row.estimated_requests > 0 {
+                Certainty::Estimated
+            } else {
+                Certainty::Reported
             };
             context.record_usage(row.usage, certainty, OutputTiming::default());
         }

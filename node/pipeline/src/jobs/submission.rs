@@ -1,4 +1,5 @@
-//! Creates a checked batch at its provider, between reserving its job and recording its ID.
+//! Submits a batch whose lines have been checked: reserves its cost as a job, creates the batch at the provider, and
+//! records the batch's ID in the job. If the batch was certainly not created, the reservation is released.
 
 use std::sync::Arc;
 

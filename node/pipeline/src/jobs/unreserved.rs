@@ -1,7 +1,8 @@
-//! Charges usage that a provider began by itself and that no reservation covers. It is a job that reserves nothing, so
-//! what its budgets cannot pay becomes a debt.
+//! Charges usage that a provider began by itself and that no reservation covers. For example, a Realtime provider
+//! starts a response when speech ends, even if the budgets have just refused it.
 //!
-//! For example, a Realtime provider starts a response when speech ends, even if the budgets have just refused it.
+//! The usage is charged through a job that reserves nothing and is settled at once. Whatever its budgets cannot pay
+//! becomes a debt. A [`Payer`] remembers those budgets from an earlier, admitted request.
 
 use std::sync::Arc;
 use std::time::Duration;
