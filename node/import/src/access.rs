@@ -47,20 +47,26 @@ impl Models {
         let bare: Vec<String> = patterns.iter().flat_map(|pattern| self.without_provider(pattern)).collect();
         patterns.extend(bare);
 
-        // Add the members of the listed access groups. A member's name may be a wildcard such as `gpt-*`, which also
-        // matches a deployment `gpt-5` outside the group. LiteLLM refuses that deployment, and patterns have no
-        // exceptions. So `exact_members` gets only the members that match no name that must be refused.
+        let members = self.safe_members(list, &patterns);
+        patterns.extend(members);
+        Allowed(self.with_aliases(patterns))
+    }
+
+    /// The members of the access groups in `list` that can be added to `patterns` without allowing too much.
+    ///
+    /// A member's name may be a wildcard such as `gpt-*`, which also matches a deployment `gpt-5` outside the group.
+    /// LiteLLM refuses that deployment, and patterns have no exceptions, so such a member is left out.
+    fn safe_members(&self, list: &[String], patterns: &[String]) -> Vec<String> {
         let members: Vec<&String> = self.members_of(list).collect();
         let is_allowed =
             |name: &String| members.contains(&name) || patterns.iter().any(|pattern| matches(pattern, name));
-        let mut exact_members = Vec::new();
+        let mut safe = Vec::new();
         for &member in &members {
-            if self.names().all(|name| !matches(member, name) || is_allowed(name)) {
-                exact_members.push(member.clone());
+            if self.names().filter(|name| matches(member, name)).all(is_allowed) {
+                safe.push(member.clone());
             }
         }
-        patterns.extend(exact_members);
-        Allowed(self.with_aliases(patterns))
+        safe
     }
 
     /// The names of all deployments and aliases.
@@ -86,22 +92,17 @@ impl Models {
 
         let families =
             BARE_NAMES.iter().filter(|(provider, _)| *provider == prefix).flat_map(|(_, families)| *families);
-        // Intersect `rest` with each of the provider's model families: the narrower pattern wins, if one covers the
-        // other.
-        let common = families.filter_map(|family| {
-            if matches(rest, family) { Some(*family) } else { matches(family, rest).then_some(rest) }
-        });
-        // A pattern is kept unless it would also match a name that the operator has made up. It is then replaced by the
-        // provider's own names that the configuration has.
-        let narrowed = |bare: &str| {
-            let (known, invented): (Vec<_>, Vec<_>) = self
-                .names()
-                .filter(|name| matches(bare, name) && *name != bare)
-                .cloned()
-                .partition(|name| prices::is_built_in(name));
-            if invented.is_empty() { vec![bare.to_owned()] } else { known }
-        };
-        common.flat_map(narrowed).collect()
+        let common = families.filter_map(|family| narrower(rest, family));
+        common.flat_map(|bare| self.without_invented_names(bare)).collect()
+    }
+
+    /// Returns the pattern `bare`, unless it would also match a name that the operator has made up. In that case,
+    /// returns the configuration's names that match it and are the provider's own.
+    fn without_invented_names(&self, bare: &str) -> Vec<String> {
+        let matching = self.names().filter(|name| matches(bare, name) && *name != bare);
+        let (known, invented): (Vec<_>, Vec<_>) =
+            matching.cloned().partition(|name| prices::is_built_in(name));
+        if invented.is_empty() { vec![bare.to_owned()] } else { known }
     }
 
     /// Adds each alias whose target matches one of `patterns`, unless the alias has a wildcard. The result is sorted.
@@ -120,6 +121,11 @@ impl Models {
     pub(super) fn is_narrowed(&self, list: &[String], allowed: &Allowed) -> bool {
         self.members_of(list).any(|name| !allowed.covers(name))
     }
+}
+
+/// The narrower of two patterns, if one covers the other.
+fn narrower<'p>(one: &'p str, other: &'p str) -> Option<&'p str> {
+    if matches(one, other) { Some(other) } else { matches(other, one).then_some(one) }
 }
 
 impl Allowed {

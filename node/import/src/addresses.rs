@@ -27,7 +27,8 @@ pub(super) fn take(
     let networks = texts(&list).and_then(|all| all.iter().map(parse).collect::<Option<Vec<_>>>());
     if networks.as_ref().is_some_and(Vec::is_empty) {
         return Ok(None);
-    } else if import.input.ignores_allowed_ips {
+    }
+    if import.input.ignores_allowed_ips {
         import.report.add(Kind::Unenforced, fields.path_of("allowed_ips"), "--ignore-allowed-ips was passed");
         return Ok(None);
     }

@@ -1,7 +1,8 @@
 //! Converts the model aliases of a key and its team (`_can_object_call_model` in `proxy/auth/auth_checks.py`).
 //!
-//! LiteLLM applies the team's aliases, then the key's twice. Its check of an organization's list knows only the team's
-//! aliases, and its check of a member's list only the key's.
+//! An alias is another name for a model. LiteLLM resolves a requested name with the team's aliases, and then twice
+//! with the key's. It also checks the name against the model lists of the key and its owners, and each check treats
+//! aliases differently. This module repeats those checks, so that an imported key may use exactly the same aliases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,9 @@ const MAX_NAME_BYTES: usize = 256;
 /// The owner of a list of allowed models. Each list is part of a [`Grant`], which is what one database row allows.
 #[derive(Clone, Copy)]
 pub(super) enum Holder {
+    /// Its check knows only the team's aliases.
     Organization,
+    /// A user's membership in a team. Its check knows only the key's aliases.
     Member,
     /// The key, its team or its user.
     Other,
@@ -27,7 +30,7 @@ pub(super) enum Holder {
 pub(super) struct Aliases {
     team: BTreeMap<String, String>,
     key: BTreeMap<String, String>,
-    /// Whether some were left out.
+    /// Whether some aliases were left out, because they were invalid or too many.
     pub(super) is_incomplete: bool,
 }
 
@@ -58,7 +61,7 @@ impl Aliases {
         // A name that is one of the team's aliases passes without being in the list.
         let is_allowed = |name: &String| list.covers(name) || self.team.contains_key(name);
         let after_team = self.by_team(alias);
-        let target = self.by_key(self.by_team(alias));
+        let target = self.by_key(after_team);
         match holder {
             Holder::Member => list.covers(self.by_key(alias)),
             // If the key's aliases change the name, the resulting model is checked instead of the alias.

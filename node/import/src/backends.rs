@@ -35,7 +35,7 @@ pub(super) struct Connection {
 }
 
 /// What a deployment needs from its backend.
-pub(super) struct Use<'a> {
+pub(super) struct Requirements<'a> {
     pub(super) provider: &'static str,
     pub(super) model: &'a str,
     pub(super) price: Option<Value>,
@@ -95,21 +95,27 @@ pub(super) enum DeploymentError {
 
 impl Backends {
     /// Assigns a deployment to an existing backend that it can share, or else to a new one. Returns the backend's name.
-    pub(super) fn add(&mut self, import: &mut Import<'_>, connection: Connection, wanted: Use<'_>) -> String {
-        let Use { provider, model, price, has_limits } = wanted;
+    pub(super) fn add(
+        &mut self,
+        import: &mut Import<'_>,
+        connection: Connection,
+        wanted: Requirements<'_>,
+    ) -> String {
+        let Requirements { provider, model, price, has_limits } = wanted;
         // A backend has one price per model, so overlapping model names with different prices need separate backends.
         let conflicts = |(other, other_price): &(String, Option<Value>)| {
             *other_price != price && (matches(other, model) || matches(model, other))
         };
-        let fits = |backend: &Backend| {
-            (backend.provider, &backend.connection) == (provider, &connection)
-                && !(has_limits || backend.has_limits || backend.models.iter().any(conflicts))
+        let can_share = |backend: &Backend| {
+            let is_same_server = backend.provider == provider && backend.connection == connection;
+            let is_exclusive = has_limits || backend.has_limits;
+            is_same_server && !is_exclusive && !backend.models.iter().any(conflicts)
         };
-        let index = self.0.iter().position(fits).unwrap_or_else(|| {
+        let index = self.0.iter().position(can_share).unwrap_or(self.0.len());
+        if index == self.0.len() {
             let name = import.manifests.name("AIServiceBackend", provider);
             self.0.push(Backend { name, provider, connection, models: Vec::new(), has_limits });
-            self.0.len() - 1
-        });
+        }
 
         let backend = &mut self.0[index];
         if !backend.models.iter().any(|(other, _)| other == model) {
@@ -237,18 +243,17 @@ pub(super) fn api_key(import: &mut Import<'_>, provider: &Provider, params: &mut
 /// Parses the current value of a URL's template.
 pub(super) fn parse_url(import: &Import<'_>, template: &str) -> Result<Uri, DeploymentError> {
     let uri = import.variables.evaluate(template).and_then(|url| url.trim().parse::<Uri>().ok());
-    // The authority must be a host with an optional valid port, and no user name.
-    let is_plain = |uri: &Uri| {
-        let is_name = |letter: char| letter.is_ascii_alphanumeric() || "-._[]:".contains(letter);
-        let has_valid_or_no_port =
-            |text: &str| Some(text) == uri.host() || uri.port_u16().is_some_and(|port| port > 0);
-        matches!(uri.scheme_str(), Some("http" | "https"))
-            && uri.host().is_some_and(|host| !host.is_empty())
-            && uri
-                .authority()
-                .is_some_and(|host| host.as_str().chars().all(is_name) && has_valid_or_no_port(host.as_str()))
-    };
-    uri.filter(is_plain).ok_or(DeploymentError::InvalidUrl)
+    uri.filter(is_plain_url).ok_or(DeploymentError::InvalidUrl)
+}
+
+/// Whether this is an HTTP or HTTPS URL with a host, an optional valid port, and no user name.
+fn is_plain_url(uri: &Uri) -> bool {
+    let Some(authority) = uri.authority() else { return false };
+    let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-._[]:".contains(letter);
+    let has_valid_host = !authority.host().is_empty() && authority.as_str().chars().all(is_allowed);
+    let has_no_port = authority.as_str() == authority.host();
+    is_http && has_valid_host && (has_no_port || uri.port_u16().is_some_and(|port| port > 0))
 }
 
 /// Returns `template` with its path replaced by `path`. `uri` is the template's current value. If the new URL only
@@ -285,12 +290,14 @@ pub(super) fn address(
     // LiteLLM appends the endpoint to the URL as it is, but a backend's prefix defaults to /v1. A URL without a path
     // therefore needs an explicit prefix, unless it is only the placeholder for an unset variable.
     let is_url_set = !base.contains(UNSET_URL);
-    let root = if schema == "GCPVertexAI" { "/v1beta" } else { "/" };
-    let prefix = if path.is_empty() && is_url_set { Some(root) } else { None };
-    let url = with_path(import, base, &uri, &path);
-    // The explicit prefix is right only while the URL has no path. The variables are therefore replaced by their
-    // current values, so that a later change to them cannot add one.
-    let url = if prefix.is_some() { import.variables.fix(&url).unwrap_or(url) } else { url };
+    let mut url = with_path(import, base, &uri, &path);
+    let mut prefix = None;
+    if path.is_empty() && is_url_set {
+        prefix = Some(if schema == "GCPVertexAI" { "/v1beta" } else { "/" });
+        // The explicit prefix is right only while the URL has no path. The variables are therefore replaced by their
+        // current values, so that a later change to them cannot add one.
+        url = import.variables.freeze(&url).unwrap_or(url);
+    }
     // OpenAI is the default schema, so it is not written.
     let name = (schema != "OpenAI").then_some(schema);
     Ok(json!({"url": url, "schema": {"name": name, "prefix": prefix}}))

@@ -1,4 +1,5 @@
-//! The connection parameters of Azure, Bedrock and Vertex AI deployments.
+//! Builds the [`Connection`] of an Azure, Bedrock or Vertex AI *deployment*, an entry of LiteLLM's `model_list`.
+//! `backends::connect` calls these functions, which may also change `model` to the name that the backend expects.
 //!
 //! Strings are *templates*, which may contain `${NAME}` (see `variables`). `evaluate` gives a template's current value,
 //! `escape` makes a template of a literal, and `or_default` gives unset variables a default. An empty `secretRef` is
@@ -39,11 +40,7 @@ pub(super) fn azure(
         return Err(DeploymentError::AzureUrlWithPath);
     }
 
-    let in_url =
-        uri.query().and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("api-version=")));
-    let version = params.template("api_version").or(in_url.map(escape));
-    let version = version.unwrap_or_else(|| import.variables.first_or(&["AZURE_API_VERSION"], AZURE_VERSION));
-    let version = import.variables.or_default(&version, AZURE_VERSION, &mut import.report);
+    let version = azure_version(import, params, uri.query());
     let current = import.variables.evaluate(&version).unwrap_or_default();
     // These versions select the v1 API, which has OpenAI's paths.
     let mut spec = if ["v1", "preview", "latest"].contains(&&*current) || path.starts_with("/openai/v1") {
@@ -53,7 +50,8 @@ pub(super) fn azure(
     };
     // Microsoft Entra credentials are used only if there is no API key and all three are given.
     let names = ["tenant_id", "client_id", "client_secret"];
-    if params.peek("api_key").is_some() || names.iter().any(|name| params.peek(name).is_none()) {
+    let uses_entra = params.peek("api_key").is_none() && names.iter().all(|name| params.peek(name).is_some());
+    if !uses_entra {
         spec["apiKey"] = api_key(import, provider, params).into();
         return Ok(Connection { spec, ..Connection::default() });
     }
@@ -70,6 +68,14 @@ pub(super) fn azure(
         secret: Some(json!({"client-secret": secret})),
         is_self_hosted: false,
     })
+}
+
+/// The template of the API version: from the parameter, or else from the URL's query, the environment or the default.
+fn azure_version(import: &mut Import<'_>, params: &mut Fields<'_>, query: Option<&str>) -> String {
+    let in_url = query.and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("api-version=")));
+    let version = params.template("api_version").or(in_url.map(escape));
+    let version = version.unwrap_or_else(|| import.variables.first_or(&["AZURE_API_VERSION"], AZURE_VERSION));
+    import.variables.or_default(&version, AZURE_VERSION, &mut import.report)
 }
 
 /// Azure AI Foundry (`llms/azure_ai/`). A resource serves OpenAI's and Anthropic's APIs under fixed paths.
@@ -208,25 +214,14 @@ pub(super) fn vertex(
         return Err(DeploymentError::UnsupportedVertexModel);
     }
     let variables = import.variables;
-    // Each setting has two spellings as a parameter, and two as an environment variable.
-    let mut param = |name: &str| {
-        let upper = name.to_ascii_uppercase();
-        let own = params
-            .template(&format!("vertex_{name}"))
-            .or_else(|| params.template(&format!("vertex_ai_{name}")));
-        own.or_else(|| variables.first_set(&[&format!("VERTEXAI_{upper}"), &format!("VERTEX_{upper}")]))
-    };
-    let project = param("project");
-    let region = param("location");
-    let credentials = param("credentials");
-    let key_file = credentials.and_then(|credentials| {
-        let file = key_file(import, &credentials);
-        if file.is_none() {
-            let reason = "No service account key was found here, so nodes use Google's default credentials";
-            import.report.changed(params.path_of("vertex_credentials"), reason);
-        }
-        file
-    });
+    let project = vertex_setting(import, params, "project");
+    let region = vertex_setting(import, params, "location");
+    let credentials = vertex_setting(import, params, "credentials");
+    let key_file = credentials.as_ref().and_then(|credentials| find_key_file(import, credentials));
+    if credentials.is_some() && key_file.is_none() {
+        let reason = "No service account key was found here, so nodes use Google's default credentials";
+        import.report.changed(params.path_of("vertex_credentials"), reason);
+    }
 
     // The project that the service account key names. It is used if no parameter or Vertex variable sets one.
     let in_file = key_file.as_ref().and_then(|file| {
@@ -239,14 +234,9 @@ pub(super) fn vertex(
     let region =
         variables.or_default(region.as_deref().unwrap_or(VERTEX_REGION), VERTEX_REGION, &mut import.report);
     // The host depends on the region, so a later change of the variable must not affect only one of them.
-    let region = variables.fix(&region).unwrap_or(region);
+    let region = variables.freeze(&region).unwrap_or(region);
 
-    // `get_vertex_base_url` in `llms/vertex_ai/common_utils.py`. `us` and `eu` are multi-regions.
-    let standard = match region.as_str() {
-        "global" => "https://aiplatform.googleapis.com".to_owned(),
-        area if !area.contains('-') => format!("https://aiplatform.{area}.rep.googleapis.com"),
-        region => format!("https://{region}-aiplatform.googleapis.com"),
-    };
+    let standard = vertex_url(&region);
     let url =
         params.template("api_base").map(|url| variables.or_default(&url, &standard, &mut import.report));
     let url = url.unwrap_or(standard);
@@ -265,9 +255,27 @@ pub(super) fn vertex(
     })
 }
 
+/// The template of a Vertex AI setting, which has two spellings as a parameter and two as an environment variable.
+fn vertex_setting(import: &Import<'_>, params: &mut Fields<'_>, name: &str) -> Option<String> {
+    let upper = name.to_ascii_uppercase();
+    let own =
+        params.template(&format!("vertex_{name}")).or_else(|| params.template(&format!("vertex_ai_{name}")));
+    own.or_else(|| import.variables.first_set(&[&format!("VERTEXAI_{upper}"), &format!("VERTEX_{upper}")]))
+}
+
+/// A region's standard URL (`get_vertex_base_url` in `llms/vertex_ai/common_utils.py`).
+fn vertex_url(region: &str) -> String {
+    match region {
+        "global" => "https://aiplatform.googleapis.com".to_owned(),
+        // A multi-region: `us` or `eu`.
+        area if !area.contains('-') => format!("https://aiplatform.{area}.rep.googleapis.com"),
+        _ => format!("https://{region}-aiplatform.googleapis.com"),
+    }
+}
+
 /// The template of a service account key. `credentials` is its JSON, or its path, which may be relative to the LiteLLM
 /// configuration file.
-fn key_file(import: &Import<'_>, credentials: &str) -> Option<String> {
+fn find_key_file(import: &Import<'_>, credentials: &str) -> Option<String> {
     let value = import.variables.evaluate(credentials)?;
     if tollgate_crds::google_account(&value).is_ok() {
         return Some(credentials.to_owned());

@@ -1,4 +1,4 @@
-//! Reads `config.yaml` and merges the files that it includes (`proxy/common_utils/config_includes.py`).
+//! Reads LiteLLM's `config.yaml` and merges the files that it includes (`proxy/common_utils/config_includes.py`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -73,22 +73,27 @@ pub(super) fn load(
                 });
             }
         }
-        for (name, value) in fields {
-            match (config.get_mut(&name), value) {
-                (Some(Value::Array(items)), Value::Array(more)) => items.extend(more),
-                (earlier, value) => {
-                    if earlier.is_some() {
-                        report.dropped(&name, "An included file replaces this section, as in LiteLLM");
-                    }
-                    config.insert(name, value);
-                }
-            }
-        }
+        merge(&mut config, fields, report);
     }
     if config.get("environment_variables").is_some_and(|value| !value.is_object() && !value.is_null()) {
         report.dropped("environment_variables", "This section is not a mapping");
     }
     Ok(config)
+}
+
+/// Adds the sections of one file. A list extends an earlier list, and any other value replaces the earlier one.
+fn merge(config: &mut Map<String, Value>, fields: Map<String, Value>, report: &mut Report) {
+    for (name, value) in fields {
+        match (config.get_mut(&name), value) {
+            (Some(Value::Array(items)), Value::Array(more)) => items.extend(more),
+            (earlier, value) => {
+                if earlier.is_some() {
+                    report.dropped(&name, "An included file replaces this section, as in LiteLLM");
+                }
+                config.insert(name, value);
+            }
+        }
+    }
 }
 
 fn parse(path: &Path, text: &str, report: &mut Report) -> Result<Map<String, Value>, ConfigError> {

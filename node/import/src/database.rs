@@ -1,4 +1,4 @@
-//! Parses the database export: one JSON object with the rows of each table of `proxy/schema.prisma`.
+//! Parses the export of LiteLLM's database: one JSON object with the rows of each table of `proxy/schema.prisma`.
 //!
 //! A *template* is a string in the syntax of manifests, in which a literal `$` is written `$$`.
 
@@ -10,7 +10,8 @@ use super::variables::{escape, map_strings};
 
 /// The columns to drop, separated by spaces. They record history or belong to LiteLLM's own user interface, so they are
 /// not settings of the gateway.
-const RECORDS: &str = "created_at created_by updated_at updated_by settings_updated_at last_active key_id key_name total_spend \
+const IGNORED_COLUMNS: &str = "created_at created_by updated_at updated_by settings_updated_at last_active key_id \
+    key_name total_spend \
     model_spend budget_reset_at budget_reset_count soft_budget_cooldown rotation_count last_rotation_at key_rotation_at \
     password password_reset_required last_breach_check_at spend_reset_window teams members user_alias alias name";
 /// Limits and flags that LiteLLM keeps in the column `metadata`.
@@ -80,13 +81,7 @@ impl Database {
         let Value::Object(mut export) = map_strings(export, &escape) else {
             return Err(DatabaseError::NotAnObject);
         };
-        let rows = export.remove("model_tables").unwrap_or_default();
-        let rows: Option<Vec<Row>> = serde_json::from_value(rows)
-            .map_err(|_| DatabaseError::Table { name: "model_tables", source: TableError::NotRows })?;
-        let rows = rows.into_iter().flatten().map(without_empty_columns);
-        let aliases =
-            |mut row: Row| Some((row.get("id")?.to_string(), row.remove("aliases").unwrap_or_default()));
-        let team_aliases = rows.filter_map(aliases).collect();
+        let team_aliases = parse_team_aliases(export.remove("model_tables").unwrap_or_default())?;
 
         // Takes a table by its name, its ID columns, and the column with a readable name (empty if it has none).
         let mut table = |name: &'static str, id: &[&str], alias: &str| {
@@ -108,6 +103,19 @@ impl Database {
     }
 }
 
+/// The aliases in the optional table `model_tables`, by the ID of their row.
+fn parse_team_aliases(rows: Value) -> Result<BTreeMap<String, Value>, DatabaseError> {
+    let rows: Option<Vec<Row>> = serde_json::from_value(rows)
+        .map_err(|_| DatabaseError::Table { name: "model_tables", source: TableError::NotRows })?;
+    let mut aliases = BTreeMap::new();
+    for mut row in rows.into_iter().flatten().map(normalize) {
+        if let Some(id) = row.get("id").map(Value::to_string) {
+            aliases.insert(id, row.remove("aliases").unwrap_or_default());
+        }
+    }
+    Ok(aliases)
+}
+
 impl Table {
     /// Parses a table. The values of `id_columns` form a row's ID. `alias_column` has its readable name, and is empty
     /// for a table without one.
@@ -121,7 +129,7 @@ impl Table {
             let id = id.collect::<Option<Vec<_>>>().ok_or(TableError::MissingId)?.join("/");
             let alias = row.remove(alias_column).and_then(|alias| alias.as_str().map(str::to_owned));
             aliases.insert(id.clone(), alias.filter(|alias| !alias.trim().is_empty()));
-            if table.rows.insert(id, without_empty_columns(row)).is_some() {
+            if table.rows.insert(id, normalize(row)).is_some() {
                 return Err(TableError::DuplicateId);
             }
         }
@@ -162,7 +170,7 @@ fn label(text: &str) -> String {
 }
 
 /// Normalizes a row: parses nested JSON, moves limits out of `metadata`, and drops empty and historical columns.
-fn without_empty_columns(mut row: Row) -> Row {
+fn normalize(mut row: Row) -> Row {
     let empty = [Value::Null, false.into(), "".into(), json!([]), json!({})];
     for column in [
         "metadata",
@@ -192,7 +200,7 @@ fn without_empty_columns(mut row: Row) -> Row {
     }
     row.extend(hoisted);
     row.retain(|name, value| {
-        !empty.contains(value) && !RECORDS.split_whitespace().any(|record| record == name)
+        !empty.contains(value) && !IGNORED_COLUMNS.split_whitespace().any(|record| record == name)
     });
     row
 }

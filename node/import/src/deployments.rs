@@ -6,7 +6,7 @@
 
 use serde_json::Value;
 
-use super::backends::{self, Backends, DeploymentError, Use};
+use super::backends::{self, Backends, DeploymentError, Requirements};
 use super::fields::{Fields, scalar};
 use super::limits::{self, Scope};
 use super::mutations::{self, is_header_value};
@@ -68,6 +68,39 @@ pub(super) fn read<'a>(
     config: &mut Fields<'a>,
     sections: &mut Sections<'a>,
 ) -> Deployments {
+    let mut shared = read_shared(import, config, sections);
+    let mut deployments = Deployments::default();
+    let mut unused_credentials: Vec<String> =
+        shared.credentials.iter().map(|(name, _)| name.clone()).collect();
+    for entry in config.children("model_list", &mut import.report) {
+        if let Some(params) = entry.peek("litellm_params") {
+            unused_credentials.retain(|name| params["litellm_credential_name"] != *name);
+        }
+        for entry in expand_catch_all(import, entry) {
+            let path =
+                entry.peek("model_name").and_then(scalar).map(|name| format!("{} ({name})", entry.path));
+            let path = path.unwrap_or_else(|| entry.path.clone());
+            match read_one(import, entry, &shared, &mut deployments.backends) {
+                Ok(deployment) => deployments.all.push(deployment),
+                Err(reason) => import.report.add(Kind::LeftOut, path, &reason.to_string()),
+            }
+        }
+    }
+
+    for name in unused_credentials {
+        import.report.dropped(format!("credential_list ({name})"), "No model uses these credentials");
+    }
+    write_provider_budgets(import, &mut shared.provider_budgets, &deployments.backends);
+    shared.provider_budgets.finish(&mut import.report);
+    deployments
+}
+
+/// Reads the settings that apply to all entries of `model_list`.
+fn read_shared<'a>(
+    import: &mut Import<'a>,
+    config: &mut Fields<'a>,
+    sections: &mut Sections<'a>,
+) -> Shared<'a> {
     let mut credentials = Vec::new();
     for mut entry in config.children("credential_list", &mut import.report) {
         credentials
@@ -89,30 +122,7 @@ pub(super) fn read<'a>(
             shared.defaults.set_default(name, &value);
         }
     }
-
-    let mut deployments = Deployments::default();
-    let mut unused: Vec<String> = shared.credentials.iter().map(|(name, _)| name.clone()).collect();
-    for entry in config.children("model_list", &mut import.report) {
-        let credential = entry.peek("litellm_params").map(|params| &params["litellm_credential_name"]);
-        // Remove the credential that this entry names from `unused`.
-        unused.retain(|name| credential.is_none_or(|used| used != name));
-        for entry in expand_catch_all(import, entry) {
-            let path =
-                entry.peek("model_name").and_then(scalar).map(|name| format!("{} ({name})", entry.path));
-            let path = path.unwrap_or_else(|| entry.path.clone());
-            match read_one(import, entry, &shared, &mut deployments.backends) {
-                Ok(deployment) => deployments.all.push(deployment),
-                Err(reason) => import.report.add(Kind::LeftOut, path, &reason.to_string()),
-            }
-        }
-    }
-
-    for name in unused {
-        import.report.dropped(format!("credential_list ({name})"), "No model uses these credentials");
-    }
-    write_provider_budgets(import, &mut shared.provider_budgets, &deployments.backends);
-    shared.provider_budgets.finish(&mut import.report);
-    deployments
+    shared
 }
 
 /// Whether `rpm` and `tpm` are limits. Otherwise they are only weights (`router_strategy/simple_shuffle.py`,
@@ -145,10 +155,10 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
     let params = entry.peek("litellm_params").cloned().unwrap_or_default();
     let is_any = |value: Option<&Value>| value.is_some_and(|name| name == "*" || name == "*/*");
     let selectors = ["api_base", "base_url", "api_key", "custom_llm_provider", "litellm_credential_name"];
-    if !is_any(entry.peek("model_name"))
-        || !is_any(params.get("model"))
-        || selectors.iter().any(|name| !params[name].is_null())
-    {
+    let is_catch_all = is_any(entry.peek("model_name"))
+        && is_any(params.get("model"))
+        && selectors.iter().all(|name| params[name].is_null());
+    if !is_catch_all {
         return vec![entry];
     }
     let reason = "`*` covers OpenAI, Anthropic, Gemini, and other providers whose key or address was set \
@@ -168,7 +178,7 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
         let bare = [("claude-*", "anthropic/claude-*"), ("gemini-*", "gemini/gemini-*"), ("*", "openai/*")];
         pairs.extend(bare.map(|(name, model)| (name.to_owned(), model.to_owned())));
     }
-    let with = |(name, model): (String, String)| {
+    let entry_for = |(name, model): (String, String)| {
         let mut entry = entry.clone();
         let mut params = params.clone();
         params["model"] = model.into();
@@ -179,7 +189,7 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
         }
         entry
     };
-    pairs.into_iter().map(with).collect()
+    pairs.into_iter().map(entry_for).collect()
 }
 
 /// Converts one entry, adds its backend, and writes the Budgets for its own limits.
@@ -205,7 +215,10 @@ fn read_one<'a>(
     tls::apply(import, &mut params, &mut connection)?;
     if !is_name(&model) {
         return Err(DeploymentError::InvalidModel);
-    } else if !connection.spec["apiKey"].as_str().is_none_or(|key| is_header_value(import.variables, key)) {
+    }
+    if let Some(key) = connection.spec["apiKey"].as_str()
+        && !is_header_value(import.variables, key)
+    {
         return Err(DeploymentError::InvalidKey);
     }
 
@@ -223,8 +236,11 @@ fn read_one<'a>(
     let max_budget = params.number("max_budget").filter(|usd| *usd > 0.0);
     let price = prices::read(&model, &mut params, &mut info);
     let has_limits = max_budget.is_some() || !rates.is_empty();
-    let backend =
-        backends.add(import, connection, Use { provider: provider.name(), model: &model, price, has_limits });
+    let backend = backends.add(
+        import,
+        connection,
+        Requirements { provider: provider.name(), model: &model, price, has_limits },
+    );
 
     let scope = Scope::of_backends(&backend, &[&backend]);
     for (unit, rate) in rates {

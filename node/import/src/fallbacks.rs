@@ -1,4 +1,7 @@
-//! Reads fallback lists, and finds the fallbacks of a model (`router_utils/fallback_event_handlers.py`).
+//! Reads LiteLLM's fallback lists, and finds the models to try when one fails
+//! (`router_utils/fallback_event_handlers.py`).
+//!
+//! `fallbacks: [{gpt-5: [claude, gemini]}, mistral]` gives `gpt-5` two fallbacks, and every other model one.
 
 use serde_json::Value;
 use tollgate_ratelimit::selector::matches;
@@ -23,6 +26,17 @@ pub(super) struct FallbackList {
     pub(super) targets: Vec<String>,
     /// Where the list is in the configuration, for the report.
     pub(super) path: String,
+}
+
+/// How a list's name fits a model, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    Exact,
+    /// The names differ only by the provider's prefix.
+    WithoutProvider,
+    Pattern,
+    /// The default list, `*`.
+    Default,
 }
 
 impl Fallbacks {
@@ -88,19 +102,28 @@ impl Fallbacks {
         }
     }
 
-    /// The list of fallbacks that applies to a model. An exact name wins, then a name that differs by the provider's
-    /// prefix, then a pattern, then `*`.
+    /// The targets of the list that fits a model best.
     pub(super) fn direct(&self, model: &str) -> &[String] {
-        let bare = |name| providers::split(name).map_or(name, |(_, bare)| bare);
-        let rank = |name| match name {
-            _ if name == model => Some(0),
-            "*" => Some(3),
-            _ if !model.contains('*') && (bare(name) == model || name == bare(model)) => Some(1),
-            _ => matches(name, model).then_some(2),
-        };
-        let ranked = self.lists.iter().filter_map(|list| Some((rank(list.model.as_str())?, &list.targets)));
-        ranked.min_by_key(|(rank, _)| *rank).map_or(&[], |(_, targets)| targets)
+        let fitting = self.lists.iter().filter_map(|list| Some((fit(&list.model, model)?, &list.targets)));
+        fitting.min_by_key(|(fit, _)| *fit).map_or(&[], |(_, targets)| targets)
     }
+}
+
+/// How the list with this `name` fits a model. `None` if it does not apply.
+fn fit(name: &str, model: &str) -> Option<Fit> {
+    if name == model {
+        Some(Fit::Exact)
+    } else if name == "*" {
+        Some(Fit::Default)
+    } else if !model.contains('*') && (without_provider(name) == model || name == without_provider(model)) {
+        Some(Fit::WithoutProvider)
+    } else {
+        matches(name, model).then_some(Fit::Pattern)
+    }
+}
+
+fn without_provider(name: &str) -> &str {
+    providers::split(name).map_or(name, |(_, bare)| bare)
 }
 
 /// Reports a fallback that has more than a model name.

@@ -1,5 +1,7 @@
-//! A mapping whose fields are removed as they are read. A field with a value of the wrong type stays, so it is reported
-//! like an unknown one.
+//! Reads the fields of a mapping in LiteLLM's configuration, or the columns of a database row.
+//!
+//! Reading a field removes it, and [`Fields::finish`] reports those that are left, so the import drops nothing
+//! silently. A field with a value of the wrong type is not removed, so it is reported like an unknown one.
 
 use serde_json::{Map, Value};
 
@@ -59,7 +61,7 @@ impl<'a> Fields<'a> {
     /// A string whose variables are substituted now.
     pub(super) fn text(&mut self, name: &str) -> Option<String> {
         let variables = self.variables;
-        self.take_if(name, |value| variables.fix(&scalar(value)?)).filter(|text| !text.is_empty())
+        self.take_if(name, |value| variables.freeze(&scalar(value)?)).filter(|text| !text.is_empty())
     }
 
     /// A number that is not negative. PyYAML allows `1_000`.

@@ -50,9 +50,8 @@ pub(super) fn write(import: &mut Import<'_>, config: &mut Fields<'_>) {
 /// Returns the Consumer labels that enable the guardrails in a key's or team's `metadata`. If one of those guardrails
 /// was not imported, the field stays unread, so that it is reported.
 pub(super) fn labels(import: &Import<'_>, metadata: &mut Fields<'_>) -> Vec<String> {
-    let names = metadata.peek("guardrails").and_then(texts).unwrap_or_default();
-    let is_readable = metadata.peek("guardrails").and_then(texts).is_some();
-    if is_readable && names.iter().all(|name| import.guardrails.contains_key(name)) {
+    let Some(names) = metadata.peek("guardrails").and_then(texts) else { return Vec::new() };
+    if names.iter().all(|name| import.guardrails.contains_key(name)) {
         // Taking the field marks it as read, so that it is not reported.
         metadata.take("guardrails");
     }
@@ -185,25 +184,30 @@ fn presidio_rules(mut rule: Value, params: &mut Fields<'_>) -> Vec<Value> {
         };
     }
     let restores = params.flag("output_parse_pii") && rule["applyTo"] != "Responses";
-    let masking = |mut rule: Value| {
+    // With `restore`, masked values are put back into the response.
+    let with_restore = |mut rule: Value| {
         rule["restore"] = restores.then_some(true).into();
         rule
     };
     let is_known = |action: &Value| action == "MASK" || action == "BLOCK";
     let read =
         |all: &Value| all.as_object().filter(|all| !all.is_empty() && all.values().all(is_known)).cloned();
-    let Some(entities) = params.take_if("pii_entities_config", read) else { return vec![masking(rule)] };
-    // `own` is LiteLLM's name of an action, and `action` is Tollgate's.
-    let of_action = |(own, action): (&str, &str)| {
+    let Some(entities) = params.take_if("pii_entities_config", read) else { return vec![with_restore(rule)] };
+
+    let mut rules = Vec::new();
+    for (litellm_action, action) in [("BLOCK", "Block"), ("MASK", "Mask")] {
         let names: Vec<_> =
-            entities.iter().filter(|(_, wanted)| *wanted == own).map(|(name, _)| name).collect();
-        let mut rule = if own == "MASK" { masking(rule.clone()) } else { rule.clone() };
-        rule["name"] = own.to_lowercase().into();
+            entities.iter().filter(|(_, wanted)| *wanted == litellm_action).map(|(name, _)| name).collect();
+        if names.is_empty() {
+            continue;
+        }
+        let mut rule = if litellm_action == "MASK" { with_restore(rule.clone()) } else { rule.clone() };
+        rule["name"] = litellm_action.to_lowercase().into();
         rule["action"] = action.into();
         rule["service"]["entities"] = json!(names);
-        (!names.is_empty()).then_some(rule)
-    };
-    [("BLOCK", "Block"), ("MASK", "Mask")].into_iter().filter_map(of_action).collect()
+        rules.push(rule);
+    }
+    rules
 }
 
 /// The URL in `field`, or else in the environment variable. `None` unless it has a value now.

@@ -144,12 +144,7 @@ impl<'a> Converter<'_, 'a> {
         }
     }
 
-    /// Writes the Budgets of a user within a team, once per pair, and returns the grant. As in LiteLLM's
-    /// `resolve_effective_team_member_budget`:
-    ///
-    /// - A membership without its own linked budget uses the team's default budget for members.
-    /// - A membership whose own budget has no `max_budget` takes that from the default.
-    /// - In the default, a `max_budget` of 0 means no limit.
+    /// Writes the Budgets of a user within a team, once per pair, and returns the grant.
     fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, DatabaseError> {
         let Database { teams, users, memberships, .. } = self.database;
         let id = format!("{team}/{user}");
@@ -157,34 +152,7 @@ impl<'a> Converter<'_, 'a> {
             return Ok(grant.clone());
         }
         let mut row = memberships.rows.get(&id).cloned().unwrap_or_default();
-        let budget = |id: &Value| self.database.budgets.rows.get(id.as_str()?);
-        // The membership's own linked budget.
-        let own = row.get("budget_id").and_then(budget);
-        // The columns of the linked budget that must have no effect.
-        let mut ignored = Vec::new();
-        if let Some(id) = teams.rows.get(team).and_then(|team| team.get("team_member_budget_id")) {
-            // `default` is the team's budget for members, but only if it has a spending limit. The row is wrapped only
-            // to parse a number, so it needs no name.
-            let is_limit =
-                |row: &&Row| self.fields("", "", row).number("max_budget").is_some_and(|usd| usd > 0.0);
-            let default = budget(id).filter(is_limit);
-            if !row.contains_key("budget_id") {
-                row.insert("budget_id".to_owned(), id.clone());
-                if default.is_none() {
-                    ignored.push("max_budget");
-                }
-            } else if let Some(own) = own
-                && let Some(default) = default
-                && !own.contains_key("max_budget")
-            {
-                // The limit comes from the default. The duration comes from the member's own budget, if that has one.
-                for column in ["max_budget", "budget_duration"] {
-                    if let Some(value) = own.get(column).or(default.get(column)) {
-                        row.insert(column.to_owned(), value.clone());
-                    }
-                }
-            }
-        }
+        let ignored = self.apply_member_default(team, &mut row);
 
         let team = teams.label(team);
         let user = users.label(user);
@@ -192,10 +160,45 @@ impl<'a> Converter<'_, 'a> {
         let grant = self.write_row(
             fields,
             Scope::new(format!("member-{team}-{user}"), &json!({"team": team, "user": user})),
-            &ignored,
+            ignored,
         )?;
         self.grants.insert(("memberships", id), grant.clone());
         Ok(grant)
+    }
+
+    /// Applies the team's default budget for members to a `membership` row, and returns the columns of the linked
+    /// budget that must have no effect. As in LiteLLM's `resolve_effective_team_member_budget`:
+    ///
+    /// - A membership without its own linked budget links to the default.
+    /// - A membership whose own budget has no `max_budget` takes that from the default.
+    /// - In the default, a `max_budget` of 0 means no limit.
+    fn apply_member_default(&self, team: &str, membership: &mut Row) -> &'static [&'static str] {
+        let team = self.database.teams.rows.get(team);
+        let Some(default_id) = team.and_then(|team| team.get("team_member_budget_id")) else { return &[] };
+        let budget = |id: &Value| self.database.budgets.rows.get(id.as_str()?);
+        let limiting_default = budget(default_id).filter(|row| self.has_spending_limit(row));
+
+        let Some(own_id) = membership.get("budget_id") else {
+            membership.insert("budget_id".to_owned(), default_id.clone());
+            return if limiting_default.is_some() { &[] } else { &["max_budget"] };
+        };
+        if let Some(own) = budget(own_id)
+            && let Some(default) = limiting_default
+            && !own.contains_key("max_budget")
+        {
+            // The limit comes from the default. The duration comes from the member's own budget, if that has one.
+            for column in ["max_budget", "budget_duration"] {
+                if let Some(value) = own.get(column).or(default.get(column)) {
+                    membership.insert(column.to_owned(), value.clone());
+                }
+            }
+        }
+        &[]
+    }
+
+    fn has_spending_limit(&self, budget: &Row) -> bool {
+        // The row is wrapped only to parse a number, so it needs no name.
+        self.fields("", "", budget).number("max_budget").is_some_and(|usd| usd > 0.0)
     }
 
     /// Writes the Budgets of end users, the people on whose behalf a key is used. A blocked one gets a limit of 0
@@ -254,38 +257,47 @@ impl<'a> Converter<'_, 'a> {
         for mut fields in [Some(row), linked].into_iter().flatten() {
             limits::write_all(self.import, &scope, &mut fields, self.models);
             fields.take("budget_duration"); // It has no effect without `max_budget`.
-            for column in ["models", "allowed_models"] {
-                let Some(list) = fields.take(column) else { continue };
-                let list = if list.is_array() { texts(&list) } else { None };
-                let list = list.ok_or_else(|| DatabaseError::NotAList { column: fields.path_of(column) })?;
-                let allowed = self.models.allowed(&list);
-                if self.models.is_narrowed(&list, &allowed) {
-                    let reason = "A wildcard in an access group is not allowed, because it covers models \
-                                  outside the group";
-                    self.import.report.changed(fields.path_of(column), reason);
-                }
-                grant.models = Allowed::intersect(&[&grant.models, &allowed]);
-            }
-            if let Some(limit) = fields.number("max_parallel_requests").map(count) {
-                // `at_once` is the concurrency limit. The lower of the row's and the linked budget's applies.
-                grant.at_once = Some(grant.at_once.map_or(limit, |other| other.min(limit)));
-                // A scope without a consumer belongs to a team or another owner. Tollgate limits concurrency only per
-                // key.
-                if scope.spec["match"]["consumer"].is_null() {
-                    let path = fields.path_of("max_parallel_requests");
-                    self.import.report.add(
-                        Kind::Unenforced,
-                        path,
-                        "This limit applies to each key, not to their sum",
-                    );
-                }
-            }
+            self.restrict_models(&mut grant, &mut fields)?;
+            self.restrict_concurrency(&mut grant, &mut fields, &scope);
             let mut metadata = fields.child("metadata");
             grant.labels.extend(super::guardrails::labels(self.import, &mut metadata));
             metadata.finish(&mut self.import.report);
             fields.finish(&mut self.import.report);
         }
         Ok(grant)
+    }
+
+    /// Narrows a grant to the model lists in `fields`.
+    fn restrict_models(&mut self, grant: &mut Grant, fields: &mut Fields<'_>) -> Result<(), DatabaseError> {
+        for column in ["models", "allowed_models"] {
+            let Some(list) = fields.take(column) else { continue };
+            let list = if list.is_array() { texts(&list) } else { None };
+            let list = list.ok_or_else(|| DatabaseError::NotAList { column: fields.path_of(column) })?;
+            let allowed = self.models.allowed(&list);
+            if self.models.is_narrowed(&list, &allowed) {
+                let reason = "A wildcard in an access group is not allowed, because it covers models \
+                                  outside the group";
+                self.import.report.changed(fields.path_of(column), reason);
+            }
+            grant.models = Allowed::intersect(&[&grant.models, &allowed]);
+        }
+        Ok(())
+    }
+
+    /// Lowers a grant's concurrency limit to the one in `fields`.
+    fn restrict_concurrency(&mut self, grant: &mut Grant, fields: &mut Fields<'_>, scope: &Scope) {
+        let Some(limit) = fields.number("max_parallel_requests").map(count) else { return };
+        grant.at_once = Some(grant.at_once.map_or(limit, |other| other.min(limit)));
+        // Tollgate limits concurrency only per key, and not for a team or another owner as a whole.
+        let is_owner = scope.spec["match"]["consumer"].is_null();
+        if is_owner {
+            let path = fields.path_of("max_parallel_requests");
+            self.import.report.add(
+                Kind::Unenforced,
+                path,
+                "This limit applies to each key, not to their sum",
+            );
+        }
     }
 
     /// The grants of a key's owners. `None` if a team or an organization is not in the export. Each has a `Holder`,
@@ -316,15 +328,14 @@ impl<'a> Converter<'_, 'a> {
     fn aliases(&mut self, team: Option<&str>, key: &mut Fields<'_>) -> Aliases {
         let Database { teams, team_aliases, .. } = self.database;
         let id = team.and_then(|team| teams.rows.get(team)?.get("model_id"));
-        let of_team = id.map(|id| team_aliases.get(&id.to_string()));
-        // `Some(None)` means that the team refers to aliases that are not in the export.
-        if let (Some(None), Some(team)) = (of_team, team) {
+        let of_team = id.and_then(|id| team_aliases.get(&id.to_string()));
+        let is_missing_from_export = id.is_some() && of_team.is_none();
+        if is_missing_from_export && let Some(team) = team {
             let reason =
                 "The team's model aliases need `model_tables` in the export (use the query in the manual)";
             self.import.report.dropped(format!("teams[{}].model_id", teams.label(team)), reason);
         }
-        let aliases =
-            Aliases::new(of_team.flatten().unwrap_or(&Value::Null), &key.take("aliases").unwrap_or_default());
+        let aliases = Aliases::new(of_team.unwrap_or(&Value::Null), &key.take("aliases").unwrap_or_default());
         if aliases.is_incomplete {
             let reason = "Only 128 aliases of a key and of its team are imported, and none with a wildcard";
             self.import.report.changed(key.path_of("aliases"), reason);
@@ -339,7 +350,7 @@ impl<'a> Converter<'_, 'a> {
         let path = fields.path.clone();
         let team = fields.text("team_id");
         let user = fields.text("user_id");
-        let of_team = team
+        let team_organization = team
             .as_ref()
             .and_then(|team| teams.rows.get(team)?.get("organization_id")?.as_str().map(str::to_owned));
         let own_organization = fields.text("organization_id");
@@ -356,7 +367,7 @@ impl<'a> Converter<'_, 'a> {
             team: team.as_deref(),
             user: user.as_deref(),
             own_organization: own_organization.as_deref(),
-            team_organization: of_team.as_deref(),
+            team_organization: team_organization.as_deref(),
         };
         let Some(mut grants) = self.grants_of(&owners) else {
             self.import.report.add(Kind::LeftOut, path, "Its team or organization is not in the export");
@@ -386,7 +397,7 @@ impl<'a> Converter<'_, 'a> {
 
         let label = |table: &Table, id: Option<&String>| id.map(|id| table.label(id));
         let mut spec = json!({
-            "organization": label(organizations, own_organization.as_ref().or(of_team.as_ref())),
+            "organization": label(organizations, own_organization.as_ref().or(team_organization.as_ref())),
             "team": label(teams, team.as_ref()),
             "user": label(users, user.as_ref()),
             "labels": {PERSONAL_LABEL: (team.is_none() && user.is_some()).then_some(PERSONAL_VALUE)},
@@ -403,8 +414,8 @@ impl<'a> Converter<'_, 'a> {
         for label in grants.iter().flat_map(|grant| &grant.labels) {
             spec["labels"][label] = "enabled".into();
         }
-        if let Some(of_team) = team.and_then(|team| self.team_specs.get(&team)) {
-            teams::remove_repeated(&mut spec, of_team);
+        if let Some(team_spec) = team.and_then(|team| self.team_specs.get(&team)) {
+            teams::remove_repeated(&mut spec, team_spec);
         }
         self.import.manifests.push(json!({"kind": "Consumer", "metadata": {"name": name}, "spec": spec}));
         Ok(())

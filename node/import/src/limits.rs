@@ -1,4 +1,4 @@
-//! Converts spending limits and rate limits into Budgets.
+//! Converts LiteLLM's spending limits and rate limits into Budgets.
 //!
 //! In LiteLLM's names, `rpm` is requests per minute, `tpm` tokens per minute, and `tpd` tokens per day.
 
@@ -13,7 +13,14 @@ const MAX_USD: f64 = 2.3e9;
 /// A count that fits a Budget and is exact as a float.
 const MAX_COUNT: f64 = 9e15;
 /// The max number of hours in a Gateway API duration, which allows five digits per unit.
-const MAX_DIGITS: u64 = 99_999;
+const MAX_HOURS: u64 = 99_999;
+
+const MINUTE_S: u64 = 60;
+const HOUR_S: u64 = 60 * MINUTE_S;
+const DAY_S: u64 = 24 * HOUR_S;
+const WEEK_S: u64 = 7 * DAY_S;
+/// Thirty days count as a month.
+const MONTH_S: u64 = 30 * DAY_S;
 
 /// The requests that a limit applies to.
 #[derive(Clone)]
@@ -24,6 +31,13 @@ pub(super) struct Scope {
     pub(super) spec: Value,
     /// What LiteLLM has already charged, in USD.
     pub(super) spent: f64,
+}
+
+/// The window of a Budget.
+struct Window {
+    spec: Value,
+    /// How it differs from LiteLLM's, for the report.
+    difference: Option<&'static str>,
 }
 
 impl Scope {
@@ -116,7 +130,7 @@ pub(super) fn write_cost(import: &mut Import<'_>, scope: &Scope, usd: f64, entry
     if let Some(duration) = duration
         && decimal(usd) != "0"
     {
-        let (mut spec, difference) = self::window(&duration);
+        let Window { mut spec, difference } = parse_window(&duration);
         if let Some(reason) = difference {
             import.report.changed(entry.path_of("budget_duration"), reason);
         }
@@ -152,52 +166,60 @@ pub(super) fn write(import: &mut Import<'_>, scope: &Scope, suffix: &str, mut sp
     import.manifests.add("Budget", &format!("{}-{suffix}", scope.name), spec);
 }
 
-/// The window for a duration, and how it differs from LiteLLM's (`litellm_core_utils/duration_parser.py`).
-fn window(duration: &str) -> (Value, Option<&'static str>) {
+/// The window for a duration such as `30d` or `weekly` (`litellm_core_utils/duration_parser.py`). Exactly one calendar
+/// unit becomes a calendar window, and any other duration a rolling one.
+fn parse_window(duration: &str) -> Window {
+    let calendar = |period: &str| Window { spec: json!({"every": period}), difference: None };
     let duration = duration.trim().to_ascii_lowercase();
-    let (digits, unit) =
-        duration.split_at(duration.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(duration.len()));
-    let unit_s: Option<u64> = match unit.chars().next() {
-        _ if unit.starts_with("mo") => Some(30 * 86_400),
-        Some('s') => Some(1),
-        Some('m') => Some(60),
-        Some('h') => Some(3_600),
-        Some('d') => Some(86_400),
-        Some('w') => Some(7 * 86_400),
-        _ => None,
+    let seconds = match &*duration {
+        "12mo" => return calendar("year"),
+        "hourly" => Some(HOUR_S),
+        "daily" => Some(DAY_S),
+        "weekly" => Some(WEEK_S),
+        "monthly" => Some(MONTH_S),
+        other => parse_seconds(other),
     };
-    let seconds = unit_s.zip(digits.parse::<u64>().ok()).map(|(unit_s, count)| unit_s.saturating_mul(count));
+    match seconds {
+        Some(1) => calendar("second"),
+        Some(MINUTE_S) => calendar("minute"),
+        Some(HOUR_S) => calendar("hour"),
+        Some(DAY_S) => calendar("day"),
+        Some(WEEK_S) => calendar("week"),
+        Some(MONTH_S) => calendar("month"),
+        None | Some(0) => Window {
+            spec: json!({"every": "day"}),
+            difference: Some("The duration is not valid, so the budget resets daily, as in LiteLLM"),
+        },
+        Some(seconds) => Window {
+            spec: json!({"rolling": format_duration(seconds)}),
+            difference: Some(
+                "This is not a calendar period, so the budget refills continuously at the same rate",
+            ),
+        },
+    }
+}
 
-    // A duration of exactly one calendar unit becomes a calendar window. Thirty days count as a month.
-    let period = match (seconds, &*duration) {
-        (Some(1), _) => "second",
-        (Some(60), _) => "minute",
-        (Some(3_600), _) | (_, "hourly") => "hour",
-        (Some(86_400), _) | (_, "daily") => "day",
-        (Some(604_800), _) | (_, "weekly") => "week",
-        (Some(2_592_000), _) | (_, "monthly") => "month",
-        (_, "12mo") => "year",
-        (None | Some(0), _) => {
-            return (
-                json!({"every": "day"}),
-                Some("The duration is not valid, so the budget resets daily, as in LiteLLM"),
-            );
-        }
-        (Some(seconds), _) => {
-            let difference =
-                "This is not a calendar period, so the budget refills continuously at the same rate";
-            return (json!({"rolling": format_duration(seconds)}), Some(difference));
-        }
+/// Parses a number and a unit, such as `90m` or `2mo`.
+fn parse_seconds(duration: &str) -> Option<u64> {
+    let (digits, unit) = duration.split_at(duration.find(|letter: char| !letter.is_ascii_digit())?);
+    let unit_s = match unit.chars().next()? {
+        'm' if unit.starts_with("mo") => MONTH_S,
+        's' => 1,
+        'm' => MINUTE_S,
+        'h' => HOUR_S,
+        'd' => DAY_S,
+        'w' => WEEK_S,
+        _ => return None,
     };
-    (json!({"every": period}), None)
+    Some(unit_s.saturating_mul(digits.parse().ok()?))
 }
 
 /// Formats seconds as a Gateway API duration.
 pub(super) fn format_duration(seconds: u64) -> String {
-    match (seconds / 3_600, seconds % 3_600) {
+    match (seconds / HOUR_S, seconds % HOUR_S) {
         (0, rest) => format!("{rest}s"),
-        (hours, 0) => format!("{}h", hours.min(MAX_DIGITS)),
-        (hours, rest) => format!("{}h{rest}s", hours.min(MAX_DIGITS)),
+        (hours, 0) => format!("{}h", hours.min(MAX_HOURS)),
+        (hours, rest) => format!("{}h{rest}s", hours.min(MAX_HOURS)),
     }
 }
 
@@ -224,7 +246,7 @@ mod tests {
             ("99999999999999999d", "99999h"), ("soon", "day"), ("0d", "day"),
         ];
         for (duration, want) in rows {
-            let (window, _) = window(duration);
+            let window = parse_window(duration).spec;
             let got = window["every"].as_str().or(window["rolling"].as_str()).unwrap();
             assert!(got.starts_with(want), "{duration}: {got}");
         }

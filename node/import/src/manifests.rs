@@ -1,4 +1,6 @@
-//! Collects the generated resources and gives them valid, unique names.
+//! Collects the resources that the import generates, and gives them valid, unique names.
+//!
+//! Null fields and empty collections are removed from a resource, so callers write `null` for a field to leave out.
 
 use std::collections::BTreeSet;
 
@@ -68,13 +70,6 @@ impl Manifests {
 
     /// Removes the Budgets that match no Consumer, which a node would report as errors. Returns their names.
     pub(super) fn remove_unmatched_budgets(&mut self) -> Vec<String> {
-        // The attributes that a Consumer has or a Budget requires, each with its name and its value as JSON.
-        let attributes = |consumer: &Value, fields: &Value| {
-            let others =
-                ["organization", "team", "user", "labels"].into_iter().map(|name| (name, &fields[name]));
-            let present = others.chain([("consumer", consumer)]).filter(|(_, value)| !value.is_null());
-            present.map(|(name, value)| (name, value.to_string())).collect::<Vec<_>>()
-        };
         let mut known: BTreeSet<_> = self
             .of_kind("Consumer")
             .flat_map(|one| attributes(&one["metadata"]["name"], &one["spec"]))
@@ -84,10 +79,8 @@ impl Manifests {
         known.extend(self.of_kind("Team").map(|one| ("team", team_name(one))));
         let is_unmatched = |object: &mut Value| {
             let conditions = &object["spec"]["match"];
-            object["kind"] == "Budget"
-                && attributes(&conditions["consumer"], conditions)
-                    .iter()
-                    .any(|wanted| !known.contains(wanted))
+            let required = attributes(&conditions["consumer"], conditions);
+            object["kind"] == "Budget" && required.iter().any(|attribute| !known.contains(attribute))
         };
         let removed = self.objects.extract_if(.., is_unmatched);
         removed.filter_map(|budget| budget["metadata"]["name"].as_str().map(str::to_owned)).collect()
@@ -114,6 +107,14 @@ impl Manifests {
         let documents: Vec<String> = kinds.iter().flat_map(|kind| self.of_kind(kind)).map(yaml_of).collect();
         documents.join("---\n")
     }
+}
+
+/// The attributes that a Consumer has or a Budget requires, each as its name and its JSON: `("team", "\"search\"")`.
+/// `consumer` is the Consumer's name, and `fields` is its `spec` or the Budget's `match`.
+fn attributes(consumer: &Value, fields: &Value) -> Vec<(&'static str, String)> {
+    let others = ["organization", "team", "user", "labels"].into_iter().map(|name| (name, &fields[name]));
+    let present = others.chain([("consumer", consumer)]).filter(|(_, value)| !value.is_null());
+    present.map(|(name, value)| (name, value.to_string())).collect()
 }
 
 /// Removes absent fields, and the mappings that are empty without them.

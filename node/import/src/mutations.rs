@@ -1,4 +1,7 @@
-//! Converts a deployment's extra headers and body fields into the mutations of a `backendRef`.
+//! Converts the extra headers and body fields of a *deployment*, an entry of LiteLLM's `model_list`, into the
+//! mutations of a `backendRef`.
+//!
+//! A *template* is a string that may refer to environment variables, as in `${NAME}` (see `variables`).
 
 use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
@@ -14,7 +17,19 @@ const MAX_MUTATIONS: usize = 16;
 
 /// The header and body mutations of a `backendRef`.
 pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fields<'_>) -> Value {
-    let is_openai = matches!(provider.api, Api::OpenAi | Api::Local | Api::Azure | Api::AzureAi);
+    let headers = read_headers(import, provider, params);
+    let mut set = Vec::new();
+    let mut remove = Vec::new();
+    // Mutations apply to the translated body, so names from OpenAI's API are right only for backends with that API.
+    if matches!(provider.api, Api::OpenAi | Api::Local | Api::Azure | Api::AzureAi) {
+        set = read_extra_body(import, params);
+        remove = read_dropped_params(params);
+    }
+    json!({"headerMutation": {"set": headers}, "bodyMutation": {"set": set, "remove": remove}})
+}
+
+/// The headers to set. One that is invalid, repeated or over the limit stays unread, so that it is reported.
+fn read_headers(import: &mut Import<'_>, provider: &Provider, params: &mut Fields<'_>) -> Vec<Value> {
     let organization = params.take_if("organization", |id| {
         scalar(id).filter(|id| provider.name() == "openai" && is_header_value(import.variables, id))
     });
@@ -34,41 +49,40 @@ pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fi
         given.finish(&mut import.report);
     }
 
-    // A placeholder would make the provider refuse every request. A header whose variable is not set is therefore left
-    // out.
-    headers.retain(|(name, value)| {
-        let is_set = variables.evaluate(value).is_some();
-        if !is_set {
-            let path = format!("{} ({name})", params.path);
-            import.report.add(
-                Kind::Unset,
-                path,
-                "These headers are left out. Set their variables and import again",
-            );
+    let mut mutations = Vec::new();
+    for (name, value) in headers {
+        // A placeholder would make the provider refuse every request, so a header whose variable is unset is left out.
+        if variables.evaluate(&value).is_some() {
+            mutations.push(json!({"name": name, "value": value}));
+        } else {
+            let reason = "These headers are left out. Set their variables and import again";
+            import.report.add(Kind::Unset, format!("{} ({name})", params.path), reason);
         }
-        is_set
-    });
-    let header = |(name, value): (String, String)| json!({"name": name, "value": value});
-    let headers: Vec<Value> = headers.into_iter().map(header).collect();
-
-    let mut set = Vec::new();
-    let mut remove = Vec::new();
-    // Mutations apply to the translated body, so names from OpenAI's API are right only for backends with that API.
-    if is_openai {
-        let mut body = params.child("extra_body");
-        for name in body.names().into_iter().filter(|name| !name.is_empty()).take(MAX_MUTATIONS) {
-            let value = map_strings(body.take(&name).unwrap_or_default(), &|text| {
-                variables.evaluate(text).unwrap_or_default()
-            });
-            set.push(json!({"path": name, "value": escape(&value.to_string())}));
-        }
-        body.finish(&mut import.report);
-        let names = |value: &Value| texts(value).filter(|names| names.len() <= MAX_MUTATIONS);
-        remove = params.take_if("additional_drop_params", names).unwrap_or_default();
-        remove.sort();
-        remove.dedup();
     }
-    json!({"headerMutation": {"set": headers}, "bodyMutation": {"set": set, "remove": remove}})
+    mutations
+}
+
+/// The body fields to set, with the current values of their variables.
+fn read_extra_body(import: &mut Import<'_>, params: &mut Fields<'_>) -> Vec<Value> {
+    let variables = import.variables;
+    let mut body = params.child("extra_body");
+    let mut set = Vec::new();
+    for name in body.names().into_iter().filter(|name| !name.is_empty()).take(MAX_MUTATIONS) {
+        let template = body.take(&name).unwrap_or_default();
+        let value = map_strings(template, &|text| variables.evaluate(text).unwrap_or_default());
+        set.push(json!({"path": name, "value": escape(&value.to_string())}));
+    }
+    body.finish(&mut import.report);
+    set
+}
+
+/// The names of the body fields to remove.
+fn read_dropped_params(params: &mut Fields<'_>) -> Vec<String> {
+    let within_limit = |value: &Value| texts(value).filter(|names| names.len() <= MAX_MUTATIONS);
+    let mut names = params.take_if("additional_drop_params", within_limit).unwrap_or_default();
+    names.sort();
+    names.dedup();
+    names
 }
 
 /// Whether a template's value is valid in a header. A template whose variable is not set passes.

@@ -1,4 +1,6 @@
 //! Converts custom prices, which LiteLLM gives per token, into a PriceList.
+//!
+//! `read` runs for each *deployment*, an entry of LiteLLM's `model_list`. `write` runs once at the end.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -108,6 +110,14 @@ fn built_in(model: &str) -> Option<Map<String, Value>> {
 
 /// Writes the custom prices, and fallback prices if any Budget limits cost.
 pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
+    write_custom_prices(import, backends);
+    report_unpriced(import, backends);
+    if import.manifests.of_kind("Budget").any(limits_cost) {
+        write_fallback_prices(import, backends);
+    }
+}
+
+fn write_custom_prices(import: &mut Import<'_>, backends: &[Backend]) {
     let mut entries = Vec::new();
     for Backend { name, models, .. } in backends {
         for (model, mut entry) in models.iter().filter_map(|(model, entry)| Some((model, entry.clone()?))) {
@@ -129,20 +139,18 @@ pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
     for entries in entries.chunks(MAX_ENTRIES) {
         import.manifests.add("PriceList", "litellm", json!({"prices": entries}));
     }
+}
 
-    report_unpriced(import, backends);
-    if !import.manifests.of_kind("Budget").any(limits_cost) {
-        return;
-    }
-    // A cost budget refuses a model without a price. LiteLLM serves it for free.
+/// Gives every model a price. A cost budget refuses a model without one, whereas LiteLLM serves it for free.
+fn write_fallback_prices(import: &mut Import<'_>, backends: &[Backend]) {
     let input = FALLBACK_INPUT_USD;
     let output = FALLBACK_OUTPUT_USD;
-    let own = backends.iter().filter(|backend| backend.connection.is_self_hosted);
-    let own: Vec<&String> = own.map(|backend| &backend.name).collect();
+    let self_hosted = backends.iter().filter(|backend| backend.connection.is_self_hosted);
+    let self_hosted: Vec<&String> = self_hosted.map(|backend| &backend.name).collect();
     let free =
         |names: &[&String]| json!({"models": ["*"], "backends": names, "perMillionTokens": {"input": "0"}});
     let others = json!({"models": ["*"], "perMillionTokens": {"input": input, "output": output}});
-    let entries: Vec<Value> = own.chunks(MAX_BACKENDS).map(free).chain([others]).collect();
+    let entries: Vec<Value> = self_hosted.chunks(MAX_BACKENDS).map(free).chain([others]).collect();
     import.manifests.add("PriceList", "fallback", json!({"layer": "Fallback", "prices": entries}));
     let reason = format!(
         "Cost budgets need prices. Models without one are free if self-hosted, and otherwise cost \
@@ -151,7 +159,8 @@ pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
     import.report.changed("PriceList fallback", &reason);
 }
 
-/// Asks the gateway's own price lookup about each model that a provider bills.
+/// Reports the models at commercial providers that have no price. It compiles the manifests written so far, in order
+/// to use the gateway's own price lookup.
 fn report_unpriced(import: &mut Import<'_>, backends: &[Backend]) {
     let kinds = ["AIServiceBackend", "Backend", "ConfigMap", "BackendSecurityPolicy", "Secret", "PriceList"];
     let (loaded, _) =

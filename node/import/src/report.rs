@@ -1,4 +1,4 @@
-//! The list of settings that the import did not carry over as they were.
+//! The report that an import prints: the LiteLLM settings that were dropped or changed, grouped by reason.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -90,7 +90,8 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut section = None;
         for ((kind, reason), paths) in &self.0 {
-            if section.replace(*kind) != Some(*kind) {
+            if section != Some(*kind) {
+                section = Some(*kind);
                 f.write_str(match kind {
                     Kind::Unenforced => "Restrictions that are NOT enforced:\n",
                     Kind::Unset => "Variables that are not set:\n",
@@ -112,7 +113,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Names come from the input, and the report goes to a terminal.
+/// Replaces control characters, because names come from the input and the report goes to a terminal.
 fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }

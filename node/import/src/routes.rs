@@ -47,7 +47,15 @@ struct Router<'a> {
 /// A deployment in a rule.
 struct Candidate<'a> {
     deployment: &'a Deployment,
+    /// Its entry in the rule's `backendRefs`.
     reference: Value,
+}
+
+/// The rule for one name.
+struct Rule {
+    spec: Value,
+    /// The number of retries that the rule's route must set, or `None` if the default is enough.
+    retries: Option<u64>,
 }
 
 /// Writes the routes, and returns the names that they serve.
@@ -61,8 +69,8 @@ pub(super) fn write(
     // The number of retries is set per route, so rules are grouped by it.
     let mut by_retries: BTreeMap<Option<u64>, Vec<Value>> = BTreeMap::new();
     for name in router.names() {
-        if let Some((retries, rule)) = router.rule(import, &name) {
-            by_retries.entry(retries).or_default().push(rule);
+        if let Some(Rule { spec, retries }) = router.rule(import, &name) {
+            by_retries.entry(retries).or_default().push(spec);
         }
     }
     for (retries, rules) in by_retries {
@@ -158,6 +166,7 @@ impl<'a> Router<'a> {
             with_fallbacks.filter(|name| names.iter().any(|known| matches(known, name))).cloned().collect();
         names.extend(covered);
         let mut seen = std::collections::BTreeSet::new();
+        // Remove duplicates, and keep the order.
         names.retain(|name| !name.is_empty() && seen.insert(name.clone()));
         names
     }
@@ -191,42 +200,9 @@ impl<'a> Router<'a> {
         serving(name).or_else(prefixed).unwrap_or_else(by_other_name)
     }
 
-    /// Builds the rule for a name, or returns `None` if no deployment serves it. The first value is the number of
-    /// retries that the rule's route must set, or `None` if the default is enough.
-    fn rule(&self, import: &mut Import<'_>, name: &str) -> Option<(Option<u64>, Value)> {
-        let mut candidates = Vec::new();
-        add_group(&mut candidates, &self.group(name), name);
-        if candidates.is_empty() {
-            return None;
-        }
-
-        let alias = self.aliases.get(name);
-        let target = alias.map_or(name, |alias| &alias.target);
-        let is_hidden = alias.is_some_and(|alias| alias.is_hidden);
-        // An alias has its own fallbacks, or else those of its target.
-        let key = |fallbacks: &Fallbacks| if fallbacks.has_list(name) { name } else { target };
-        for fallback in self.fallbacks.chain(key(&self.fallbacks)) {
-            add_group(&mut candidates, &self.group(&fallback), name);
-        }
-        // `larger` has the fallbacks for a prompt that exceeds the context window.
-        let mut larger = Vec::new();
-        for fallback in self.context_fallbacks.chain(key(&self.context_fallbacks)) {
-            add_group(&mut larger, &self.group(&fallback), name);
-        }
-        for one in &mut larger {
-            one.reference["contextWindowFallback"] = true.into();
-        }
-
-        let first = &candidates[0];
-        let has_one_priority = candidates.iter().all(|one| one.reference["priority"].is_null());
-        // When a deployment's Budget is exhausted, the request moves on only if the rule has a second priority. So the
-        // first deployment is repeated at priority 1.
-        if has_one_priority && candidates.iter().chain(&larger).any(|one| one.deployment.is_limited) {
-            let mut again = Candidate { deployment: first.deployment, reference: first.reference.clone() };
-            again.reference["priority"] = 1.into();
-            candidates.push(again);
-        }
-        candidates.extend(larger);
+    /// Builds the rule for a name, or returns `None` if no deployment serves it.
+    fn rule(&self, import: &mut Import<'_>, name: &str) -> Option<Rule> {
+        let mut candidates = self.candidates(name)?;
         if candidates.len() > MAX_BACKENDS {
             import
                 .report
@@ -235,22 +211,64 @@ impl<'a> Router<'a> {
         }
 
         let (timeout, idle) = self.timeouts(import, name, &candidates);
-        // Tollgate counts each fallback as a retry, so the rule needs enough retries to reach its last candidate.
-        let needed = candidates.len() as u64 - 1;
-        let given =
-            candidates[0].deployment.retries.or(self.retries).map(|retries| count(retries.min(MAX_RETRIES)));
-        let retries = match given {
-            Some(given) => Some(given.max(needed)),
-            None if needed > DEFAULT_RETRIES => Some(needed),
-            None => None,
-        };
-
+        let retries = self.retries_for(&candidates);
+        let is_hidden = self.aliases.get(name).is_some_and(|alias| alias.is_hidden);
         let references: Vec<Value> = candidates.into_iter().map(|one| one.reference).collect();
-        let rule = json!({
+        let spec = json!({
             "models": [name], "backendRefs": references, "timeouts": {"backendRequest": timeout},
             "streamIdleTimeout": idle, "excludeFromModelsEndpoint": is_hidden.then_some(true),
         });
-        Some((retries, rule))
+        Some(Rule { spec, retries })
+    }
+
+    /// The backends of a name's rule: its own group, its fallbacks, and then the fallbacks for a prompt that exceeds
+    /// the context window. `None` if no deployment serves the name.
+    fn candidates(&self, name: &str) -> Option<Vec<Candidate<'a>>> {
+        let mut candidates = Vec::new();
+        add_group(&mut candidates, &self.group(name), name);
+        if candidates.is_empty() {
+            return None;
+        }
+        self.add_fallbacks(&mut candidates, &self.fallbacks, name);
+
+        let mut for_long_prompts = Vec::new();
+        self.add_fallbacks(&mut for_long_prompts, &self.context_fallbacks, name);
+        for one in &mut for_long_prompts {
+            one.reference["contextWindowFallback"] = true.into();
+        }
+
+        // When a deployment's Budget is exhausted, the request moves on only if the rule has a second priority. So the
+        // first deployment is repeated at priority 1.
+        let has_one_priority = candidates.iter().all(|one| one.reference["priority"].is_null());
+        if has_one_priority && candidates.iter().chain(&for_long_prompts).any(|one| one.deployment.is_limited)
+        {
+            let first = &candidates[0];
+            let mut again = Candidate { deployment: first.deployment, reference: first.reference.clone() };
+            again.reference["priority"] = 1.into();
+            candidates.push(again);
+        }
+        candidates.extend(for_long_prompts);
+        Some(candidates)
+    }
+
+    /// Appends the groups that are fallbacks of `name`. An alias has its own fallbacks, or else those of its target.
+    fn add_fallbacks(&self, candidates: &mut Vec<Candidate<'a>>, fallbacks: &Fallbacks, name: &str) {
+        let target = self.aliases.get(name).map_or(name, |alias| &alias.target);
+        let listed_as = if fallbacks.has_list(name) { name } else { target };
+        for fallback in fallbacks.chain(listed_as) {
+            add_group(candidates, &self.group(&fallback), name);
+        }
+    }
+
+    /// The retries that a rule must set. Each fallback counts as a retry, so it needs enough to reach its last
+    /// candidate.
+    fn retries_for(&self, candidates: &[Candidate<'_>]) -> Option<u64> {
+        let needed = candidates.len() as u64 - 1;
+        match candidates[0].deployment.retries.or(self.retries) {
+            Some(given) => Some(count(given.min(MAX_RETRIES)).max(needed)),
+            None if needed > DEFAULT_RETRIES => Some(needed),
+            None => None,
+        }
     }
 
     /// A rule's timeouts for a response and for an idle stream.
@@ -295,28 +313,31 @@ fn add_group<'a>(candidates: &mut Vec<Candidate<'a>>, group: &[(&'a Deployment, 
         let tier: Vec<_> =
             group.iter().filter(|(one, _)| one.order.map_or(u64::MAX, count) == order).collect();
         let weights = weights(&tier.iter().map(|(one, _)| one.shares).collect::<Vec<_>>());
-        // LiteLLM uses a deployment without a weight only if the others are unavailable.
-        for is_standby in [false, true] {
+        let (active, standby): (Vec<_>, Vec<_>) =
+            tier.iter().copied().zip(weights).partition(|(_, weight)| *weight > 0);
+        // LiteLLM uses a deployment without a weight only if the others are unavailable, so it gets a later priority.
+        for members in [active, standby] {
             // The first priority is left unset, which means 0.
             let priority = candidates.last().map(|last| last.reference["priority"].as_u64().unwrap_or(0) + 1);
-            for ((deployment, model), weight) in
-                tier.iter().zip(&weights).filter(|(_, weight)| (**weight == 0) == is_standby)
-            {
+            for ((deployment, model), weight) in members {
                 let mut reference = deployment.reference.clone();
                 reference["model"] = (model != requested).then_some(model.as_str()).into();
-                // A deployment that an earlier group has already added with this model is not added again.
-                let is_same = |known: &Candidate<'_>| {
-                    std::ptr::eq(known.deployment, *deployment)
-                        && known.reference["model"] == reference["model"]
-                };
-                if !candidates.iter().any(is_same) {
-                    reference["priority"] = priority.into();
-                    // The weight is omitted if it is the default, or if there is nothing to balance against.
-                    reference["weight"] = (*weight > 1 && tier.len() > 1).then_some(*weight).into();
-                    candidates.push(Candidate { deployment, reference });
-                }
+                reference["priority"] = priority.into();
+                // The weight is omitted if it is the default, or if there is nothing to balance against.
+                reference["weight"] = (weight > 1 && tier.len() > 1).then_some(weight).into();
+                add_if_new(candidates, Candidate { deployment, reference });
             }
         }
+    }
+}
+
+/// Adds a candidate, unless an earlier group has already added its deployment with the same model.
+fn add_if_new<'a>(candidates: &mut Vec<Candidate<'a>>, new: Candidate<'a>) {
+    let is_same = |known: &Candidate<'_>| {
+        std::ptr::eq(known.deployment, new.deployment) && known.reference["model"] == new.reference["model"]
+    };
+    if !candidates.iter().any(is_same) {
+        candidates.push(new);
     }
 }
 

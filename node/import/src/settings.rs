@@ -1,4 +1,7 @@
-//! The sections of `config.yaml` that apply to the whole proxy: the master key and global limits.
+//! Converts the sections of LiteLLM's `config.yaml` that apply to the whole proxy: the master key and global limits.
+//!
+//! `Fields` holds the unread fields of a section. Reading a field removes it, and `finish` reports the rest as not
+//! imported.
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -10,10 +13,13 @@ use super::fields::Fields;
 use super::limits::{self, Scope};
 use super::report::{Kind, Report};
 
+/// The three top-level sections with proxy-wide settings.
 pub(super) struct Sections<'a> {
+    /// `router_settings`.
     pub(super) router: Fields<'a>,
     /// `litellm_settings`.
     pub(super) library: Fields<'a>,
+    /// `general_settings`.
     general: Fields<'a>,
 }
 
@@ -43,7 +49,8 @@ impl<'a> Sections<'a> {
             for name in names {
                 let Some(value) = section.number(name) else { continue };
                 // The first value wins, and a later one that differs is reported.
-                if first.get_or_insert(value).total_cmp(&value).is_ne() {
+                let winner = *first.get_or_insert(value);
+                if winner.total_cmp(&value).is_ne() {
                     report.dropped(
                         section.path_of(name),
                         "Another setting with the same meaning takes precedence",
@@ -113,8 +120,8 @@ fn write_master_key(
     let hash = value.as_ref().map(|key| hex::encode(digest(&SHA256, key.as_bytes())));
     // A literal key is written as its hash. A key from a variable stays a reference to that variable.
     let entry = match &hash {
-        // `fix` substitutes the variables, so it changes nothing if the key has none.
-        Some(hash) if import.variables.fix(&key).as_ref() == Some(&key) => {
+        // `freeze` substitutes the variables, so it changes nothing if the key has none.
+        Some(hash) if import.variables.freeze(&key).as_ref() == Some(&key) => {
             json!({"name": "master", "hash": format!("sha256:{hash}")})
         }
         Some(_) | None => json!({"name": "master", "key": key}),
@@ -142,7 +149,8 @@ fn write_master_key(
     hash
 }
 
-/// Without any Consumer, Tollgate serves everybody.
+/// Tollgate serves everybody if there is no Consumer. So if LiteLLM required authentication and no key was imported,
+/// this adds a Consumer without keys.
 pub(super) fn require_authentication(import: &mut Import<'_>, policy: &KeyPolicy) {
     if import.manifests.of_kind("Consumer").next().is_some() {
         return;

@@ -1,5 +1,7 @@
 //! Converts `ssl_verify`, which is a boolean or the path of a CA bundle (`get_ssl_verify` in
 //! `llms/custom_httpx/http_handler.py`).
+//!
+//! An AIServiceBackend's `url` cannot carry TLS settings, so a connection that has some gets a Backend resource.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -26,12 +28,10 @@ pub(super) fn apply(
     let uri = parse_url(import, url)?;
     let (Some("https"), Some(host)) = (uri.scheme_str(), uri.host()) else { return Ok(()) };
 
-    // The third part of `https://host/path` is the host.
-    let is_public = |url: &str| url.split('/').nth(2) == Some(host);
     // Any other value than `false` is the path of a CA bundle.
     let tls = if !setting.eq_ignore_ascii_case("false") {
         json!({"caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": bundle(import, &setting)?}]})
-    } else if PROVIDERS.iter().filter_map(|provider| provider.default_url).any(is_public) {
+    } else if is_public_provider(host) {
         import.report.changed(path, "The certificate of a public provider is still verified");
         return Ok(());
     } else {
@@ -57,6 +57,15 @@ pub(super) fn apply(
         spec["schema"]["prefix"] = escape(uri.path()).into();
     }
     Ok(())
+}
+
+/// Whether this is the host of a provider's default URL.
+fn is_public_provider(host: &str) -> bool {
+    // The third part of `https://host/path` is the host.
+    PROVIDERS
+        .iter()
+        .filter_map(|provider| provider.default_url)
+        .any(|url| url.split('/').nth(2) == Some(host))
 }
 
 /// Returns the name of the ConfigMap with the certificates in `file`.

@@ -85,7 +85,7 @@ impl<'a> Variables<'a> {
         templates.find(|template| self.evaluate(template).is_some_and(|value| !value.is_empty()))
     }
 
-    /// The template for an optional variable: the first that is set, or else the first with a default.
+    /// The template for the first of these variables that is set, or else `${FIRST_NAME:-default}`.
     pub(super) fn first_or(&self, names: &[&str], default: &str) -> String {
         let with_default =
             || names.first().map_or_else(|| default.to_owned(), |name| format!("${{{name}:-{default}}}"));
@@ -103,8 +103,8 @@ impl<'a> Variables<'a> {
         is_complete.then(|| value.into_owned())
     }
 
-    /// A template without variables that has the current value of `template`.
-    pub(super) fn fix(&self, template: &str) -> Option<String> {
+    /// Replaces a template's variables by their current values. The result is a template too, so `$` is escaped.
+    pub(super) fn freeze(&self, template: &str) -> Option<String> {
         self.evaluate(template).map(|value| escape(&value))
     }
 
