@@ -82,17 +82,20 @@ impl Exposure {
     /// Fills `unreachable` with the listeners to which their Gateway's Service forwards no port.
     pub(super) fn check(&mut self, snapshot: &Snapshot, client_port: Option<u16>) {
         for (id, listener) in snapshot.listeners.iter().enumerate() {
-            // A port of the Service reaches the listener if it has the listener's port number, and the nodes serve the
-            // listener at its target port. A listener on the client port may be exposed under any number. A named
-            // target is taken to be the client port.
-            let reaches = |(port, target): (&u16, &Option<u16>)| {
-                (*port == listener.port || Some(listener.port) == client_port)
-                    && target
-                        .or(client_port)
-                        .is_some_and(|target| snapshot.is_reachable(id, target, client_port))
+            // A listener on the client port may be exposed under any number. Any other needs its own number.
+            let is_exposed_at = |port: u16| port == listener.port || Some(listener.port) == client_port;
+            // A target port that is a name is taken to be the client port.
+            let is_served_at = |target: Option<u16>| {
+                target.or(client_port).is_some_and(|target| snapshot.is_reachable(id, target, client_port))
             };
-            let reason = match (listener.address, &self.of(&listener.gateway).ports) {
-                (_, Some(ports)) if ports.iter().any(reaches) => continue,
+            let service_ports = self.of(&listener.gateway).ports.as_ref();
+            let mut forwards = service_ports.into_iter().flatten();
+            if forwards.any(|(port, target)| is_exposed_at(*port) && is_served_at(*target)) {
+                continue;
+            }
+
+            let reason = match (listener.address, service_ports) {
+                // Without a Service, clients connect to the nodes, which open every listener's port.
                 (ListenerAddress::Shared, None) => continue,
                 (ListenerAddress::Shared, Some(_)) => format!(
                     "the Service at the Gateway's address does not forward port {} to this listener; set the \
@@ -120,10 +123,11 @@ impl Addresses {
         let hosts = hosts.iter().filter_map(Value::as_str).filter(|host| *host != "None").map(str::to_owned);
 
         let number = |port: &Value| u16::try_from(port.as_u64()?).ok();
-        let port = |port: &Value| {
-            Some((number(&port["port"])?, number(port.get("targetPort").unwrap_or(&port["port"]))))
+        let port_and_target = |entry: &Value| {
+            let target = entry.get("targetPort").unwrap_or(&entry["port"]);
+            Some((number(&entry["port"])?, number(target)))
         };
-        let ports = Some(items(&spec["ports"]).iter().filter_map(port).collect());
+        let ports = Some(items(&spec["ports"]).iter().filter_map(port_and_target).collect());
         Self { hosts: hosts.take(MAX_ADDRESSES).collect(), ports, selector: spec["selector"].clone() }
     }
 

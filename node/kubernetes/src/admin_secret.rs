@@ -1,4 +1,5 @@
-//! Shares a generated admin token through a Secret, so that the chart renders nothing random.
+//! Shares a generated admin token through a Secret, so that all nodes accept the same token and the Helm chart
+//! need not render anything random.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};
@@ -53,7 +54,8 @@ pub struct AdminSecret {
     name: String,
     api: Api<Secret>,
     runtime: Runtime,
-    /// The file from which commands in the pod read the token, and this node while the API server is away.
+    /// A file with a copy of the token. Commands in the pod read it, and so does this node if it starts while the API
+    /// server is unreachable.
     copy: Option<PathBuf>,
 }
 
@@ -94,7 +96,7 @@ impl AdminSecret {
         let secret = self.runtime.block_on(get).map_err(|_| self.error(Cause::TimedOut))?;
         let secret = secret.map_err(|error| self.error(Cause::Request(error.into())))?;
         let tokens = tokens_of(&secret).ok_or_else(|| self.error(Cause::Empty))?;
-        // A full disk must not keep a leaked token valid.
+        // A failed save is only logged. Otherwise a full disk would keep a replaced token valid.
         if let Err(error) = self.save(&tokens) {
             tracing::warn!("{error}");
         }

@@ -5,6 +5,7 @@
 //!
 //! A cluster's *watcher* is the one node that mirrors its resources into the store. The *registry* is the replicated
 //! list of Kubernetes clusters, with their nodes and watchers.
+//! The *data format* is the version of the replicated state.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -125,20 +126,20 @@ impl Registration {
         let node = self.shared.member.node.id();
         let is_watcher = Appointment::current(&self.shared, &view).is_some();
         let takes_over = !is_watcher && self.should_take_over(&view.registry);
-        // `is_checked` means that the API server need not be asked for its ID: the registry is already right for the
-        // last known ID and, on a watcher, that ID is not older than `CHECK_INTERVAL`.
-        let is_checked = self.cluster_id.as_ref().is_some_and(|(id, checked_at)| {
-            (!is_watcher || checked_at.elapsed() < CHECK_INTERVAL)
-                && self.next(&view, id, takes_over) == view.registry
+        // The API server is not asked for its ID again while the registry is right for the last known one. Only a
+        // watcher also asks periodically.
+        let is_up_to_date = self.cluster_id.as_ref().is_some_and(|(id, checked_at)| {
+            let is_check_due = is_watcher && checked_at.elapsed() >= CHECK_INTERVAL;
+            !is_check_due && self.desired_registry(&view, id, takes_over) == view.registry
         });
-        if is_checked {
+        if is_up_to_date {
             return self.forget_predecessors(&view.registry).await;
         }
 
         let id = self.shared.connection.cluster_id().await;
         let mut next = view.registry.clone();
         if let Ok(id) = &id {
-            next = self.next(&view, id, takes_over);
+            next = self.desired_registry(&view, id, takes_over);
             self.cluster_id = Some((id.clone(), Instant::now()));
         } else if let Some(cluster) = next.clusters.values_mut().find(|cluster| cluster.watcher == Some(node))
         {
@@ -156,7 +157,7 @@ impl Registration {
     }
 
     /// The registry as it should be, with this node registered and removed nodes gone.
-    fn next(&self, view: &StoreView, cluster_id: &str, takes_over: bool) -> Registry {
+    fn desired_registry(&self, view: &StoreView, cluster_id: &str, takes_over: bool) -> Registry {
         let Shared { member, options, pod, .. } = &*self.shared;
         let mut next = view.registry.clone();
         // Remove the nodes that are no longer members. After a restore from a backup, these include the former ones.
@@ -186,18 +187,20 @@ impl Registration {
         let node = &self.shared.member.node;
         let Some((_, cluster)) = registry.cluster_of(node.id()) else { return node.is_leader() };
         let peers = node.gossip().peers();
-        // This is `None` for a node that gossip does not see, and `Some(false)` for one that is seen but not serving.
-        let is_serving =
-            |id| peers.borrow().get(&id).map(|peer| peer.status.serving_state == ServingState::Serving);
-        let watcher_is_serving = cluster.watcher.and_then(is_serving);
-        if watcher_is_serving.is_some() {
+        // This is `None` for a node that gossip does not see.
+        let serving_state = |id: u64| peers.borrow().get(&id).map(|peer| peer.status.serving_state);
+        let is_out_of_service =
+            |state: Option<ServingState>| state.is_some_and(|state| state != ServingState::Serving);
+        let watcher_state = cluster.watcher.and_then(serving_state);
+        if watcher_state.is_some() {
             self.watcher_seen_at = Instant::now();
         }
 
-        let is_failing = cluster.is_unreachable
-            || watcher_is_serving == Some(false)
+        let is_watcher_failing = cluster.is_unreachable
+            || is_out_of_service(watcher_state)
             || self.watcher_seen_at.elapsed() > TAKEOVER_DELAY;
-        is_serving(node.id()) != Some(false) && (node.is_leader() || is_failing)
+        let is_eligible = !is_out_of_service(serving_state(node.id()));
+        is_eligible && (node.is_leader() || is_watcher_failing)
     }
 
     /// Removes from the Tollgate cluster one node that ran in this pod before it lost its volume, so that this node can

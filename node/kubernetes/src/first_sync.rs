@@ -1,8 +1,9 @@
-//! Keeps a node that has just started from being ready with stale keys.
+//! Delays the readiness of a starting node until its API keys are current.
 //!
-//! Keys may have been deleted in Kubernetes while the cluster was down. So each watcher records in the registry that it
-//! has mirrored them, and a starting node waits for that record. It does not wait for what cannot come: an API server
-//! that is away, or a leader that it cannot reach.
+//! Keys may have been deleted in Kubernetes while Tollgate was down. The *watcher*, the node that copies a Kubernetes
+//! cluster's objects into the replicated store, therefore records when it has first copied them. The record is in the
+//! *registry*, the replicated list of Kubernetes clusters, and a starting node waits for it. The node gives up if it
+//! cannot reach its API server or the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,8 +37,8 @@ async fn until_current(shared: &Shared) {
         let is_over = if shared.store.has_caught_up() {
             // The active configuration counts, because the store may be ahead of it.
             let active = shared.config.latest();
-            !shared.store.has_format(SINCE_FORMAT)
-                || (active.revision > 0 && is_current(shared, &active.view))
+            let may_lack_record = !shared.store.has_format(SINCE_FORMAT);
+            may_lack_record || (active.revision > 0 && is_current(shared, &active.view))
         } else {
             started.elapsed() >= MAX_PARTITIONED_WAIT && shared.store.is_partitioned()
         };
@@ -57,22 +58,24 @@ async fn until_unreachable(shared: &Shared) {
 /// Whether `view` has no keys that this node's API server may have deleted.
 fn is_current(shared: &Shared, view: &StoreView) -> bool {
     let node = &shared.member.node;
-    let Some((number, cluster)) = view.registry.cluster_of(node.id()) else {
-        return !view.resources.values().any(|stored| is_mirrored(stored));
-    };
-    // A standby cluster supplies no keys.
-    if number != view.registry.config || !view.resources.values().any(|stored| is_mirrored(stored)) {
+    if !view.resources.values().any(|stored| is_mirrored(stored)) {
         return true;
     }
+    let Some((number, cluster)) = view.registry.cluster_of(node.id()) else { return false };
+    // Only the config cluster supplies keys.
+    if number != view.registry.config {
+        return true;
+    }
+    // The record must come from the current run of the current watcher, not from before a restart.
     let Some((watcher, incarnation)) = cluster.synced_by else { return false };
-    let running = if watcher == node.id() {
+    let running_incarnation = if watcher == node.id() {
         Some(node.identity().incarnation())
     } else if node.gossip().peers().borrow().contains_key(&watcher) {
         node.replica().with_state(|state| Some(state.nodes().node(watcher)?.incarnation))
     } else {
         None
     };
-    cluster.watcher == Some(watcher) && running == Some(incarnation)
+    cluster.watcher == Some(watcher) && running_incarnation == Some(incarnation)
 }
 
 /// Records that this node, as the watcher, has mirrored its cluster's keys.

@@ -194,16 +194,9 @@ fn is_reference_problem(problem: &Problem) -> bool {
 fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition; 4] {
     let (references, others): (Vec<&Problem>, Vec<&Problem>) =
         problems.iter().partition(|problem| is_reference_problem(problem));
-    let messages = |problems: &[&Problem], default_message: &str| {
-        let messages: Vec<String> = problems.iter().map(|problem| problem_message(problem)).collect();
-        if messages.is_empty() { default_message.to_owned() } else { truncate_message(&messages.join("; ")) }
-    };
 
-    let all_references_permitted =
-        references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
     // One invalid CA reference invalidates them all.
     let ca_problem = references.iter().find(|problem| problem.field.contains("caCertificateRefs"));
-
     let not_accepted_reason = if problems.iter().any(|problem| problem.field.ends_with(".protocol")) {
         "UnsupportedProtocol"
     } else if ca_problem.is_some() {
@@ -211,36 +204,19 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     } else {
         "Invalid"
     };
-
-    let unresolved_reason = if references.iter().any(|problem| problem.field.contains(".kinds")) {
-        "InvalidRouteKinds"
-    } else if !all_references_permitted {
-        "RefNotPermitted"
-    } else {
-        match ca_problem {
-            Some(problem) if problem.expected.contains("of the core group") => "InvalidCACertificateKind",
-            Some(_) => "InvalidCACertificateRef",
-            None => "InvalidCertificateRef",
-        }
-    };
-
-    // These prefixes must match the messages of `tollgate_crds::compile`.
-    let expects = |prefix: &str| others.iter().any(|problem| problem.expected.starts_with(prefix));
-    let has_protocol_conflict = expects("the protocol ");
-    let is_conflicted = has_protocol_conflict || expects("another port or hostname ");
-    let conflict = if has_protocol_conflict { "ProtocolConflict" } else { "HostnameConflict" };
-    let conflict_message =
-        messages(if is_conflicted { &others } else { &[] }, "no port or hostname conflicts");
+    let unresolved_reason = unresolved_reason(&references, ca_problem.copied());
 
     // An unresolved reference leaves a listener accepted, unless it is a reference to a CA.
     let invalid_by: Vec<&Problem> = others.iter().chain(ca_problem).copied().collect();
-    let accepted_message = messages(&invalid_by, "the listener is valid");
+    let accepted_message = join_messages(&invalid_by, "the listener is valid");
     let is_programmed = gateway_valid && problems.is_empty();
-    let programmed_message =
-        messages(problems, if gateway_valid { "the listener is ready" } else { "the Gateway is invalid" });
-    let resolved_message = messages(&references, "all references are resolved");
+    let programmed_message = join_messages(
+        problems,
+        if gateway_valid { "the listener is ready" } else { "the Gateway is invalid" },
+    );
+    let resolved_message = join_messages(&references, "all references are resolved");
     [
-        Condition::new("Conflicted", is_conflicted, (conflict, "NoConflicts"), conflict_message),
+        conflicted(&others),
         Condition::new(
             "Accepted",
             invalid_by.is_empty(),
@@ -255,6 +231,38 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
             resolved_message,
         ),
     ]
+}
+
+/// The Conflicted condition of a listener. `problems` are those that are not about references.
+fn conflicted(problems: &[&Problem]) -> Condition {
+    // These prefixes must match the messages of `tollgate_crds::compile`.
+    let expects = |prefix: &str| problems.iter().any(|problem| problem.expected.starts_with(prefix));
+    let has_protocol_conflict = expects("the protocol ");
+    let is_conflicted = has_protocol_conflict || expects("another port or hostname ");
+    let reason = if has_protocol_conflict { "ProtocolConflict" } else { "HostnameConflict" };
+    let message = join_messages(if is_conflicted { problems } else { &[] }, "no port or hostname conflicts");
+    Condition::new("Conflicted", is_conflicted, (reason, "NoConflicts"), message)
+}
+
+/// The reason of a listener's ResolvedRefs condition if it is false.
+fn unresolved_reason(references: &[&Problem], ca_problem: Option<&Problem>) -> &'static str {
+    if references.iter().any(|problem| problem.field.contains(".kinds")) {
+        return "InvalidRouteKinds";
+    }
+    if references.iter().any(|problem| problem.expected.contains("ReferenceGrant")) {
+        return "RefNotPermitted";
+    }
+    match ca_problem {
+        Some(problem) if problem.expected.contains("of the core group") => "InvalidCACertificateKind",
+        Some(_) => "InvalidCACertificateRef",
+        None => "InvalidCertificateRef",
+    }
+}
+
+/// A condition's message: its problems, or `default_message` if there are none.
+fn join_messages(problems: &[&Problem], default_message: &str) -> String {
+    let messages: Vec<String> = problems.iter().map(|problem| problem_message(problem)).collect();
+    if messages.is_empty() { default_message.to_owned() } else { truncate_message(&messages.join("; ")) }
 }
 
 /// Whether a problem concerns this listener and not the whole Gateway. Port conflicts identify the listener by name,
@@ -316,19 +324,22 @@ fn attached_routes(
                 .iter()
                 .any(|problem| problem.resource == name && problem.field == field && !is_ignored(problem))
         };
-        ownership.parents(route).any(|(index, parent)| {
-            let namespace = parent["namespace"].as_str().unwrap_or(&route.key.namespace);
-            let is_this_gateway =
-                parent["name"] == gateway.key.name.as_str() && namespace == gateway.key.namespace;
-            let section = &parent["sectionName"];
-            let port = &parent["port"];
-            is_this_gateway
-                && (section.is_null() || *section == listener["name"])
-                && (port.is_null() || *port == listener["port"])
-                && !is_rejected(index)
-        })
+        ownership
+            .parents(route)
+            .any(|(index, parent)| selects_listener(parent, route, gateway, listener) && !is_rejected(index))
     };
     let routes =
         ["AIGatewayRoute", "HTTPRoute", "MCPRoute"].iter().flat_map(|kind| view.mirror.objects(kind));
     routes.filter(is_attached).count()
+}
+
+/// Whether `parent`, an entry of the route's `parentRefs`, refers to this listener of the Gateway.
+fn selects_listener(parent: &Value, route: &Object, gateway: &Object, listener: &Value) -> bool {
+    let namespace = parent["namespace"].as_str().unwrap_or(&route.key.namespace);
+    let is_this_gateway = parent["name"] == gateway.key.name.as_str() && namespace == gateway.key.namespace;
+    let section = &parent["sectionName"];
+    let port = &parent["port"];
+    is_this_gateway
+        && (section.is_null() || *section == listener["name"])
+        && (port.is_null() || *port == listener["port"])
 }

@@ -7,6 +7,9 @@
 //!      └── report ◀────────────────── status ◀─────────── compilation problems ◀───────────┘
 //! ```
 //!
+//! The *store* is Tollgate's replicated configuration, and the *mirror* is an in-memory copy of the API server's
+//! objects. A *plan* lists the changes that make the store match the mirror.
+//!
 //! This runs on a dedicated thread, because large lists must not delay consensus. While the API server is unreachable,
 //! the current configuration keeps serving.
 
@@ -138,6 +141,7 @@ pub fn start(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, 
     Ok(is_started)
 }
 
+/// Spawns the controller thread, and waits until it has an API client. Returns false if it has none and needs none.
 fn start_thread(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, StartError> {
     let Setup { store, config, member, differences } = setup;
     let metrics = metrics.kubernetes(tollgate_crds::kinds().iter().map(|kind| kind.kind));

@@ -93,7 +93,7 @@ struct SincePlan {
     /// The inputs of the last plan.
     resources: ResourceMap,
     foreign: ResourceMap,
-    /// The objects that it changed, and those with events since.
+    /// The objects that the last plan changed, and those that have had events since.
     keys: BTreeSet<ResourceKey>,
 }
 
@@ -128,14 +128,8 @@ impl Mirror {
         } else {
             true
         };
-        match (&event, &mut self.since_plan) {
-            // `is_numerous` is true for Consumers, Budgets and Secrets, of which each API key may have its own. An
-            // event for one of them adds its key. Any other relevant event requires a full plan.
-            _ if !affects_store => {}
-            (Event::Applied(object) | Event::Deleted(object), Some(since)) if is_numerous(&object.key) => {
-                since.keys.insert(object.key.clone());
-            }
-            _ => self.since_plan = None,
+        if affects_store {
+            self.record_for_next_plan(&event);
         }
 
         let Some(watched) = self.kinds.get_mut(kind) else { return false };
@@ -162,6 +156,19 @@ impl Mirror {
             Event::Forbidden | Event::Stalled => {}
         }
         affects_store
+    }
+
+    /// Notes the key of a changed Consumer, Budget or Secret: the *numerous* kinds, of which each API key may have its
+    /// own. Any other event requires a full plan.
+    fn record_for_next_plan(&mut self, event: &Event) {
+        if let Event::Applied(object) | Event::Deleted(object) = event
+            && let Some(since) = &mut self.since_plan
+            && is_numerous(&object.key)
+        {
+            since.keys.insert(object.key.clone());
+        } else {
+            self.since_plan = None;
+        }
     }
 
     /// Whether the object may affect the store. Most Secrets and ConfigMaps belong to other applications.
@@ -191,7 +198,7 @@ impl Mirror {
     pub(super) fn is_authoritative(&self, kind: &str, resources: &ResourceMap) -> bool {
         match self.kinds.get(kind).map(|watched| watched.state) {
             Some(SyncState::Synced) => true,
-            // A kind may be missing only briefly. That is waited out, unless no stored object is at stake.
+            // Discovery may miss a kind briefly, so one miss counts only if no mirrored object would be deleted.
             Some(SyncState::Missing(misses)) => {
                 misses >= MISSES_UNTIL_ABSENT
                     || !resource_map::of_kind(resources, kind).any(|(_, stored)| is_mirrored(stored))
@@ -200,7 +207,7 @@ impl Mirror {
         }
     }
 
-    /// Whether the mirror has all that it can learn about clients' keys.
+    /// Whether the kinds that hold API keys are listed, or cannot be listed because access is denied.
     pub(super) fn knows_keys(&self, resources: &ResourceMap) -> bool {
         ["Consumer", "Secret"]
             .iter()
@@ -301,7 +308,7 @@ impl Mirror {
         self.object(&key)
     }
 
-    /// Whether this mirror may change objects of the kind. That of a standby cluster may change only local kinds.
+    /// Whether this mirror may change objects of the kind. A standby's mirror may change only local kinds.
     fn manages(&self, kind: &str) -> bool {
         !self.is_standby || is_local_kind(kind)
     }
@@ -343,28 +350,27 @@ impl Mirror {
         scope: Scope<'_>,
     ) -> (Plan, ReferenceSet) {
         let desired = self.desired_objects(resources, scope);
-        // The names of the invalid stored resources. Compiling is slow, so this runs only if a stored object has
-        // changed.
-        let bad = LazyCell::new(|| self.compile(resources, known).invalid);
+        // Compiling is slow, so the invalid stored resources are found only if a stored object has changed.
+        let invalid = LazyCell::new(|| self.compile(resources, known).invalid);
         let mut plan = Plan::default();
         let mut after = resources.clone();
+        let may_delete = self.may_delete(resources);
 
-        // First, delete the mirrored resources that are certainly gone or no longer owned (rules 1, 3 and 6).
-        let is_synced = self.may_delete(resources);
-        scope.retain(&mut after, |key, stored| {
-            !(is_synced || key.kind == "Consumer")
-                || !is_mirrored(stored)
-                || !self.manages(&key.kind)
-                || desired.contains_key(key)
-                || !self.is_authoritative(&key.kind, resources)
+        // First, delete the mirrored resources that are certainly gone or no longer owned (rule 1).
+        scope.remove_if(&mut after, |key, stored| {
+            (may_delete || key.kind == "Consumer")
+                && self.may_change(key, stored)
+                && !desired.contains_key(key)
+                && self.is_authoritative(&key.kind, resources)
         });
         if !self.is_standby && self.is_forbidden("Consumer") {
             add_unlisted_consumer(&mut after);
         }
+
         // Second, add the new and changed objects.
         for (key, object) in &desired {
-            let is_bad = || bad.contains(&name_of(key));
-            if let Some(next) = plan.next_entry(object, resources.get(key), is_bad) {
+            let is_invalid = || invalid.contains(&name_of(key));
+            if let Some(next) = plan.next_entry(object, resources.get(key), is_invalid) {
                 after.insert(key.clone(), next);
             }
         }
@@ -372,12 +378,9 @@ impl Mirror {
         // Third, drop the dependencies that nothing refers to (rule 4). Stored ones stay until deleting is safe.
         let (compiled, waiting) = self.compile_change(resources, &mut after, known);
         plan.problems.extend(waiting);
-        scope.retain(&mut after, |key, stored| {
-            let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, stored);
-            stays
-                || !is_mirrored(stored)
-                || !self.manages(&key.kind)
-                || (!is_synced && resources.contains_key(key))
+        scope.remove_if(&mut after, |key, stored| {
+            let is_unused = is_dependency_kind(&key.kind) && !is_referred(&compiled.references, stored);
+            is_unused && self.may_change(key, stored) && (may_delete || !resources.contains_key(key))
         });
         // The compiler reports its own problems, so they are not repeated.
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
@@ -391,6 +394,11 @@ impl Mirror {
         plan.changes.extend(deleted);
         plan.after = after;
         (plan, compiled.references)
+    }
+
+    /// Whether this mirror may change a stored resource (rules 3 and 6).
+    fn may_change(&self, key: &ResourceKey, stored: &StoredResource) -> bool {
+        is_mirrored(stored) && self.manages(&key.kind)
     }
 
     /// Whether every kind is synced or forbidden, so that deleting is safe (rule 1).
@@ -437,15 +445,17 @@ impl Mirror {
 }
 
 impl Scope<'_> {
-    /// Removes the resources in this scope that do not satisfy `is_kept`.
-    fn retain(
+    /// Removes the resources in this scope that satisfy `should_remove`.
+    fn remove_if(
         self,
         resources: &mut ResourceMap,
-        is_kept: impl Fn(&ResourceKey, &Arc<StoredResource>) -> bool,
+        should_remove: impl Fn(&ResourceKey, &Arc<StoredResource>) -> bool,
     ) {
-        let Self::Keys(keys) = self else { return resource_map::retain(resources, is_kept) };
+        let Self::Keys(keys) = self else {
+            return resource_map::retain(resources, |key, stored| !should_remove(key, stored));
+        };
         for key in keys {
-            if resources.get(key).is_some_and(|stored| !is_kept(key, stored)) {
+            if resources.get(key).is_some_and(|stored| should_remove(key, stored)) {
                 resources.remove(key);
             }
         }

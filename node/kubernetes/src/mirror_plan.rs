@@ -1,4 +1,5 @@
-//! The changes that a mirror plans, and the store entry that each object gets.
+//! The result of comparing the *mirror*, the copy of the API server's objects, with the *store*, Tollgate's replicated
+//! configuration. `Mirror::plan` builds a [`Plan`], and this module decides the store entry of each object.
 
 use std::sync::Arc;
 
@@ -35,6 +36,7 @@ impl Plan {
             return None;
         };
         let Some(stored) = stored else { return self.check_size(incoming) };
+        // A resource from a file or the admin API is never replaced.
         let Source::Kubernetes(origin) = &stored.entry.source else {
             self.problems.extend(incoming.written.as_ref().map(|written| name_conflict(written, stored)));
             return None;
@@ -52,6 +54,7 @@ impl Plan {
         self.check_size(&Arc::new(StoredResource::parse(0, Entry { good, ..incoming.entry.clone() })))
     }
 
+    /// Returns `next` if it fits into the store. Otherwise records a problem.
     fn check_size(&mut self, next: &Arc<StoredResource>) -> Option<Arc<StoredResource>> {
         if next.entry.encode().len() <= MAX_ENTRY_BYTES {
             return Some(Arc::clone(next));
@@ -64,7 +67,8 @@ impl Plan {
 
 /// Adds a Consumer without keys, which keeps authentication on. It is deleted like any other once Consumers are listed.
 pub(super) fn add_unlisted_consumer(resources: &mut ResourceMap) {
-    // Under the file name of the API server, it could belong to a tenant and leave the platform's routes open.
+    // The placeholder gets a file name of its own. With that of the API server's objects, it could count as a tenant's
+    // Consumer, which would leave the platform's routes open.
     let placeholder = keyless_consumer("tollgate", UNLISTED_NAME);
     let key = key_of(&placeholder);
     if !resources.contains_key(&key) {

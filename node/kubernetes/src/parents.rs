@@ -32,19 +32,19 @@ pub(super) fn route_status(
     let mut entries: Vec<Value> = others.cloned().collect();
 
     let is_reference = |problem: &&&Problem| problem.field.contains("backendRefs");
-    let (references, rest): (Vec<&Problem>, Vec<&Problem>) =
+    let (references, other_problems): (Vec<&Problem>, Vec<&Problem>) =
         validation.rejected.iter().partition(is_reference);
     for (index, parent) in ownership.parents(route) {
         let field = format!("spec.parentRefs[{index}]");
         let is_this_parent = |problem: &&&Problem| problem.field == field;
         let is_other_parent =
             |problem: &&Problem| problem.field.starts_with("spec.parentRefs[") && problem.field != field;
-        // `rejected` is a problem with this parent reference, and takes precedence. `invalid` may also be one of the
-        // route as a whole.
-        let rejected = rest.iter().find(is_this_parent).copied();
-        let invalid = rest.iter().find(|problem| !is_other_parent(problem)).copied();
-        let reason = rejected.map_or("UnsupportedValue", rejection_reason);
-        let conditions = [condition("Accepted", rejected.or(invalid), reason), resolved_refs(&references)];
+        // A problem with this parent reference takes precedence over one of the route as a whole.
+        let parent_problem = other_problems.iter().find(is_this_parent).copied();
+        let route_problem = other_problems.iter().find(|problem| !is_other_parent(problem)).copied();
+        let reason = parent_problem.map_or("UnsupportedValue", rejection_reason);
+        let conditions =
+            [condition("Accepted", parent_problem.or(route_problem), reason), resolved_refs(&references)];
         let existing = current
             .iter()
             .find(|entry| entry["controllerName"] == controller && entry["parentRef"] == *parent);
@@ -179,8 +179,10 @@ fn gateways_using_pool<'a>(
                 text("name").unwrap_or_default().to_owned(),
             );
             // One accepted route clears the Gateway's problem.
-            let known = gateways.entry(gateway).or_insert(problem);
-            *known = known.and(problem);
+            let gateway_problem = gateways.entry(gateway).or_insert(problem);
+            if gateway_problem.is_some() {
+                *gateway_problem = problem;
+            }
         }
     }
     gateways

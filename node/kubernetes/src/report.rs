@@ -54,19 +54,22 @@ impl StatusWriter {
 
     /// Runs until the sender is dropped.
     pub(super) async fn run(mut self, mut pending: watch::Receiver<PendingUpdates>) {
-        let mut keep_running = true;
-        while keep_running {
+        loop {
             let updates = Arc::clone(&pending.borrow_and_update());
             let incomplete = self.write_all(&updates, &pending).await;
-            let changed = pending.changed();
-            keep_running = if incomplete {
-                // Retry after a delay, or as soon as newer updates arrive. `has_changed` fails only if the sender is
-                // gone.
-                tokio::time::timeout(RETRY_DELAY, changed).await.is_ok_and(|changed| changed.is_ok())
-                    || pending.has_changed().is_ok()
+            let has_sender = if incomplete {
+                // Retry after a delay, or as soon as newer updates arrive.
+                match tokio::time::timeout(RETRY_DELAY, pending.changed()).await {
+                    Ok(changed) => changed.is_ok(),
+                    // `has_changed` fails only if the sender is gone.
+                    Err(_elapsed) => pending.has_changed().is_ok(),
+                }
             } else {
-                changed.await.is_ok()
+                pending.changed().await.is_ok()
             };
+            if !has_sender {
+                return;
+            }
         }
     }
 

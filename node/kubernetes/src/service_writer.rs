@@ -1,4 +1,7 @@
 //! Creates, updates and deletes the Services of Gateways, only while this node is the watcher.
+//!
+//! The *watcher* is the one node of a Kubernetes cluster that is appointed to watch its API server. `services` decides
+//! which changes are needed, and this task sends them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! Decides which Services the Gateways have, with `--service-per-gateway`. This module does no I/O.
 //!
 //! The watcher of the config cluster assigns node ports, and the watcher of each cluster creates Services for them. A
-//! Service selects only pods of its own namespace, so they are next to the `--gateway-service`, which owns them.
+//! Service selects only pods of its own namespace, so they are created in the namespace of the `--gateway-service`,
+//! which owns them.
 //!
 //! A *node port* is a port that Tollgate's nodes listen on for one Gateway, not a Kubernetes `NodePort`.
 //!
@@ -71,7 +72,8 @@ fn listener_ports(gateway: &StoredResource) -> BTreeSet<u16> {
     served.filter_map(|listener| u16::try_from(listener["port"].as_u64()?).ok()).collect()
 }
 
-/// The `namespace/name` of the Service of `gateway`. `shared` is that of the `--gateway-service`.
+/// The `namespace/name` of the Service of `gateway`. With the `--gateway-service` `infra/tollgate` as `shared`, the
+/// Gateway `apps/web` gets `infra/tollgate-apps-web-HASH`.
 pub(super) fn name_of(shared: &str, gateway: &str) -> String {
     let (namespace, name) = shared.split_once('/').unwrap_or_default();
     let mut readable = format!("{name}-{}", gateway.replace(['/', '.'], "-"));
@@ -109,7 +111,9 @@ pub(super) fn changes(
         let is_tenant = view.settings.is_tenant_namespace(&key.namespace);
         let manifest = GatewayService { name: &name, gateway: key, infrastructure, ports, is_tenant }
             .manifest(options, shared);
-        if !existing.remove(&*name).is_some_and(|service| is_applied(service, &manifest, ports)) {
+        let current = existing.remove(&*name);
+        let is_up_to_date = current.is_some_and(|service| is_applied(service, &manifest, ports));
+        if !is_up_to_date {
             changes.push(ServiceChange { namespace: namespace.clone(), name, manifest: Some(manifest) });
         }
     }

@@ -173,27 +173,13 @@ impl Session<'_> {
 
     /// Writes the mirror's changes to the store once the current batch of events is complete.
     async fn sync_store(&mut self) {
-        if self.started_at.elapsed() > INITIAL_LIST_TIMEOUT {
-            for kind in self.mirror.unknown_kinds() {
-                tracing::warn!(
-                    kind,
-                    "Kubernetes has not listed the kind yet; keeping its stored objects until it has"
-                );
-                self.handle_event((kind, Event::Stalled));
-            }
-        }
+        self.mark_stalled_kinds();
         if self.retry_at.is_some_and(|retry_at| Instant::now() < retry_at) {
             return;
         }
 
-        let max_delay = MAX_BATCH_DELAY.max(self.diff_duration * BACKOFF_FACTOR);
         let stored = self.shared.store.view();
-        let is_due = match self.pending_events {
-            Some(events) => events.last_at.elapsed() >= DEBOUNCE || events.first_at.elapsed() >= max_delay,
-            // Without events, a diff is due only if the store has changed, or the last write failed.
-            None => self.diffed_revision != Some(stored.revision),
-        };
-        if !is_due {
+        if !self.is_diff_due(&stored) {
             return;
         }
 
@@ -220,17 +206,44 @@ impl Session<'_> {
             written = first_sync::record(self.shared, self.appointment).await;
         }
         if let Err(error) = written {
-            self.diffed_revision = None;
-            if let StoreWriteError::Conflict(reason) = &error {
-                // A conflict is retried at the next tick, without a delay.
-                tracing::info!("store conflict, syncing Kubernetes resources again: {reason}");
-            } else {
-                self.retry_at = Some(Instant::now() + RETRY_DELAY);
-                tracing::error!("cannot store Kubernetes resources, retrying: {error}");
-            }
+            self.schedule_retry(&error);
         }
         self.is_stale = true;
         self.store_problems = plan.problems;
+    }
+
+    /// After `INITIAL_LIST_TIMEOUT`, stops waiting for the kinds that have not been listed.
+    fn mark_stalled_kinds(&mut self) {
+        if self.started_at.elapsed() <= INITIAL_LIST_TIMEOUT {
+            return;
+        }
+        for kind in self.mirror.unknown_kinds() {
+            tracing::warn!(
+                kind,
+                "Kubernetes has not listed the kind yet; keeping its stored objects until it has"
+            );
+            self.handle_event((kind, Event::Stalled));
+        }
+    }
+
+    fn is_diff_due(&self, stored: &StoreView) -> bool {
+        let max_delay = MAX_BATCH_DELAY.max(self.diff_duration * BACKOFF_FACTOR);
+        match self.pending_events {
+            Some(events) => events.last_at.elapsed() >= DEBOUNCE || events.first_at.elapsed() >= max_delay,
+            // Without events, a diff is due only if the store has changed, or the last write failed.
+            None => self.diffed_revision != Some(stored.revision),
+        }
+    }
+
+    /// Makes a new diff due after a failed write: at the next tick after a conflict, and otherwise after a delay.
+    fn schedule_retry(&mut self, error: &StoreWriteError) {
+        self.diffed_revision = None;
+        if let StoreWriteError::Conflict(reason) = error {
+            tracing::info!("store conflict, syncing Kubernetes resources again: {reason}");
+        } else {
+            self.retry_at = Some(Instant::now() + RETRY_DELAY);
+            tracing::error!("cannot store Kubernetes resources, retrying: {error}");
+        }
     }
 
     /// Returns the global resources and this cluster's local objects, and gives the mirror those of other clusters.

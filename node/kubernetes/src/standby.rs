@@ -96,8 +96,10 @@ impl Difference {
     /// Summarizes the changes that a promotion would write.
     pub(super) fn new(changes: Vec<Change>, stored: &ResourceMap, platform_namespaces: Vec<String>) -> Self {
         let describe = |Change { key, entry, .. }: Change| {
+            if is_local_kind(&key.kind) {
+                return None;
+            }
             let action = match (stored.get(&key), entry) {
-                _ if is_local_kind(&key.kind) => return None,
                 (_, None) => Action::Delete,
                 (None, Some(_)) => Action::Create,
                 (Some(served), Some(entry)) => {

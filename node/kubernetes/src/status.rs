@@ -165,20 +165,23 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
         | "SecurityPolicy" => (policy_status(view, ownership, object, &validation), version),
         _ => (view.conditions_status(object, &[validation.accepted_or_not()]), None),
     };
-    // `is_exact` is false for the four kinds whose status may also have conditions that Tollgate did not write.
-    let is_exact =
-        !matches!(object.key.kind.as_str(), "GatewayClass" | "Backend" | "Gateway" | "GatewayConfig");
-    // Skip the write if the status is already there. Because extra conditions may be tolerated, a Gateway's outdated
-    // `InsecureFrontendValidationMode` condition needs a check of its own.
-    if contains_status(&without_pruned_fields(&status, object), &object.status, is_exact)
-        && gateway::is_marked_insecure(&status) == gateway::is_marked_insecure(&object.status)
-    {
+    if is_already_written(&status, object) {
         return None;
     }
     let key = object.key.clone();
     let api_version = object.api_version.clone();
     let uid = object.origin.uid.clone();
     Some(StatusUpdate { key, api_version, uid, status, resource_version })
+}
+
+/// Whether the object on the API server already has this status.
+fn is_already_written(status: &Value, object: &Object) -> bool {
+    // These kinds may also have conditions that Tollgate did not write.
+    let allows_extra_conditions =
+        matches!(object.key.kind.as_str(), "GatewayClass" | "Backend" | "Gateway" | "GatewayConfig");
+    // An outdated `InsecureFrontendValidationMode` condition would pass as such an extra, so it has its own check.
+    contains_status(&without_pruned_fields(status, object), &object.status, !allows_extra_conditions)
+        && gateway::is_marked_insecure(status) == gateway::is_marked_insecure(&object.status)
 }
 
 /// Removes the fields that older CRDs lack: `controllerName` of InferencePools and `supportedFeatures` of
@@ -233,7 +236,8 @@ impl<'a> StatusInputs<'a> {
                 None => is_mirrored(stored) && stored.entry.written == read.entry.written,
             })
         };
-        if !has_store_problems && !is_stored() {
+        let is_awaiting_store = !has_store_problems && !is_stored();
+        if is_awaiting_store {
             return None;
         }
 
@@ -366,42 +370,40 @@ fn policy_status(
 
 /// Accepted and ResolvedRefs. A BackendTLSPolicy has reasons of its own, and is accepted if one of its CAs is valid.
 fn policy_conditions(policy: &Object, validation: &Validation<'_>) -> [Condition; 2] {
-    let find =
-        |is_match: &dyn Fn(&Problem) -> bool| validation.rejected.iter().find(|problem| is_match(problem));
+    let rejected = &validation.rejected;
     let is_conflict = |problem: &Problem| problem.expected.contains("the older policy applies");
-    let unresolved = find(&|problem| problem.field.contains("Ref") && !is_conflict(problem));
-    let mut accepted = validation.condition(
-        "Accepted",
-        ("Accepted", if find(&is_conflict).is_some() { "Conflicted" } else { "Invalid" }),
-    );
+    let has_conflict = rejected.iter().any(|problem| is_conflict(problem));
+    let unresolved = rejected.iter().find(|problem| problem.field.contains("Ref") && !is_conflict(problem));
+    let mut accepted =
+        validation.condition("Accepted", ("Accepted", if has_conflict { "Conflicted" } else { "Invalid" }));
 
-    // The reason to report if ResolvedRefs is false.
-    let mut reason = "RefNotFound";
-    if policy.key.kind == "BackendTLSPolicy"
-        && find(&|problem| problem.field.contains("caCertificateRefs")).is_some()
-    {
-        let references = policy.spec().and_then(|spec| spec["validation"]["caCertificateRefs"].as_array());
-        let is_known =
-            |one: &Value| one["group"] == "" && (one["kind"] == "ConfigMap" || one["kind"] == "Secret");
-        reason = if references.into_iter().flatten().all(is_known) {
-            "InvalidCACertificateRef"
-        } else {
-            "InvalidKind"
-        };
+    let is_about_cas = |problem: &&Problem| problem.field.contains("caCertificateRefs");
+    let has_ca_problem = policy.key.kind == "BackendTLSPolicy" && rejected.iter().any(is_about_cas);
+    if has_ca_problem {
         // A problem with the list as a whole means that no CA is valid. Problems with single entries leave the policy
         // accepted, unless it has others.
-        if find(&|problem| problem.field.ends_with("caCertificateRefs")).is_some() {
+        if rejected.iter().any(|problem| problem.field.ends_with("caCertificateRefs")) {
             accepted.reason = "NoValidCACertificate";
-        } else if find(&|problem| !problem.field.contains("caCertificateRefs")).is_none() {
+        } else if rejected.iter().all(is_about_cas) {
             accepted.is_true = true;
             accepted.reason = "Accepted";
         }
     }
+
+    let reason = if has_ca_problem { unresolved_ca_reason(policy) } else { "RefNotFound" };
     let message = unresolved.map_or_else(
         || "all references are resolved".to_owned(),
         |one| truncate_message(&problem_message(one)),
     );
     [accepted, Condition::new("ResolvedRefs", unresolved.is_none(), ("ResolvedRefs", reason), message)]
+}
+
+/// The reason of a false ResolvedRefs condition, for a BackendTLSPolicy with an invalid CA reference.
+fn unresolved_ca_reason(policy: &Object) -> &'static str {
+    let references = policy.spec().and_then(|spec| spec["validation"]["caCertificateRefs"].as_array());
+    let is_known =
+        |one: &Value| one["group"] == "" && (one["kind"] == "ConfigMap" || one["kind"] == "Secret");
+    if references.into_iter().flatten().all(is_known) { "InvalidCACertificateRef" } else { "InvalidKind" }
 }
 
 /// The Gateways that a policy targets. A policy with any other kind of target affects all owned Gateways.

@@ -1,5 +1,8 @@
-//! Tracks the Consumers and Budgets whose status may be outdated. There may be very many, so they are not all visited
-//! after a change, and a backlog is worked off in rounds that do not delay the next change.
+//! Tracks the Consumers and Budgets whose Kubernetes status may be outdated.
+//!
+//! There may be very many of them, so `status::status_updates` rebuilds only the statuses of the objects in this queue.
+//! Each call is one *round*, which visits a limited number of objects, so that a backlog does not delay the next
+//! configuration change.
 
 use std::collections::{BTreeSet, HashSet};
 

@@ -222,8 +222,8 @@ fn convert_event(
     };
     let ParseCache { current, previous } = cache;
     // Parses an object. The parser gets the cached version, so that it can reuse it if the manifest is unchanged.
-    let mut object = |object: DynamicObject| {
-        let value = serde_json::to_value(object).ok()?;
+    let mut parse = |item: DynamicObject| {
+        let value = serde_json::to_value(item).ok()?;
         let object = parser.parse(value, |key| current.remove(key).or_else(|| previous.remove(key)))?;
         current.extend(object.resource.as_ref().map(|stored| (object.key.clone(), Arc::clone(stored))));
         Some(Box::new(object))
@@ -237,14 +237,14 @@ fn convert_event(
             *previous = std::mem::take(current);
             Some(Event::Init)
         }
-        watcher::Event::InitApply(item) => object(item).map(Event::Listed),
+        watcher::Event::InitApply(item) => parse(item).map(Event::Listed),
         watcher::Event::InitDone => {
             previous.clear();
             Some(Event::InitDone)
         }
-        watcher::Event::Apply(item) if !is_terminating(&item) => object(item).map(Event::Applied),
+        watcher::Event::Apply(item) if !is_terminating(&item) => parse(item).map(Event::Applied),
         watcher::Event::Apply(item) | watcher::Event::Delete(item) => {
-            let object = object(item)?;
+            let object = parse(item)?;
             current.remove(&object.key);
             Some(Event::Deleted(object))
         }

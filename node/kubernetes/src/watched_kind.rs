@@ -1,4 +1,6 @@
-//! The objects of one kind, and whether they are complete.
+//! The mirror's copy of the Kubernetes objects of one kind, and whether that copy is complete.
+//!
+//! *Discovery* is the periodic request that asks the API server which kinds it serves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +12,7 @@ use super::object::Object;
 /// The sync state of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum SyncState {
+    /// The first list has not arrived yet.
     #[default]
     Unknown,
     /// The kind was not listed in time.
@@ -18,6 +21,7 @@ pub(super) enum SyncState {
     Forbidden,
     /// Discovery missed the kind this many times in a row.
     Missing(u32),
+    /// The kind was listed completely.
     Synced,
 }
 
