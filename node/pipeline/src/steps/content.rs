@@ -51,7 +51,7 @@ pub(crate) struct ResponseRecorder {
     memory: Share,
 }
 
-/// Whose content a call has.
+/// The names under which a call's content is stored: its consumer, API key, user and end user.
 pub(crate) fn author(caller: &Caller) -> Author {
     let consumer = caller.consumer.name();
     let known = caller.consumer.authenticated();
@@ -62,20 +62,22 @@ pub(crate) fn author(caller: &Caller) -> Author {
     Author { names: [consumer.to_owned(), key.to_owned(), user, end_user], time_ms }
 }
 
-/// Whether the labels of this node meet the caller's `limitedTo.backendLabels`. They stand for its disk, its content
-/// export and its traces.
+/// Whether this node may store the caller's content on its disk, in its content export and in its traces. The node's
+/// labels are compared with the caller's `limitedTo.backendLabels`, as a backend's would be.
 pub(crate) fn residency(gateway: &Gateway, snapshot: &Snapshot, caller: &Caller) -> Residency {
     if !caller.allowlists().any(Allowlist::limits_labels) {
         return Residency::Allowed;
     }
     let mut labels = gateway.history.content_labels.clone();
-    // Nodes and backends may name their regions differently. They evidently do not if a backend has the node's name.
+    // Nodes and backends may name their regions differently. So the node's region counts as a label only if some
+    // backend uses the same name.
     let region = &gateway.member.node.member().region;
     if !region.is_empty()
         && snapshot.backends.iter().any(|backend| backend.labels.get(REGION_LABEL) == Some(region))
     {
         labels.entry(REGION_LABEL.to_owned()).or_insert_with(|| region.clone());
     }
+    // A node with configured labels must match the limits. A node without any only must not contradict them.
     let is_labelled = !gateway.history.content_labels.is_empty();
     let allows = |allowed: &Allowlist| {
         if is_labelled { allowed.allows_place(&labels) } else { !allowed.contradicts(&labels) }

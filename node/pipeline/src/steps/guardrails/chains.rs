@@ -1,7 +1,8 @@
-//! Masks a value again in the turns that follow with `previous_response_id`.
+//! Passes a conversation's masked values from one turn to the next, when a client uses `previous_response_id`.
 //!
-//! A tool gets a restored password, and may print it without the name by which it was detected. The next request has
-//! only that output. The values of each response are therefore kept under its ID, and searched for in the next request.
+//! For example, a password is detected because it follows `password=`, is masked, and is restored in a tool call. The
+//! tool may print it without that name, and the next request has only the tool's output, in which no detector finds it.
+//! So the masked values of each turn are stored under its response's ID, and the next request is searched for them.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -13,7 +14,7 @@ use super::Guard;
 
 /// The max size of the values that one turn passes to the next.
 const MAX_BYTES: usize = 16 << 10;
-/// The values with these labels are detected without a name.
+/// Values with these labels are detected wherever they appear, so they need not be passed on.
 const ALWAYS_DETECTED: [&str; 3] = ["EMAIL", "IBAN", "IP"];
 
 /// What a request has inherited from the turn before it.
@@ -21,7 +22,7 @@ const ALWAYS_DETECTED: [&str; 3] = ["EMAIL", "IBAN", "IP"];
 pub(super) struct Chain {
     /// The label and the text of each value.
     inherited: Vec<(String, String)>,
-    /// The last response under whose ID the values were kept.
+    /// The ID of the last response for which the values were stored. Many events of a stream repeat that ID.
     kept_for: String,
 }
 
@@ -61,6 +62,7 @@ impl Guard {
         let Some(id) = spans::response_id(body).filter(|id| *id != chain.kept_for) else { return };
 
         let masks = self.masks();
+        // `Reach::Client` selects the values that were masked in a request and are restored for the client.
         let own = masks.values().filter(|value| value.reach == Reach::Client);
         let own = own.map(|value| (value.label.as_str(), value.text.as_str()));
         let inherited = chain.inherited.iter().map(|(label, text)| (label.as_str(), text.as_str()));

@@ -1,4 +1,9 @@
-//! Applies the action of each finding's rule: the result is a refusal, or the replacements for the texts.
+//! The last step of a Guardrail check: applies the action of each finding's rule. The result is a refusal, or the
+//! replacements to make in each text.
+//!
+//! A *span* is one text in a body, and a *finding* is a range in it that a rule matches. A rule's action monitors it,
+//! blocks the content, *masks* the value with a placeholder, or *withholds* the tool result that contains it. A
+//! withheld result is replaced as a whole by a *notice*, which tells the model why.
 
 use std::collections::BTreeMap;
 
@@ -49,23 +54,25 @@ impl Guard {
         let mut all = Vec::new();
         for (index, mut findings) in std::mem::take(&mut reading.findings).into_iter().enumerate() {
             let span = reading.span(index);
-            let result = reading.parts[index].result.and_then(|result| withheld.get(&result));
-            let decided = match result {
+            let withheld_result = reading.parts[index].result.and_then(|result| withheld.get(&result));
+            let decided = match withheld_result {
+                // The first span of a tool result stands for all of it, and is replaced by the notice.
                 Some(result) if span.kind == Kind::ToolResult => Ok(vec![self.notice(phase, result)]),
-                // Nothing of the result is passed on, but a rule that blocks or monitors still does.
+                // A text within a withheld result is not passed on, so it needs no masking. Rules that block or monitor
+                // still apply.
                 Some(_) => {
                     findings.retain(|finding| !self.rules[finding.rule].masks());
                     self.decide(recipient, span, findings, false)
                 }
                 None => self.decide(recipient, span, findings, is_strict),
             };
-            all.push(decided.map_err(|objection| {
-                let is_located = objection.cause == Cause::Unrestorable || !objection.label.is_empty();
-                let line = is_located.then(|| line_at(span.text, objection.offset));
-                let location =
-                    Location { line, path: reading::path(body, span.origin), ..Location::default() };
-                self.refuse(phase, objection, Location { role: span.origin.role, ..location })
-            })?);
+            match decided {
+                Ok(replacements) => all.push(replacements),
+                Err(objection) => {
+                    let location = locate(&objection, span, body);
+                    return Err(self.refuse(phase, objection, location));
+                }
+            }
         }
         self.store_new_values();
 
@@ -94,15 +101,7 @@ impl Guard {
                 let Withheld { reasons, .. } =
                     all.entry(result).or_insert(Withheld { rule: finding.rule, reasons: Vec::new() });
                 if reasons.len() < MAX_LISTED && !finding.is_rejection() {
-                    let text = reading.span(index).text;
-                    let first = line_at(text, finding.range.start);
-                    let last = first + text[finding.range.clone()].trim_end().matches('\n').count();
-                    let lines = if first == last {
-                        format!("line {first}")
-                    } else {
-                        format!("lines {first} to {last}")
-                    };
-                    reasons.push(format!("{} in {lines}", finding.label));
+                    reasons.push(describe(finding, reading.span(index).text));
                 }
             }
         }
@@ -154,6 +153,7 @@ impl Guard {
             })?;
             self.note(rule, phase, outcome);
             if outcome == Outcome::Masked {
+                // `Reach` says who may get the real value back in place of its placeholder.
                 let reach = match (rule.restores, phase) {
                     (false, _) => Reach::Nobody,
                     (true, Phase::Request) => Reach::Client,
@@ -168,15 +168,7 @@ impl Guard {
         if recipient != Recipient::Backend && !span.origin.is_signed && span.kind != Kind::Document {
             replacements.extend(self.restore(recipient, span, is_strict)?);
             replacements.sort_by_key(|replacement| replacement.range.start);
-            // Overlapping replacements are merged. They occur if a service mistakes a part of a placeholder for a
-            // value.
-            replacements.dedup_by(|next, last| {
-                let overlaps = next.range.start < last.range.end;
-                if overlaps {
-                    last.range.end = last.range.end.max(next.range.end);
-                }
-                overlaps
-            });
+            merge_overlaps(&mut replacements);
         }
         Ok(replacements)
     }
@@ -195,14 +187,14 @@ impl Guard {
         if rule.action == GuardrailAction::Block || finding.is_rejection() {
             return Err(Cause::Found);
         }
+        // An MCP tool gets the real value under a restoring rule, so nothing is masked.
         if recipient == Recipient::Tool && rule.restores && finding.replacement.is_none() {
             return Ok(Outcome::Restored);
         }
 
         let is_document = span.kind == Kind::Document;
-        if (self.has_fixed_size && recipient != Recipient::Client)
-            || (is_document && rule.action == GuardrailAction::Withhold)
-        {
+        let is_fixed_size_request = self.has_fixed_size && recipient != Recipient::Client;
+        if is_fixed_size_request || (is_document && rule.action == GuardrailAction::Withhold) {
             return Err(Cause::Unmaskable);
         }
         // A change would invalidate the provider's signature, or damage the document.
@@ -215,6 +207,36 @@ impl Guard {
         }
         Ok(Outcome::Masked)
     }
+}
+
+/// Merges sorted replacements that overlap. They occur if a service mistakes a part of a placeholder for a value.
+fn merge_overlaps(replacements: &mut Vec<Replacement>) {
+    replacements.dedup_by(|next, last| {
+        let overlaps = next.range.start < last.range.end;
+        if overlaps {
+            last.range.end = last.range.end.max(next.range.end);
+        }
+        overlaps
+    });
+}
+
+/// Where in `body` an objection to `span` is.
+fn locate(objection: &Objection, span: Span<'_>, body: &[u8]) -> Location {
+    let has_offset = objection.cause == Cause::Unrestorable || !objection.label.is_empty();
+    Location {
+        label: None,
+        line: has_offset.then(|| line_at(span.text, objection.offset)),
+        path: reading::path(body, span.origin),
+        role: span.origin.role,
+    }
+}
+
+/// Describes a finding in `text` for a notice, such as `SECRET in lines 3 to 5`.
+fn describe(finding: &Finding, text: &str) -> String {
+    let first = line_at(text, finding.range.start);
+    let last = first + text[finding.range.clone()].trim_end().matches('\n').count();
+    let lines = if first == last { format!("line {first}") } else { format!("lines {first} to {last}") };
+    format!("{} in {lines}", finding.label)
 }
 
 /// The number of the line that has this offset, counted from 1.

@@ -151,6 +151,7 @@ impl<T> EventFilter<T> {
         });
         if self.guard.sends(Phase::Response, Form::ToolCall) {
             self.called.extend(std::mem::take(&mut deltas.tools));
+            // Only the most recent tools are remembered.
             self.called.drain(..self.called.len().saturating_sub(MAX_TEXTS));
         }
         // Append each fragment to the text that it is a part `of`.
@@ -224,17 +225,43 @@ impl<T> EventFilter<T> {
         let guard = &*self.guard;
         let role = open.role;
         open.text.review(|finding| guard.counts(finding, role), |finding| guard.rules[finding.rule].masks());
-        let is_signed = id.kind == TextKind::Signed;
-        let may_restore = !is_signed && guard.restores_for(Recipient::Client);
+        // Text that the provider has signed cannot be changed.
+        let may_restore = id.kind != TextKind::Signed && guard.restores_for(Recipient::Client);
         if may_restore {
             guard.recall(guard.missing_values(Recipient::Client, [open.text.pending()].into_iter())).await;
         }
 
-        let has_services = guard.has_services(Phase::Response);
         // `cleared` is how many bytes of the pending text the services allow to be passed on.
-        let cleared = if has_services { open.ask_services(guard, is_complete).await? } else { ALL_CLEARED };
+        let cleared = if guard.has_services(Phase::Response) {
+            open.ask_services(guard, is_complete).await?
+        } else {
+            ALL_CLEARED
+        };
+        self.make_final(&id, &mut open, cleared, may_restore)?;
+        // The end of a tool call's arguments is still held, so the client cannot have run the call before this check.
+        if is_complete && let Some(call) = &open.call {
+            call.check(&self.guard).await?;
+        }
+        self.release_fragments(&mut open);
+        if !is_complete {
+            self.texts.insert(id, open);
+        }
+        Ok(())
+    }
+
+    /// Makes up to `cleared` bytes of the pending text final, with the replacements that the rules ask for. Fails if a
+    /// rule blocks that text.
+    fn make_final(
+        &mut self,
+        id: &TextId,
+        open: &mut OpenText,
+        cleared: usize,
+        may_restore: bool,
+    ) -> Result<(), Refusal> {
+        let guard = &*self.guard;
+        let role = open.role;
         let (text, findings) = open.text.next_final(cleared, may_restore.then(|| guard.masks()).as_deref());
-        if has_services {
+        if guard.has_services(Phase::Response) {
             // The final text is no longer pending. Its end becomes the context of the next window, with masked values
             // hidden.
             open.context += &self.guard.hide(text, &findings);
@@ -242,31 +269,33 @@ impl<T> EventFilter<T> {
             open.context.drain(..open.context.floor_char_boundary(excess));
             open.shown = open.shown.saturating_sub(text.len());
         }
+
+        let is_signed = id.kind == TextKind::Signed;
         let span = Span::new(Kind::Prose, text, Origin { is_signed, ..Origin::of(role) });
-        // `decide` refuses the response, or returns the replacements for `text`, and `replace` makes it final with
-        // them. Text that the provider has signed cannot be changed.
         let hidden = open.call.as_ref().map(|_| guard.hide(text, &findings));
         let replacements = guard.decide(Recipient::Client, span, findings, true).map_err(|objection| {
             guard.refuse(Phase::Response, objection, Location { role, ..Location::default() })
         })?;
         guard.store_new_values();
+
+        // Remember how the replacements move offsets, so that citations of this text can be corrected.
         if id.kind == TextKind::Plain {
             if self.moves.len() > MAX_TEXTS {
-                self.moves.retain(|other, _| *other == id);
+                self.moves.retain(|other, _| other == id);
             }
             self.moves.entry(id.clone()).or_default().push(text, &replacements);
         }
+        // Collect a tool call's arguments, which the services check once they are complete.
         if let Some((call, hidden)) = open.call.as_mut().zip(hidden) {
             call.push(&open.text.as_sent(&hidden));
         }
         open.text.replace(text.len(), replacements);
-        // The services have kept the end of the arguments back, so the client cannot have run the call yet.
-        if is_complete && let Some(call) = &open.call {
-            call.check(guard).await?;
-        }
+        Ok(())
+    }
 
-        // Each fragment that is now final goes back into its event. `take` returns the fragment with its replacements,
-        // or `None` if a part of it is still pending.
+    /// Puts each fragment that is now final back into its event.
+    fn release_fragments(&mut self, open: &mut OpenText) {
+        // `take` returns the fragment with its replacements, or `None` if a part of it is still pending.
         while let Some(new) = open.fragments.front().and_then(|fragment| open.text.take(&fragment.text))
             && let Some(old) = open.fragments.pop_front()
         {
@@ -276,10 +305,6 @@ impl<T> EventFilter<T> {
                 held.fragments.insert(old.index, new);
             }
         }
-        if !is_complete {
-            self.texts.insert(id, open);
-        }
-        Ok(())
     }
 }
 

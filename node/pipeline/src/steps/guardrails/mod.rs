@@ -157,7 +157,7 @@ impl Guard {
             self.recall(missing).await;
         }
 
-        // The rest takes time only if there is something to replace.
+        // The size decides whether the rewrite runs on a compute thread. It is quick if there is nothing to replace.
         let bytes = if reading.has_findings() || may_restore || inherits {
             body.len().max(reading.text_bytes())
         } else {

@@ -1,4 +1,8 @@
-//! The first pass over a body: collects its spans, and runs the built-in detectors and the patterns over them.
+//! The first pass of a Guardrail check: collects the texts of a body, and runs the built-in scanners over them.
+//!
+//! A *span* is one text in a body, such as a JSON key, a string or an attached document. A *finding* is a range in a
+//! span that a rule matches. The resulting `Reading` goes to the external services, and then to `decision`. Content
+//! that cannot be read, such as an image, is *unread*, and each rule says whether it may pass.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,13 +25,13 @@ pub(super) struct Reading {
     pub(super) parts: Vec<Part>,
     /// The findings of each span.
     pub(super) findings: Vec<Vec<Finding>>,
-    /// The files whose text has yet to be extracted.
+    /// The files whose text has yet to be extracted, each with the index of its span.
     documents: Vec<(usize, Vec<u8>)>,
     /// The spans that could not be read, or not completely.
     unread: Vec<(usize, Kind)>,
-    /// The tool results that are withheld for their unread content, each with the index of the rule.
+    /// The tool results that are withheld for their unread content: from the result's first span to the rule's index.
     pub(super) unread_results: BTreeMap<usize, usize>,
-    /// Whether the findings include the other occurrences of their values.
+    /// Whether `add_repeats` has run since the findings last changed.
     pub(super) has_repeats: bool,
 }
 
@@ -93,7 +97,8 @@ impl Reading {
         self.joined.len() - text.len()..self.joined.len()
     }
 
-    /// The name of the next span: the keyword before it, or the `name` before a `value`, as in a container's variables.
+    /// The name under which the next span is stored, which helps to detect secrets. It is `TOKEN` for the span `abc` in
+    /// both `{"TOKEN": "abc"}` and `{"name": "TOKEN", "value": "abc"}`.
     fn next_name(&self) -> Option<&str> {
         let text = |part: &Part| &self.joined[part.range.clone()];
         match &self.parts[..] {
@@ -139,6 +144,7 @@ impl Guard {
 
             let name = reading.next_name();
             let found = self.scan(phase, span.text, span.origin.role, name);
+            // Keywords and the values of `name` members are always copied, because `next_name` reads them.
             let is_needed =
                 needs_all_texts || span.kind == Kind::Keyword || name == Some("name") || !found.is_empty();
             reading.push(Span { text: if is_needed { span.text } else { "" }, ..span }, found);
@@ -187,9 +193,10 @@ impl Guard {
     /// Adds a finding for every other occurrence of a value that is masked.
     pub(super) fn add_repeats(&self, phase: Phase, reading: &mut Reading) {
         let is_masked = |finding: &Finding| self.rules[finding.rule].masks();
-        if std::mem::replace(&mut reading.has_repeats, true) {
+        if reading.has_repeats {
             return;
         }
+        reading.has_repeats = true;
         let inherited = if phase == Phase::Request { self.inherited_findings() } else { Vec::new() };
         if inherited.is_empty() && !reading.findings.iter().flatten().any(is_masked) {
             return;
@@ -199,7 +206,8 @@ impl Guard {
             text: &joined[part.range.clone()],
             is_signed: part.origin.is_signed,
         };
-        // The inherited values act as texts before the body's own.
+        // The values inherited from the previous turn are searched for too. For that, they are put in front of the
+        // body's texts with their findings, and removed again afterwards.
         let earlier = inherited.iter().map(|(text, _)| repeats::Text { text, is_signed: false });
         let texts: Vec<_> = earlier.chain(parts.iter().map(text)).collect();
         findings.splice(..0, inherited.iter().map(|(_, finding)| vec![finding.clone()]));
@@ -218,9 +226,11 @@ impl Guard {
         }
         for (scanner, first) in self.scanners(phase) {
             let mut found = scanner.scan(text);
-            let mut more = name.map_or_else(Vec::new, |name| scanner.scan_named(name, text));
-            more.retain(|finding| !found.contains(finding));
-            found.append(&mut more);
+            if let Some(name) = name {
+                let mut by_name = scanner.scan_named(name, text);
+                by_name.retain(|finding| !found.contains(finding));
+                found.append(&mut by_name);
+            }
             // A scanner numbers the rules of its own Guardrail. Adding `first` gives the index in `self.rules`.
             all.extend(found.into_iter().map(|finding| Finding { rule: first + finding.rule, ..finding }));
         }

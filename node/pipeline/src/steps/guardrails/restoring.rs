@@ -1,8 +1,11 @@
 //! Restores the placeholders in a response or in the arguments of an MCP tool, including those of earlier calls.
 //!
+//! A Guardrail *masks* a value by replacing it with a placeholder, which has a label and a hash of the value. To
+//! *restore* is to put the value back. A value's *reach* says who may get it back: client and tools, or tools only.
+//!
 //! A provider may keep a conversation, so a model can repeat a placeholder whose value the current request lacks. Each
-//! node therefore keeps the values that it has masked among its [kept](crate::state::kept) items. Those are only ever in
-//! memory, other nodes can fetch them, and an erasure removes them.
+//! node therefore stores the values that it has masked among its [kept](crate::state::kept) items, through a `Vault`.
+//! Those items are only in memory, other nodes can fetch them, and `tollgate pseudonymize` removes them.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,7 +28,7 @@ use crate::state::objects::ids::Owner;
 
 /// The max number of placeholders that one call or session looks for on other nodes.
 const MAX_FETCHED: usize = 1_024;
-/// The number of placeholders in one query. Each has an ID for either reach.
+/// The number of placeholders in one query. Each takes two IDs, one for each reach.
 const QUERY_HASHES: usize = 24;
 const REACHES: [Reach; 2] = [Reach::Client, Reach::Tools];
 
@@ -119,6 +122,7 @@ impl Vault {
             hashes.iter().copied().filter(|hash| self.load(*hash).is_none()).collect();
         {
             let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+            // Ask for each placeholder only once, and for at most `MAX_FETCHED` in all.
             wanted.retain(|hash| fetched.len() < MAX_FETCHED && fetched.insert(*hash));
         }
         for chunk in wanted.chunks(QUERY_HASHES) {
@@ -128,7 +132,9 @@ impl Vault {
                 let ids: Vec<String> =
                     rest.iter().flat_map(|hash| REACHES.map(|reach| self.id(*hash, reach))).collect();
                 kept_peers::fetch_items(&self.gateway, &[self.owner], &ids, &self.author).await;
-                if rest.extract_if(.., |hash| self.load(*hash).is_some()).count() == 0 {
+                let asked = rest.len();
+                rest.retain(|hash| self.load(*hash).is_none());
+                if rest.len() == asked {
                     break;
                 }
             }
@@ -150,7 +156,7 @@ impl Guard {
         }
     }
 
-    /// Whether that includes the placeholders of earlier calls.
+    /// Whether the placeholders of earlier calls are restored for `recipient` too.
     fn recalls_for(&self, recipient: Recipient) -> bool {
         (recipient == Recipient::Tool || self.expected != Expected::Never) && self.has_restoring_rule()
     }
@@ -183,7 +189,7 @@ impl Guard {
         }
     }
 
-    /// Keeps the values that have been masked for the caller's later calls.
+    /// Stores the newly masked values in the vault, so that the caller's later calls can restore them.
     pub(super) fn store_new_values(&self) {
         if let Some(vault) = &self.vault {
             self.masks().take_new().for_each(|(hash, value)| vault.store(hash, value));
@@ -244,6 +250,7 @@ impl Guard {
     }
 }
 
+/// Whether `rule` could have produced this placeholder, judging by its label.
 fn may_have_made(rule: &GuardrailRule, found: &Placeholder<'_>) -> bool {
     if !rule.restores {
         return false;
@@ -254,7 +261,7 @@ fn may_have_made(rule: &GuardrailRule, found: &Placeholder<'_>) -> bool {
         Some(Protocol::Presidio { entities, .. }) if !entities.is_empty() => {
             entities.iter().any(|entity| label.ends_with(&entity.to_ascii_uppercase()))
         }
-        // The service chooses the labels.
+        // These services choose their own labels, so any text that is certainly a placeholder counts.
         Some(Protocol::Presidio { .. } | Protocol::Bedrock { .. }) => found.is_certain(),
         Some(Protocol::Generic { .. } | Protocol::Moderation { .. }) => false,
     }

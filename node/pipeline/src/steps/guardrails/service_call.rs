@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use tollgate_api::edit::Segments;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::GuardrailService;
-use tollgate_guardrails::Phase;
 use tollgate_guardrails::service::{Check, Protocol, Text, Verdict};
+use tollgate_guardrails::{Finding, Phase};
 use tollgate_identity::consumer::Consumer;
 use tollgate_runtime::compute::{Effort, Owner};
 use tollgate_upstream::Endpoint;
@@ -103,7 +103,8 @@ impl Services {
         Self { owner, ..self }
     }
 
-    /// Cuts the texts into pieces that the service accepts, and maps its findings back to the whole texts.
+    /// Cuts the texts into pieces that the service accepts, and maps its findings back to the whole texts. With
+    /// `isolates_results`, tool results are checked apart from other texts, so that a rule can withhold just one.
     pub(super) async fn check_in_pieces(
         &self,
         service: &GuardrailService,
@@ -148,17 +149,19 @@ impl Services {
         let keys = self.owner.run_sized(Effort::Skim, bytes, hash).await;
         // `known` maps each key to its text's findings. A text that is not cached gets an empty entry for now, and is
         // added to `new_texts`.
-        let mut known = hashbrown::HashMap::new();
+        let mut known: hashbrown::HashMap<Key, Vec<Finding>> = hashbrown::HashMap::new();
         let mut new_keys = Vec::new();
         let mut new_texts = Vec::new();
         for (key, text) in keys.iter().zip(texts) {
-            known.entry(*key).or_insert_with(|| {
-                cache.get(key).unwrap_or_else(|| {
-                    new_keys.push(*key);
-                    new_texts.push(*text);
-                    Vec::new()
-                })
-            });
+            if known.contains_key(key) {
+                continue;
+            }
+            let cached = cache.get(key);
+            if cached.is_none() {
+                new_keys.push(*key);
+                new_texts.push(*text);
+            }
+            known.insert(*key, cached.unwrap_or_default());
         }
 
         // Each check covers a `range` of `new_texts`, and so of `new_keys`.
@@ -321,7 +324,7 @@ impl Services {
             owner: self.owner,
         };
         unsigned.apply(&self.gateway, upstream, &mut headers).await.map_err(|_| ServiceError::Unusable)?;
-        // This request is the check itself.
+        // `Checked` marks a body that has passed the Guardrails. This request is the check itself, so it needs none.
         let mut request = Request::new(Checked::new(body.into()));
         request.method_mut().clone_from(method);
         *request.uri_mut() = uri;

@@ -1,4 +1,8 @@
-//! Asks the external services that a call's rules name, concurrently, and turns their verdicts into findings.
+//! Asks the external services that a call's Guardrail rules name, concurrently, and turns their verdicts into findings.
+//!
+//! A *span* is one text in a body, and a *finding* is a range in it that a rule matches. Services get the spans of
+//! prose, and some also get each tool call and tool definition as a JSON object. The values that the built-in scanners
+//! have found are *hidden* behind asterisks first, so that no service sees them.
 
 use futures_util::future::join_all;
 use tollgate_api::spans::tools::Tools;
@@ -24,7 +28,7 @@ struct Outgoing {
 }
 
 impl Guard {
-    /// Fails if the caller's content may not go to a service that a rule cannot do without.
+    /// Fails if a rule requires its service, but the caller's content must not be sent there.
     pub(crate) fn check_residency(&self, phase: Phase) -> Result<(), Refusal> {
         for (_, rule) in self.rules_of(phase).filter(|(_, rule)| self.forbidden.contains(&rule.name)) {
             if is_required(rule) {
@@ -58,7 +62,8 @@ impl Guard {
         let mut texts = Vec::new();
         for (index, text) in &prose {
             let part = &reading.parts[*index];
-            // Messages get the even numbers, and tool results the odd ones.
+            // `group` identifies the tool result or the message that a text belongs to. To keep the two kinds apart,
+            // tool results get odd numbers and messages even ones.
             let group =
                 part.result.map(|result| 2 * result + 1).or(part.origin.message.map(|message| 2 * message));
             texts.push(Text { text, group, role: part.origin.role, form: Form::Prose });
@@ -66,14 +71,20 @@ impl Guard {
         texts.extend(objects.iter().map(|(form, json)| object(*form, json)));
 
         let mut found = self.ask_services(phase, &texts).await?;
-        self.refuse_rejected(phase, &texts[prose.len()..], &found.split_off(prose.len()))?;
+        // `texts` and `found` have the prose first and the objects after it. Objects can only be rejected as a whole.
+        let found_in_objects = found.split_off(prose.len());
+        self.refuse_rejected(phase, &texts[prose.len()..], &found_in_objects)?;
         for ((index, _), more) in prose.iter().zip(found) {
-            reading.has_repeats &= more.is_empty();
+            // The new values must be searched for in the other spans too.
+            if !more.is_empty() {
+                reading.has_repeats = false;
+            }
             reading.findings[*index].extend(more);
         }
         Ok(())
     }
 
+    /// Collects what the services get of a body. Withheld tool results are left out.
     fn outgoing(&self, phase: Phase, body: &[u8], format: Format<'_>, reading: &mut Reading) -> Outgoing {
         self.add_repeats(phase, reading);
         let withheld = self.withheld_results(reading);
@@ -105,17 +116,18 @@ impl Guard {
         outgoing
     }
 
-    /// The body with asterisks in place of the masked values, if it has any.
+    /// The body with asterisks in place of the masked values in its tool calls and definitions.
+    /// Returns `None` if there are none.
     fn hidden_body(&self, body: &[u8], format: Format<'_>, reading: &Reading) -> Option<Vec<u8>> {
-        let mut findings = reading.findings.iter();
+        // `visit` yields the spans in the same order as when they were read.
+        let mut findings_by_span = reading.findings.iter();
         spans::visit(body, format, &mut |span| {
-            let findings = findings.next().filter(|found| !found.is_empty() && span.kind != Kind::Document);
-            let whole = |found: &Vec<Finding>| Replacement {
-                range: 0..span.text.len(),
-                text: self.hide(span.text, found),
-            };
+            let Some(found) = findings_by_span.next() else { return Vec::new() };
             let is_about_tools = matches!(span.origin.role, Role::ToolCall | Role::ToolDefinition);
-            Vec::from_iter(findings.filter(|_| is_about_tools).map(whole))
+            if found.is_empty() || span.kind == Kind::Document || !is_about_tools {
+                return Vec::new();
+            }
+            vec![Replacement { range: 0..span.text.len(), text: self.hide(span.text, found) }]
         })
     }
 
@@ -146,6 +158,7 @@ impl Guard {
         let verdicts = join_all(self.services_of(phase).map(|(index, service)| async move {
             let rule = &self.rules[index];
             let is_read = |at: &usize| rule.reads(texts[*at].role) && service.protocol.takes(texts[*at].form);
+            // The indexes of the texts that this service gets.
             let read: Vec<usize> = (0..texts.len()).filter(is_read).collect();
             let verdict = self
                 .ask_service(rule, service, phase, &read.iter().map(|at| texts[*at]).collect::<Vec<_>>())
@@ -172,7 +185,9 @@ impl Guard {
                 }
                 None => {
                     self.note(rule, phase, Outcome::Failed);
-                    failed_rule = failed_rule.or(is_required(rule).then_some(&rule.name));
+                    if failed_rule.is_none() && is_required(rule) {
+                        failed_rule = Some(&rule.name);
+                    }
                 }
             }
         }

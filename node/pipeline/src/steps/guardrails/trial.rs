@@ -1,8 +1,9 @@
-//! Shows what a text would trigger. Nothing is logged.
+//! Runs one Guardrail on a sample text, so that an operator can test its rules. The text takes the same steps as real
+//! content, but nothing is logged.
 
 use std::sync::Arc;
 
-use tollgate_api::spans::{Format, splice};
+use tollgate_api::spans::{Format, Replacement, splice};
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Guardrail, GuardrailRule};
 use tollgate_guardrails::{Finding, Masks};
@@ -27,7 +28,7 @@ pub struct Sample<'a> {
 
 /// What one Guardrail does with a text.
 pub struct Trial {
-    /// In the order of the text.
+    /// What the rules have matched, in the order of the text.
     pub findings: Vec<(Arc<GuardrailRule>, Finding)>,
     pub results: Results,
     /// The text as it would be passed on.
@@ -55,23 +56,31 @@ pub async fn run(
     let role = role.unwrap_or(usual_role);
     let found = guard.owner.run_sized(Effort::Scan, text.len(), || guard.scan(phase, text, role, None)).await;
     let mut reading = Reading::of_text(text, role, found);
-    let mut findings = Vec::new();
-    let checked = async {
-        if guard.has_services(phase) {
-            guard.add_service_findings(phase, &[], Format::File, &mut reading).await?;
-        }
-        guard.add_repeats(phase, &mut reading);
-        findings = reading.findings.concat();
-        let is_result = role == Role::ToolResult;
-        let mut replacements = guard.decide_all(recipient, &[], reading)?;
-        // A tool result has a span before its text, whose replacement stands for all of it.
-        let notice = replacements[0].pop_if(|_| is_result).map(|notice| notice.text);
-        Ok(notice.unwrap_or_else(|| splice(text, &replacements.concat())))
-    };
-    let text = checked.await;
+    if guard.has_services(phase)
+        && let Err(refusal) = guard.add_service_findings(phase, &[], Format::File, &mut reading).await
+    {
+        return Trial { findings: Vec::new(), results: guard.take_results(), text: Err(refusal) };
+    }
+    guard.add_repeats(phase, &mut reading);
+    let mut findings = reading.findings.concat();
+    let text =
+        guard.decide_all(recipient, &[], reading).map(|replacements| rewrite(text, role, replacements));
+
     findings.retain(|finding| !finding.is_rejection());
     findings.sort_by_key(|finding| finding.range.start);
     let findings =
         findings.into_iter().map(|finding| (Arc::clone(&guard.rules[finding.rule]), finding)).collect();
     Trial { findings, results: guard.take_results(), text }
+}
+
+/// Applies the replacements of each span to the sample text.
+fn rewrite(text: &str, role: Role, mut replacements: Vec<Vec<Replacement>>) -> String {
+    // A tool result has an extra span before its text. If the result is withheld, that span's replacement is the notice
+    // that replaces the whole text.
+    if role == Role::ToolResult
+        && let Some(notice) = replacements[0].pop()
+    {
+        return notice.text;
+    }
+    splice(text, &replacements.concat())
 }
