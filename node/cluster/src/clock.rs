@@ -126,8 +126,16 @@ pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTim
 struct JumpFilter {
     /// Wall-clock time minus boot-clock time.
     offset_ms: Option<i64>,
-    /// An offset that is not accepted yet, and the uptime at which it was first seen.
-    pending_jump: Option<(i64, i64)>,
+    pending_jump: Option<Jump>,
+}
+
+/// A change of the wall clock that is not accepted yet.
+#[derive(Clone, Copy, Debug)]
+struct Jump {
+    /// The offset that the wall clock has had since the jump.
+    offset_ms: i64,
+    /// The uptime at which the jump was first seen.
+    since_ms: i64,
 }
 
 /// A larger change of the offset between two readings is a jump.
@@ -144,11 +152,11 @@ impl JumpFilter {
 
         if !is_near(observed, offset) {
             let jumped_at = match self.pending_jump {
-                Some((pending, since)) if is_near(observed, pending) => since,
+                Some(jump) if is_near(observed, jump.offset_ms) => jump.since_ms,
                 Some(_) | None => uptime_ms,
             };
             if uptime_ms - jumped_at < ACCEPT_JUMP_AFTER_MS {
-                self.pending_jump = Some((observed, jumped_at));
+                self.pending_jump = Some(Jump { offset_ms: observed, since_ms: jumped_at });
                 return uptime_ms + offset;
             }
         }
