@@ -1,8 +1,8 @@
 //! Decides what follows a failed attempt: another address, API, field, key or backend, or the end. It is pure: the
 //! driver's attempt loop supplies the facts and acts on the result.
 //!
-//! A rule's primaries are its backends of the first priority, and the others are fallbacks. A fallback never takes away
-//! what a primary would get without it: the primary's retry is only deferred until the other backends have failed.
+//! A rule's primaries are its backends of the first priority, and the others are fallbacks. Adding a fallback never
+//! costs a primary its retry: that retry is only *deferred* until the other backends have failed.
 //!
 //! A *candidate* is one of the rule's backends. An *attempt* has one candidate and one reservation, and may send
 //! several requests. A *policy* is a retry policy that the operator has configured. The node's *retry budget* limits
@@ -139,7 +139,7 @@ pub(crate) struct Retries {
     deferred: Option<Next>,
     /// Whether a primary has been granted the retry after a transient failure.
     has_retried_primary: bool,
-    /// The same for a fallback.
+    /// Whether a fallback has been granted the retry after a transient failure.
     has_retried_fallback: bool,
     /// Whether `deferred` is a primary's, which may exceed the max number of attempts.
     is_primary_deferred: bool,
@@ -297,6 +297,7 @@ impl Retries {
     /// Chooses the backend for a new attempt, or returns `None` if the call ends.
     fn next_attempt(&self, cause: Cause, alternatives: Alternatives) -> Option<Next> {
         let Alternatives { max_retries, has_policy, role, .. } = alternatives;
+        // The call got a turn at the candidate that it had left, so it goes back there.
         if cause == Cause::Returned {
             return self.deferred;
         }
@@ -311,29 +312,17 @@ impl Retries {
             return None;
         }
         let has_more = self.has_more(max_retries) || cause.is_skip();
-        // Another key will probably succeed at the same backend. A key that failed within a
-        // response may have been charged, so that case is retried only if this was the call's first attempt.
-        let is_quick_fix = cause == Cause::KeyInResponse && self.attempts == 0;
-        if has_more && is_quick_fix {
-            return Some(Next::Again);
-        }
-        // Another replica is as good as the first, but it must not take a fallback's only attempt.
-        let has_fallback = alternatives.backend.is_some() || self.origin(max_retries).is_some();
-        let leaves_an_attempt = !has_fallback || max_retries > Some(1);
-        if has_more && self.is_first_attempt() && alternatives.has_other_address && leaves_an_attempt {
-            if cause != Cause::Transient {
-                return Some(Next::Again);
-            } else if alternatives.may_add_load {
-                return Some(Next::AgainLater);
-            }
+        if has_more && let Some(next) = self.retry_before_failover(cause, alternatives) {
+            return Some(next);
         }
 
         // There are four options: a candidate that was not tried, one that was avoided for its health, the
         // deferred retry of an earlier candidate, and a retry of the current one.
         let untried = alternatives.backend.map(Next::Backend);
         let avoided = alternatives.avoided.map(Next::Backend);
-        let deferred = self.deferred.filter(|next| alternatives.may_add_load || !next.adds_load());
-        let deferred = deferred.filter(|_| has_more || self.is_primary_deferred);
+        let may_return = has_more || self.is_primary_deferred;
+        let deferred =
+            self.deferred.filter(|next| may_return && (alternatives.may_add_load || !next.adds_load()));
         let retry = self.retry(cause, alternatives);
         if has_policy {
             // A policy says which errors fail over, and its maximum is never exceeded.
@@ -347,6 +336,31 @@ impl Retries {
             // fallbacks.
             let untried = if has_more { untried } else { None };
             untried.or(deferred).or(retry).or(avoided)
+        }
+    }
+
+    /// The retry at the same backend that is preferred to other candidates, because it uses another key or address.
+    /// Only the call's first attempt gets one.
+    fn retry_before_failover(&self, cause: Cause, alternatives: Alternatives) -> Option<Next> {
+        if !self.is_first_attempt() {
+            return None;
+        }
+        // Another key will probably succeed. This takes a new attempt, because the failed one may have been charged.
+        if cause == Cause::KeyInResponse {
+            return Some(Next::Again);
+        }
+
+        // Another address is as good as the first, but trying it must not use up a fallback's only attempt.
+        let max_retries = alternatives.max_retries;
+        let has_fallback = alternatives.backend.is_some() || self.origin(max_retries).is_some();
+        let leaves_an_attempt = !has_fallback || max_retries > Some(1);
+        if !alternatives.has_other_address || !leaves_an_attempt {
+            return None;
+        }
+        if cause == Cause::Transient {
+            alternatives.may_add_load.then_some(Next::AgainLater)
+        } else {
+            Some(Next::Again)
         }
     }
 

@@ -76,7 +76,8 @@ pub(super) fn resolve_objects(
         call.rewrite_body(names::mark_display_name(call.body.clone(), &gateway.cipher().name_prefix(origin)));
     }
 
-    // If the rule lacks the backend, another one may have the same account. Otherwise the provider refuses the ID.
+    // If the rule does not have the account's backend, the request is not pinned. Another backend may use the same
+    // provider account, and if it does not, the provider refuses the ID.
     plan.affinity.pinned = scope.pin.and_then(|pin| {
         let is_pinned = |index: &usize| {
             gateway.cipher().backend(&rule.candidates[*index].backend.name) == pin.account.backend

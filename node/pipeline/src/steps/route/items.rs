@@ -1,6 +1,9 @@
-//! Makes a request of the Responses API stand alone, so that budgets, Guardrails and any backend see the whole
-//! conversation. It may refer to items and turns that the gateway keeps (see [`crate::state::kept`]), and may have
-//! summaries that the gateway wrote.
+//! Expands a Responses API request into one that contains its whole conversation, so that budgets, Guardrails and any
+//! backend see all of it.
+//!
+//! A request can refer to *items* (elements of earlier outputs) by ID, and to an earlier *turn* (a request with its
+//! response) by `previous_response_id`. Nodes keep both in memory (see [`crate::state::kept`]). A turn is kept as two
+//! *parts*, its input and its output. The request may also contain summaries that the gateway wrote.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +50,7 @@ pub(crate) async fn expand(
         }
     }
 
+    // Remember this turn without the earlier ones, so that it can be kept once it has a response.
     if call.kind == Kind::Model(Endpoint::Responses) {
         let conversation_bytes =
             body.len() + earlier.iter().map(|part| part.len() + ENTRY_BYTES).sum::<usize>();
@@ -59,6 +63,7 @@ pub(crate) async fn expand(
         body = turns::with_input(&body, earlier.iter().chain([&input]));
     }
     let body = summary::expand(&body).unwrap_or(body);
+    // If `body` is still the same buffer, nothing was expanded.
     if body.as_ptr_range() == call.body.as_ptr_range() {
         return Ok(());
     }
@@ -76,6 +81,7 @@ struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
+    /// The JSON of each item by its ID. Fails if one is unknown.
     async fn items(&mut self, ids: &[String], plan: &Plan) -> Result<BTreeMap<String, Bytes>, Refusal> {
         let author = Arc::new(content::author(&plan.caller));
         let mut found: BTreeMap<String, Bytes> = BTreeMap::new();
@@ -114,6 +120,7 @@ impl Lookup<'_> {
         Ok(parts)
     }
 
+    /// Adds `bytes` to the request's size, and fails if that exceeds the body limit.
     fn count(&mut self, bytes: usize) -> Result<(), Refusal> {
         self.size += bytes;
         if self.size > self.limit { Err(Refusal::TooLarge { limit: self.limit }) } else { Ok(()) }

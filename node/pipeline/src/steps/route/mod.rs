@@ -64,7 +64,7 @@ pub(crate) async fn plan(
     let rule = Arc::clone(matched.rule());
     let mut plan = Plan { terms: call.peek.terms, ..Plan::new(config, rule, caller) };
     if let Some(endpoint) = call.kind.endpoint() {
-        // A form carries its files itself.
+        // A multipart form contains its files, so it has no IDs of stored objects.
         let has_ids = call.kind.passes(Step::ObjectIds) && call.peek.form.is_none();
         // These APIs can refer to earlier items and turns by ID.
         if has_ids && matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::InputTokens) {
@@ -84,7 +84,8 @@ pub(crate) async fn plan(
     }
 
     let has_backend = match matched {
-        // Claims that authentication added as headers can select a rule of another kind.
+        // Check that the rule is still an MCP endpoint. Authentication may have added JWT claims as headers, which can
+        // select a rule of another kind.
         Matched::Http(found) if call.kind == Kind::McpMessage => {
             let is_endpoint = matches!(found.rule.mcp, Some(McpEndpoint::Servers(_)));
             return if is_endpoint { Ok(plan) } else { Err(not_found(call)) };

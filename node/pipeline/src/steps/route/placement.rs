@@ -34,7 +34,8 @@ pub struct RuleApi<'a> {
     pub caller: &'a Caller,
 }
 
-/// Returns the candidate and the key at which a rule stores a new object. `scope` has resolved the request's body.
+/// Chooses where a rule would store a new object. Returns how well the rule suits it, the index of the candidate
+/// backend, and the number of the API key. `scope` must have resolved the IDs in the request's body.
 pub fn in_rule(
     gateway: &Gateway,
     config: &ActiveConfig,

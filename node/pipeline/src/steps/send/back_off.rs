@@ -6,7 +6,8 @@ use tollgate_crds::BackOff;
 
 /// The max pause before a retry, unless a policy sets one. Jitter scales it to 50-100%.
 const DEFAULT_PAUSE: Duration = Duration::from_millis(200);
-/// A call waits at least this long for a `Retry-After`. After a longer one, the client gets the error and decides.
+/// The longest `Retry-After` that a call waits for, unless a policy's max back-off is higher. A longer one is not
+/// retried at the same backend.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The pauses of one call.
@@ -17,7 +18,7 @@ pub(super) struct Pauses {
     pub(super) deadline: Option<Instant>,
     /// The number of pauses so far.
     count: u32,
-    /// The candidates that have sent a `Retry-After`, with its end.
+    /// The index of each candidate (a backend of the route rule) that has sent a `Retry-After`, and when that ends.
     not_before: Vec<(usize, Instant)>,
 }
 
@@ -48,10 +49,14 @@ impl Pauses {
             None => DEFAULT_PAUSE.mul_f64(f64::midpoint(1.0, jitter)),
         };
         // A back-off leaves half of the remaining time for the attempt.
-        let half_left = self.deadline.map(|deadline| deadline.saturating_duration_since(now) / 2);
-        let requested = self.not_before.iter().filter(|(index, _)| *index == candidate);
-        let requested = requested.map(|(_, at)| at.saturating_duration_since(now)).max();
-        back_off.min(half_left.unwrap_or(back_off)).max(requested.unwrap_or_default())
+        let back_off = match self.deadline {
+            Some(deadline) => back_off.min(deadline.saturating_duration_since(now) / 2),
+            None => back_off,
+        };
+        // The pause lasts at least until the candidate's `Retry-After` has passed.
+        let own_entries = self.not_before.iter().filter(|(index, _)| *index == candidate);
+        let retry_after = own_entries.map(|(_, at)| at.saturating_duration_since(now)).max();
+        back_off.max(retry_after.unwrap_or_default())
     }
 }
 

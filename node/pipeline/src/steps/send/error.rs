@@ -66,7 +66,8 @@ impl AttemptError {
         Self { progress: AttemptProgress::Started, ..self }
     }
 
-    /// The failure of a whole attempt, after one of its parts has used up the keys and the remedies.
+    /// Turns the failure of one request of a split batch into that of the whole attempt. That request has already tried
+    /// the other keys and the remedies, so they are not offered again.
     pub(crate) fn of_part(self) -> Self {
         Self {
             cause: if self.cause == Cause::Key { Cause::Backend } else { self.cause },

@@ -98,7 +98,8 @@ impl<'a> Failover<'a> {
         let may_retry = !self.is_part && !error.is_past_deadline();
         let cause = self.heed_retry_after(self.cause_of(error), error);
         let untried = self.choose(&self.tried);
-        // A retry after an error is more promising than a backend that is slow or cuts its streams.
+        // An *impaired* backend is slow or cuts its streams. Retrying after a transient error is more promising, so
+        // such a backend is offered only as `avoided`.
         let impaired = untried.filter(|index| cause == Cause::Transient && self.is_impaired(*index));
         let alternatives = Alternatives {
             current: self.index,
@@ -126,7 +127,8 @@ impl<'a> Failover<'a> {
         if let Next::LargerContext(_) = next {
             self.tried = self.without_context_fallbacks();
         } else if let Next::Back(_) | Next::BackLater(_) = next {
-            // The candidate now runs as it would alone: it neither spills over nor times out early.
+            // With all candidates marked as tried, this one has no fallback. So it waits for capacity instead of
+            // spilling over, and the early timeouts do not apply.
             self.tried.fill(true);
         }
         if let Some(index) = next.candidate() {
@@ -194,14 +196,16 @@ impl<'a> Failover<'a> {
         cause
     }
 
+    /// Whether the failure may concern only one address of the backend, and another address is ready.
     fn may_succeed_at_other_address(&self, cause: Cause, error: &AttemptError) -> bool {
-        let status = if let Refusal::Upstream { status, .. } = &error.refusal { status.as_u16() } else { 0 };
-        let is_local = match cause {
+        let status =
+            if let Refusal::Upstream { status, .. } = &error.refusal { Some(status.as_u16()) } else { None };
+        let may_be_one_address = match cause {
             // A request that could not be sent has tried all addresses.
             Cause::Transient => error.progress != AttemptProgress::NotSent,
             Cause::Slow => true,
             Cause::Backend if !self.has_policy() => {
-                matches!(status, 404 | 429) || matches!(error.refusal, Refusal::UpstreamTimeout { .. })
+                matches!(status, Some(404 | 429)) || matches!(error.refusal, Refusal::UpstreamTimeout { .. })
             }
             Cause::Request
             | Cause::ContextOverflow
@@ -213,7 +217,9 @@ impl<'a> Failover<'a> {
             | Cause::Returned
             | Cause::Unfit => false,
         };
-        is_local && self.has_other_address(status == 429)
+        // A 429 has paused the current address.
+        let is_paused = status == Some(429);
+        may_be_one_address && self.has_other_address(is_paused)
     }
 
     /// Whether another of the current candidate's addresses could take over. `is_paused` says that the address of the
@@ -226,10 +232,12 @@ impl<'a> Failover<'a> {
         };
         let name = preference::health_name(plan, call, candidate);
         let request = preference::health_request(plan, call, &name);
+        // Unless it is paused, the current address is one of the ready ones.
+        let min_ready = if is_paused { 1 } else { 2 };
         candidate.backend.endpoints.len() > 1
             && self.retries.is_first_attempt()
             && self.retries.has_more(self.max_retries())
-            && upstream.count_ready(&request, gateway.elapsed_ms()) > usize::from(!is_paused)
+            && upstream.count_ready(&request, gateway.elapsed_ms()) >= min_ready
     }
 
     fn is_impaired(&self, index: usize) -> bool {
@@ -238,8 +246,8 @@ impl<'a> Failover<'a> {
             == Readiness::Impaired
     }
 
-    /// Whether another candidate could take over from the current attempt. One that is slow itself is no reason to stop
-    /// waiting.
+    /// Whether another candidate could take over from the current attempt. An impaired one does not count, because it
+    /// would be slow too.
     pub(crate) fn has_fallback(&self) -> bool {
         self.retries.has_more(self.max_retries())
             && self.choose(&self.tried).is_some_and(|index| !self.is_impaired(index))

@@ -129,9 +129,15 @@ impl<'a> Attempt<'a> {
         let index = failover.index;
         let model = plan.rule.candidates[index].model(&call.peek.model);
         let timeout = plan.rule.retry_policy.first_output_timeout;
-        let first_output_deadline = timeout
-            .filter(|_| call.peek.stream && (failover.has_fallback() || failover.has_other_address(false)))
-            .map(|timeout| Instant::now() + timeout);
+        // The timeout for the first output applies only to a stream that could go elsewhere.
+        let first_output_deadline = if let Some(timeout) = timeout
+            && call.peek.stream
+            && (failover.has_fallback() || failover.has_other_address(false))
+        {
+            Some(Instant::now() + timeout)
+        } else {
+            None
+        };
         Self {
             gateway,
             plan,
@@ -181,7 +187,8 @@ impl<'a> Attempt<'a> {
             .send(upstream, &endpoint, &observation, prepared.outgoing(selection.remaining()))
             .await
         {
-            // Outside a pool, a request that may have been processed ends the attempt, so that it is charged.
+            // Try the next address if nothing was sent, or if the backend is an InferencePool. Otherwise the request
+            // may have been processed, so the attempt ends and is charged.
             Err(error)
                 if selection.remaining() > 0
                     && (upstream.is_pool() || error.progress == AttemptProgress::NotSent) =>

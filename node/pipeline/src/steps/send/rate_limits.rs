@@ -1,5 +1,8 @@
-//! Acts on what a response says about the provider's rate limits. A 429 pauses only the limit that it is about: that of
-//! one model and service tier, at one address or for the keys of one account.
+//! Acts on what a response says about the provider's rate limits.
+//!
+//! After a 429, the limit is *paused*: requests avoid it for a while. A pause covers only one model and service tier,
+//! either at one address of the backend or for the API keys of one provider account. The returned `Cause` steers the
+//! retry: `Key` tries another API key, and `Backend` means that no key of this backend would help.
 
 use http::HeaderMap;
 use tollgate_ratelimit::capacity::Throttle;
@@ -61,27 +64,32 @@ impl Attempt<'_> {
     ) -> Cause {
         let cause = self.pause_limit(observation, key, throttle);
         if cause == Cause::Backend {
-            // The limit of one replica is not that of the backend, and the next attempt can go to another at once.
-            let elsewhere = Throttle { wait_ms: Some(0), is_contention: true, ..Throttle::default() };
-            let is_local = throttle.wait_ms.is_some() && self.has_ready_replica();
-            self.tracking
-                .rate_limited
-                .get_or_init(|| RateLimited::Throttled(if is_local { elsewhere } else { throttle }));
+            let is_about_one_replica = throttle.wait_ms.is_some() && self.has_ready_replica();
+            let for_queues = if is_about_one_replica {
+                // The next attempt can go to another replica at once, so the queues must not wait.
+                Throttle { wait_ms: Some(0), is_contention: true, ..Throttle::default() }
+            } else {
+                throttle
+            };
+            self.tracking.rate_limited.get_or_init(|| RateLimited::Throttled(for_queues));
         }
         cause
     }
 
+    /// Pauses the key's account if the backend has several keys, and otherwise the address. Nothing is paused for a
+    /// client's own account, or for a provider that is only briefly busy.
     fn pause_limit(&self, observation: &Observation, key: Option<&KeyGuard>, throttle: Throttle) -> Cause {
-        let is_passing = throttle.wait_ms.is_none() && !throttle.is_used_up;
-        if self.has_own_account() || (is_passing && throttle.is_contention) {
+        // The 429 states neither a wait nor an exhausted limit.
+        let may_be_brief = throttle.wait_ms.is_none() && !throttle.is_used_up;
+        if self.has_own_account() || (may_be_brief && throttle.is_contention) {
             return Cause::Backend;
         }
         let pause_ms = throttle.wait_ms.unwrap_or(DEFAULT_PAUSE_MS);
         let keys =
             self.plan.config.upstream(self.candidate()).and_then(|upstream| upstream.auth.keys.as_ref());
         let Some((key, keys)) = key.zip(keys.filter(|keys| keys.has_multiple())) else {
-            // A 429 that says nothing may be passing. If it is not, each further request costs only a quick refusal.
-            return if is_passing { Cause::Backend } else { self.pause_address(observation, pause_ms) };
+            // A 429 that may be brief pauses no address. If it lasts, each further request costs only a quick refusal.
+            return if may_be_brief { Cause::Backend } else { self.pause_address(observation, pause_ms) };
         };
         let now_ms = self.gateway.elapsed_ms();
         keys.record_rate_limit(key, self.health_name(), now_ms, pause_ms);
@@ -107,13 +115,13 @@ impl Attempt<'_> {
 
 /// A lower cap, if the output cap that the gateway has set (`cap`) is the reason for a 429.
 pub(super) fn cap_remedy(cap: u64, rate_limited: RateLimited, headers: &HeaderMap) -> Option<Remedy> {
-    match stated::token_limit(headers) {
-        Some(limit @ TokenLimit { remaining, .. }) => {
-            let fitting = limit.fitting_cap();
-            let is_too_high = cap > remaining || rate_limited == RateLimited::TooLarge;
-            (is_too_high && fitting < cap && fitting <= remaining).then_some(Remedy::FittingCap(fitting))
-        }
-        None => (rate_limited == RateLimited::TooLarge && Remedy::can_halve(cap))
-            .then_some(Remedy::SmallerCap(cap)),
-    }
+    let is_too_large = rate_limited == RateLimited::TooLarge;
+    let Some(limit @ TokenLimit { remaining, .. }) = stated::token_limit(headers) else {
+        // The limit is unknown, so the cap can only be halved.
+        return (is_too_large && Remedy::can_halve(cap)).then_some(Remedy::SmallerCap(cap));
+    };
+    let fitting = limit.fitting_cap();
+    let is_cap_at_fault = cap > remaining || is_too_large;
+    let would_fit = fitting < cap && fitting <= remaining;
+    (is_cap_at_fault && would_fit).then_some(Remedy::FittingCap(fitting))
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::response::Parts;
-use http::{HeaderMap, HeaderValue, Response, header};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Frame};
 use tollgate_api::dropped;
@@ -70,7 +70,8 @@ impl Attempt<'_> {
             .with_node(self.gateway.member.node.id())
             .with_clock(|| clock::unix_ms() / 1_000)
             .with_headers(&head.headers);
-        // Only these APIs have finish reasons for a failed generation.
+        // Only these APIs can report a failed generation in a finish reason. The processor is told if no other backend
+        // is left to try after such a failure.
         if matches!(self.endpoint, Endpoint::GenerateContent | Endpoint::Interactions | Endpoint::CohereChat)
             && !self.failover.has_fallback()
         {
@@ -238,27 +239,25 @@ impl Attempt<'_> {
         let status = response.status();
         let retry_after = parse_retry_after(response.headers());
         let (head, body) = response.into_parts();
-        let collected =
-            with_timeout(Some(ERROR_TIMEOUT), Limited::new(body, MAX_ERROR_BYTES).collect()).await;
-        let is_readable = !head.headers.contains_key(header::CONTENT_ENCODING);
-        let body = match collected {
-            Some(Ok(collected)) if is_readable => collected.to_bytes(),
-            _ => Bytes::new(),
-        };
+        let body = read_error_body(&head.headers, body).await;
         let effective_status = exchange::effective_status(status, &body);
         let is_account_limit =
             status.is_client_error() && ApiError::from_response(status, &body).is_account_limit();
-        // Groq refuses a request that exceeds a whole limit with 413.
-        let rate_limited = match status.as_u16() {
-            429 if !is_account_limit => Some(limits::read(&head.headers, &body)),
-            413 => Some(limits::read(&head.headers, &body)).filter(|read| *read == RateLimited::TooLarge),
+        let rate_limited = if is_account_limit && status == StatusCode::TOO_MANY_REQUESTS {
+            None
+        } else {
+            rate_limit_of(status, &head.headers, &body)
+        };
+
+        // The gateway may have caused the error itself, with the output cap or the fields that it added.
+        let lower_cap = match (request.output_cap, rate_limited) {
+            (Some(cap), Some(rate_limited)) => rate_limits::cap_remedy(cap, rate_limited, &head.headers),
             _ => None,
         };
-        let lower_cap = request.output_cap.zip(rate_limited);
-        let lower_cap = lower_cap
-            .and_then(|(cap, rate_limited)| rate_limits::cap_remedy(cap, rate_limited, &head.headers));
         let mut rejected_fields = request.added_fields.named_in(status, &body);
         rejected_fields.hints = exchange::hints_in(self.endpoint, &self.call.body, rejected_fields.hints);
+
+        // Find the cause, and record it against the key or the address.
         let cause = if is_account_limit {
             // The account at the provider has no credit, or has reached a spend limit.
             self.record_account_limit(call.observation, call.credential.key())
@@ -279,6 +278,7 @@ impl Attempt<'_> {
         // The provider does not bill a rejected attempt. If the client leaves now, there is no usage to wait for.
         self.tracking.was_sent.store(false, Ordering::Relaxed);
 
+        // Build the client's error.
         let body = request.response_context.error(status, call.credential.redact(body), self.request_id);
         let mut headers = hop::error_headers(&head.headers);
         if is_account_limit {
@@ -288,12 +288,35 @@ impl Attempt<'_> {
             self.client_refusal(call, Statuses { status, effective_status }, ErrorContent { headers, body });
         let error = AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) };
         let remedy = lower_cap.or_else(|| remedy_for(&error, request, rejected_cap, rejected_fields));
+
+        // A denial of a configured model counts against that model's health here. Any other error only shows that the
+        // server can be reached, unless it was already counted as a failure.
         let is_denied = status == 403 || (status == 404 && error.is_unknown_path());
-        // Unless the error has counted as a failure, it only shows that the server can be reached.
-        let is_shown = is_denied && remedy.is_none() && self.is_configured_model();
-        call.observation.end(if is_shown { Outcome::Denied } else { Outcome::Rejected });
+        let is_model_denied = is_denied && remedy.is_none() && self.is_configured_model();
+        call.observation.end(if is_model_denied { Outcome::Denied } else { Outcome::Rejected });
         AttemptError { remedy, ..error }
     }
+}
+
+/// Reads the body of an error response. The result is empty if the body is late, too large, incomplete or encoded.
+async fn read_error_body(headers: &HeaderMap, body: UpstreamResponse) -> Bytes {
+    let collected = with_timeout(Some(ERROR_TIMEOUT), Limited::new(body, MAX_ERROR_BYTES).collect()).await;
+    let is_readable = !headers.contains_key(header::CONTENT_ENCODING);
+    match collected {
+        Some(Ok(collected)) if is_readable => collected.to_bytes(),
+        _ => Bytes::new(),
+    }
+}
+
+/// The rate limit that an error response reports, if any.
+fn rate_limit_of(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Option<RateLimited> {
+    if status == StatusCode::TOO_MANY_REQUESTS {
+        return Some(limits::read(headers, body));
+    }
+    // Groq refuses a request that exceeds a whole limit with 413.
+    let is_too_large =
+        status == StatusCode::PAYLOAD_TOO_LARGE && limits::read(headers, body) == RateLimited::TooLarge;
+    is_too_large.then_some(RateLimited::TooLarge)
 }
 
 /// What a retry should change, if the gateway has caused the error itself. `rejected_cap` is the output cap that the

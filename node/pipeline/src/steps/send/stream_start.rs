@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tollgate_api::exchange::ResponseStats;
+use tollgate_upstream::monitor::Observation;
 
 use super::Attempt;
 use super::error::AttemptError;
@@ -23,7 +24,7 @@ use crate::steps::retry::Cause;
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The max size of the held-back events. In the Responses API they repeat the instructions and tools.
 const MAX_BUFFERED_BYTES: usize = 4 * 1024 * 1024;
-/// Opening events arrive in several pieces. Those within this time of the first are no keep-alives.
+/// Opening events arrive in several pieces. Data within this time of the first does not count as a keep-alive.
 const OPENING_TIME: Duration = Duration::from_millis(100);
 
 /// The event that ends one wait for the stream.
@@ -70,20 +71,17 @@ impl Attempt<'_> {
                 }
             });
             match wake.await {
-                Wake::TimedOut => match last_sign_of_life.take() {
+                Wake::TimedOut => {
+                    let sign_of_life = last_sign_of_life.take();
                     // Keep-alives restart the idle timeout only if no other backend could do better.
-                    Some(at) if !self.failover.has_fallback() => timeout.record_activity(at),
-                    sign_of_life => {
-                        let mut error = self.timed_out_after(observation, *idle_timeout).mid_response();
-                        // Without a fallback the wait would have gone on, so the call may come back to this backend.
-                        if error.cause == Cause::Backend
-                            && sign_of_life.is_some_and(|at| is_alive(at, *idle_timeout))
-                        {
-                            error.cause = Cause::Slow;
-                        }
-                        return Err(error);
+                    if let Some(at) = sign_of_life
+                        && !self.failover.has_fallback()
+                    {
+                        timeout.record_activity(at);
+                    } else {
+                        return Err(self.no_output_error(observation, *idle_timeout, sign_of_life));
                     }
-                },
+                }
                 // The relay polls the budgets again, and truncates the stream.
                 Wake::Upstream(BodyEvent::BudgetExhausted) => break,
                 Wake::Upstream(BodyEvent::Frame(frame)) => {
@@ -117,10 +115,28 @@ impl Attempt<'_> {
             }
         }
         let stats = processor.stats();
-        if stats.has_output() || !(stats.failed || is_opening(stats)) {
+        // A stream that has ended normally counts as healthy even without output.
+        let has_ended_normally = !stats.failed && (stats.stopped || stats.complete);
+        if stats.has_output() || has_ended_normally {
             observation.output();
         }
         Ok(response)
+    }
+
+    /// Records that a stream has timed out before its first output, and returns the error.
+    fn no_output_error(
+        &self,
+        observation: &Observation,
+        idle_timeout: Option<Duration>,
+        sign_of_life: Option<Instant>,
+    ) -> AttemptError {
+        let mut error = self.timed_out_after(observation, idle_timeout).mid_response();
+        // A backend that still sends keep-alives is only slow. Without a fallback the wait would have gone on, so the
+        // call may come back to this backend.
+        if error.cause == Cause::Backend && sign_of_life.is_some_and(|at| is_alive(at, idle_timeout)) {
+            error.cause = Cause::Slow;
+        }
+        error
     }
 }
 

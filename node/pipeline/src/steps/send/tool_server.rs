@@ -1,4 +1,7 @@
-//! Sends HTTP requests to the servers of an MCPRoute.
+//! Sends HTTP requests to the MCP servers of an MCPRoute.
+//!
+//! A `ToolServer` names one server's backend. A backend may have several replicas, and a request prefers the one at a
+//! given address, so that a session stays with its replica.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +42,7 @@ pub struct ToolRequest<'a> {
     pub path: &'a str,
     pub headers: &'a HeaderMap,
     pub body: &'a Checked<Bytes>,
-    /// For the response headers.
+    /// The timeout for the response headers.
     pub timeout: Duration,
 }
 

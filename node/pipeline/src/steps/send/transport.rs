@@ -23,15 +23,15 @@ use crate::refusal::Refusal;
 /// How a request is sent.
 #[derive(Clone, Copy)]
 pub(crate) struct Sending<'a> {
-    /// For the response headers.
+    /// The timeout for the response headers.
     pub(crate) timeout: Option<Duration>,
     pub(crate) blame: Blame<'a>,
     /// Is set while the server may be processing the request.
     pub(crate) was_sent: Option<&'a Arc<AtomicBool>>,
 }
 
-/// The failures that count against the endpoint's health, and where they are recorded. A request that was declined
-/// never does, and neither does this node's own file limit.
+/// Which failures count against the endpoint's health, and the `Observation` that records them. `Cause::Declined` never
+/// counts, and neither does reaching this node's own limit of open files.
 #[derive(Clone, Copy)]
 pub(crate) enum Blame<'a> {
     AnyFailure(&'a Observation),

@@ -65,6 +65,7 @@ impl AccountClient {
             .max_message_size(Some(MAX_MESSAGE_BYTES));
         let connector = Connector::new(&transport_config(backend))
             .map_err(|_| self.unreachable("its configuration is invalid"))?;
+        // The outer error is a failure of the connection. The inner one is an HTTP response that refuses the upgrade.
         let handshake = async {
             let stream = send::connect(&connector, &uri).await?;
             match client_async_with_config(request, stream, Some(config)).await {
@@ -106,7 +107,7 @@ impl AccountClient {
             Refusal::CredentialRejected { backend: self.candidate().backend.name.to_string() }
         } else if status.is_client_error() || status.is_server_error() {
             let headers = Box::new(hop::error_headers(response.headers()));
-            // Only the part of the body that arrived with the headers is known.
+            // Only the part of the body that arrived with the headers is known, so it is used only if it is valid JSON.
             let body =
                 response.into_body().filter(|body| serde_json::from_slice::<serde_json::Value>(body).is_ok());
             let fallback = r#"{"error":{"message":"the backend refused the WebSocket handshake"}}"#;
