@@ -166,6 +166,7 @@ fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&st
         .filter(|line| line.nano_usd != 0 && !line.is_excluded)
         .filter_map(|line| identity(&line.key))
         .collect();
+    // If the invoice has all of the gateway's identities, both sides evidently name credentials in the same way.
     let is_found = |own: &Option<String>| own.as_ref().is_some_and(|own| billed.contains(own));
     let are_all_found = recorded.identities.iter().all(is_found);
 
@@ -179,9 +180,8 @@ fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&st
             return false;
         }
         let identity = identity(key);
-        // A key is foreign if it is none of the gateway's, and the identities are comparable: either the invoice has
-        // all of the gateway's, or both sides identify API keys.
-        (are_all_found || (are_all_keys && is_key(&identity))) && !recorded.identities.contains(&identity)
+        let is_comparable = are_all_found || (are_all_keys && is_key(&identity));
+        is_comparable && !recorded.identities.contains(&identity)
     }
 }
 

@@ -145,24 +145,17 @@ impl Sample {
             return Change::None;
         }
 
-        // The provider's amount divided by the ledger's, in billionths.
-        let cost = self.ours.nano_usd;
-        let factor = scale(cost.saturating_add(self.difference), NANO_USD, cost.unsigned_abs());
         // The usage is mixed if the base prices do not give the ledger's cost, as with batches, long prompts and
         // service tiers. The billed prices are then averages, and only the overall factor can be used.
-        let is_mixed = known.is_some() && !is_near(cost_at(base_prices(known), self.ours.tokens), cost);
-        // The change is even if several token types were billed, and all differ from the list by that same factor.
-        let has_same_factor =
-            |one: &BilledPrice| is_near(one.price, scale(list[one.index], factor.unsigned_abs(), NANO_USD));
-        let is_even = billed.len() > 1 && billed.iter().all(has_same_factor);
-
-        // A price from the built-in catalog can be corrected as a whole. A factor between 0 and 1 becomes a discount,
-        // if the usage is mixed or the change is even. With mixed usage, a higher factor scales all prices.
+        let is_mixed =
+            known.is_some() && !is_near(cost_at(base_prices(known), self.ours.tokens), self.ours.nano_usd);
+        // A price from the built-in catalog can be corrected as a whole, by a discount or by scaling all its prices.
         if let Some(catalog) = known
             && catalog.origin == PriceOrigin::Catalog
         {
+            let factor = self.factor();
             let is_discount = (1..1_000_000_000).contains(&factor);
-            if is_discount && (is_mixed || is_even) {
+            if is_discount && (is_mixed || differ_evenly(&billed, &list, factor)) {
                 return Change::Entry(json!({"discountPercent": discount_percent(factor)}));
             }
             if is_mixed && factor > 0 {
@@ -189,6 +182,12 @@ impl Sample {
         }
     }
 
+    /// The provider's amount divided by the ledger's, in billionths.
+    fn factor(&self) -> i64 {
+        let cost = self.ours.nano_usd;
+        scale(cost.saturating_add(self.difference), NANO_USD, cost.unsigned_abs())
+    }
+
     /// The provider's price for each token type that it has billed.
     fn billed_prices(&self) -> Vec<BilledPrice> {
         let mut prices = Vec::new();
@@ -201,6 +200,13 @@ impl Sample {
         }
         prices
     }
+}
+
+/// Whether several token types were billed, each at its `list` price times the same `factor`.
+fn differ_evenly(billed: &[BilledPrice], list: &PerType<i64>, factor: i64) -> bool {
+    let has_factor =
+        |one: &BilledPrice| is_near(one.price, scale(list[one.index], factor.unsigned_abs(), NANO_USD));
+    billed.len() > 1 && billed.iter().all(has_factor)
 }
 
 /// The discount that a factor in billionths amounts to, to a thousandth of a percent: 850,000,000 gives `15.00`.
