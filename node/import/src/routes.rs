@@ -180,24 +180,22 @@ impl<'a> Router<'a> {
     /// 3. The deployments that have the name as their model string or ID.
     fn group(&self, name: &str) -> Vec<(&'a Deployment, String)> {
         let name = self.aliases.get(name).map_or(name, |alias| &alias.target);
-        let serving = |name: &str| {
-            let patterns =
-                self.deployments.iter().map(|one| &one.name).filter(|pattern| matches(pattern, name));
-            let best = patterns.max_by_key(|pattern| (*pattern == name, pattern.replace('*', "").len()))?;
-            let group = self.deployments.iter().filter(|one| one.name == *best);
-            Some(group.map(|one| (one, substitute(best, name, one.model()))).collect::<Vec<_>>())
-        };
-        let prefixed = || {
-            let (provider, _) =
-                BARE_NAMES.iter().find(|(_, all)| all.iter().any(|pattern| matches(pattern, name)))?;
-            serving(&format!("{provider}/{name}"))
-        };
-        let by_other_name = || {
-            let found =
-                self.deployments.iter().filter(|one| one.other_names.iter().any(|other| other == name));
-            found.map(|one| (one, one.model().to_owned())).collect()
-        };
-        serving(name).or_else(prefixed).unwrap_or_else(by_other_name)
+        self.matching_group(name)
+            .or_else(|| self.matching_group(&with_provider(name)?))
+            .unwrap_or_else(|| self.by_other_name(name))
+    }
+
+    /// The group with this exact name, or else with the longest pattern that matches it.
+    fn matching_group(&self, name: &str) -> Option<Vec<(&'a Deployment, String)>> {
+        let patterns = self.deployments.iter().map(|one| &one.name).filter(|pattern| matches(pattern, name));
+        let best = patterns.max_by_key(|pattern| (*pattern == name, pattern.replace('*', "").len()))?;
+        let group = self.deployments.iter().filter(|one| one.name == *best);
+        Some(group.map(|one| (one, substitute(best, name, one.model()))).collect())
+    }
+
+    fn by_other_name(&self, name: &str) -> Vec<(&'a Deployment, String)> {
+        let found = self.deployments.iter().filter(|one| one.other_names.iter().any(|other| other == name));
+        found.map(|one| (one, one.model().to_owned())).collect()
     }
 
     /// Builds the rule for a name, or returns `None` if no deployment serves it.
@@ -301,6 +299,13 @@ impl Deployment {
     fn model(&self) -> &str {
         self.reference["model"].as_str().unwrap_or(&self.name)
     }
+}
+
+/// Adds the provider's prefix to a well-known model name.
+fn with_provider(name: &str) -> Option<String> {
+    let (provider, _) =
+        BARE_NAMES.iter().find(|(_, all)| all.iter().any(|pattern| matches(pattern, name)))?;
+    Some(format!("{provider}/{name}"))
 }
 
 /// Appends a group at the next priorities: one for each `order` (`utils.py`, `get_order_filtered_deployments`).
