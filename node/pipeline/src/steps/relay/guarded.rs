@@ -306,26 +306,8 @@ impl Parts {
         };
 
         if is_end || result.is_err() {
-            self.body = None;
-            let writer =
-                if let Framing::Events(events) = &mut self.framing { events.writer.as_mut() } else { None };
-            if let Err(refusal) = &result {
-                self.owner.check.refuse(refused(refusal));
-            }
-            // A model stream has a writer, which can report a refusal as an event. Any other body is aborted.
-            match (result, writer) {
-                (Err(_), None) => is_aborted = true,
-                (Err(refusal), Some(writer)) => {
-                    let is_block = matches!(&refusal, Refusal::Guardrail(refusal) if refusal.is_block());
-                    // Blocked content ends the stream as a content filter would. Any other refusal ends it with an
-                    // error.
-                    let end = if is_block { StreamWriter::filter } else { StreamWriter::fail };
-                    end(writer, &refusal.into_error(), &self.owner.request_id, &mut out);
-                    writer.close(&mut out);
-                }
-                (Ok(()), Some(writer)) => writer.close(&mut out),
-                (Ok(()), None) => {}
-            }
+            let ended = self.end(result, &mut out);
+            is_aborted |= ended.is_err();
         }
 
         let out = if out.len() == 1 { out.swap_remove(0) } else { out.concat().into() };
@@ -335,6 +317,27 @@ impl Parts {
         if is_aborted {
             self.ready.push_back(Err(ResponseAborted));
         }
+    }
+
+    /// Stops reading the body, and appends the stream's last events to `out`. Only a model's stream can report a
+    /// refusal as an event. For any other body, a refusal returns the error that aborts it.
+    fn end(&mut self, result: Result<(), Refusal>, out: &mut Vec<Bytes>) -> Result<(), ResponseAborted> {
+        self.body = None;
+        if let Err(refusal) = &result {
+            self.owner.check.refuse(refused(refusal));
+        }
+        let writer =
+            if let Framing::Events(events) = &mut self.framing { events.writer.as_mut() } else { None };
+        let Some(writer) = writer else { return result.map_err(|_| ResponseAborted) };
+
+        if let Err(refusal) = result {
+            let is_block = matches!(&refusal, Refusal::Guardrail(refusal) if refusal.is_block());
+            // Blocked content ends the stream as a content filter would. Any other refusal ends it with an error.
+            let write_end = if is_block { StreamWriter::filter } else { StreamWriter::fail };
+            write_end(writer, &refusal.into_error(), &self.owner.request_id, out);
+        }
+        writer.close(out);
+        Ok(())
     }
 }
 

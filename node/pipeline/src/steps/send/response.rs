@@ -289,7 +289,7 @@ impl Attempt<'_> {
         let error = AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) };
         let remedy = lower_cap.or_else(|| remedy_for(&error, request, rejected_cap, rejected_fields));
 
-        // A denial of a configured model counts against that model's health here. Any other error only shows that the
+        // The denial of a configured model is shown to operators as a failure. Any other error only shows that the
         // server can be reached, unless it was already counted as a failure.
         let is_denied = status == 403 || (status == 404 && error.is_unknown_path());
         let is_model_denied = is_denied && remedy.is_none() && self.is_configured_model();
