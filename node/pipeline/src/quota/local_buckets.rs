@@ -292,19 +292,7 @@ impl WorkerCache {
     ) -> Result<Arc<Account>, LocalBucketError> {
         let revision = config.revision;
         let quota = &config.snapshot.quota;
-        let wallet_switches = member.wallet.changes();
-        // Start over if the node has switched wallets.
-        if wallet_switches != self.wallet_switches {
-            *self = Self { wallet_switches, ..Self::default() };
-        }
-        if self.bucket_count >= MAX_CACHED_BUCKETS {
-            let buckets = self.budgets.values().flat_map(|budget| budget.local_buckets.values());
-            let cutoff = eviction::cutoff_when_full(buckets.map(|cached| cached.last_used));
-            self.evict_buckets(cutoff);
-        }
-        if revision > self.revision {
-            self.advance(revision, &quota.budgets);
-        }
+        self.refresh(member, revision, &quota.budgets);
         if wallet.is_some() {
             self.wallet = wallet;
         }
@@ -342,6 +330,22 @@ impl WorkerCache {
         }
         let buckets = Arc::new(self.buckets(member, &quota.budgets, request)?);
         Ok(Arc::new(Arc::unwrap_or_clone(account).covered_by(buckets)))
+    }
+
+    /// Drops what a switch of wallets or a newer configuration has made outdated, and makes room if the cache is full.
+    fn refresh(&mut self, member: &Member, revision: u64, table: &BudgetTable) {
+        let wallet_switches = member.wallet.changes();
+        if wallet_switches != self.wallet_switches {
+            *self = Self { wallet_switches, ..Self::default() };
+        }
+        if self.bucket_count >= MAX_CACHED_BUCKETS {
+            let buckets = self.budgets.values().flat_map(|budget| budget.local_buckets.values());
+            let cutoff = eviction::cutoff_when_full(buckets.map(|cached| cached.last_used));
+            self.evict_buckets(cutoff);
+        }
+        if revision > self.revision {
+            self.advance(revision, table);
+        }
     }
 
     /// Evicts the buckets that have not been used since `cutoff`, and frees the memory that the tables no longer need.
