@@ -1,5 +1,7 @@
-//! What happens in a run: the cluster, its budget, the traffic and the faults. Every request costs one unit of the
-//! budget. A *group* is a regional group.
+//! The plan of one run of the region simulator: the cluster, its single budget, the traffic and the faults. A plan is
+//! either drawn from a seed (`Plan::new`) or adapted from `Plan::healthy`.
+//!
+//! Every request costs one unit of the budget. A *group* is a regional group.
 
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::overrides::{BucketLimit, Definition, Overrides};

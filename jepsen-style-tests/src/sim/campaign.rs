@@ -68,7 +68,7 @@ impl Options {
 pub enum Churn {
     /// No node is removed for its absence.
     Off,
-    /// One node is.
+    /// In each run, one node is removed for its absence.
     On,
 }
 

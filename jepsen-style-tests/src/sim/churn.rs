@@ -1,4 +1,8 @@
-//! What `--churn` adds to a plan: a node that is removed for its absence, and an operator who returns forfeits.
+//! Adds the faults of `--churn` to a plan of the quota simulator.
+//!
+//! One node is down or unreachable for so long that the cluster removes it. The quota state then marks the node's
+//! sessions as inactive (*fences* them) and forfeits their leases (*writes them off*). In half of the plans, an
+//! operator also returns the forfeited amounts to their budgets.
 
 use tollgate_ratelimit::quota_state::TimeAhead;
 
@@ -33,15 +37,17 @@ pub(super) fn add(plan: &mut Plan) {
     plan.actions.push(Planned::fault(start_ms, Fault::Node(node, cause)));
     plan.actions.push(Planned::fault(start_ms + 1, Fault::Node(node, NodeFault::RemoveAbsent)));
     if rng.chance(1, 2) {
-        // This is before the node's return in half of the plans, and after it in the others.
+        // The time is drawn like the end of the absence, so it is as likely to be before the node's return as after it.
         let at_ms = start_ms + rng.between(MIN_ABSENCE_MS, MAX_ABSENCE_MS);
         plan.actions.push(Planned::fault(at_ms, Fault::ReturnForfeits));
     }
     plan.actions.sort_by_key(|planned| planned.at_ms);
 
+    // Extend the run, so that neither its length nor its event count ends it during the absence.
     plan.length_ms = plan.length_ms.max(start_ms + MAX_ABSENCE_MS + AFTER_ABSENCE_MS);
     plan.max_events = u64::MAX;
-    // Only the current data format has these commands.
+    // Write-offs exist only in the current data format. In that format, cluster time also keeps running while it is
+    // ahead of the leader's clock.
     plan.config.version = Version::Current;
     plan.config.time_ahead = TimeAhead::Runs;
 }

@@ -1,5 +1,8 @@
-//! What a combined plan has beyond one for a single region: regional groups, a Capacity with its traffic, and the
-//! faults of regions and clocks.
+//! Extends a plan of the quota simulator for `--combined`, which tests several features in one run.
+//!
+//! An ordinary plan has a single region. `widen` spreads its cluster over three regions with regional groups, and adds
+//! a Capacity, the resource that queues requests under a provider's rate limits. `actions` adds the requests for that
+//! Capacity, and faults of regions and clocks.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Draws the faults of nodes, leaders and budgets that every plan has.
+//! Draws the random faults that every plan of the quota simulator has: failures of nodes and leaders, and an operator's
+//! changes to budgets.
 
 use super::parameters::Parameters;
 use super::plan::Planned;
@@ -9,11 +10,13 @@ use crate::world::rng::Rng;
 const CREDIT_PERCENTS: [i64; 5] = [-40, -10, 10, 50, 100];
 /// The offsets of a new leader's clock.
 const SKEWS_MS: [i64; 9] = [-4_000, -1_000, -100, 0, 0, 0, 100, 900, 3_000];
+/// Selects the sequence of random numbers for gaps: how long a budget stays removed, or a stopped node stays down. It
+/// is separate, so that drawing a gap does not change the other choices.
+const GAP_SEQUENCE: u64 = 9;
 
 /// Draws up to 30 faults. A budget that is removed is reapplied later.
 pub(super) fn draw(rng: &mut Rng, parameters: &Parameters) -> Vec<Planned> {
-    // 9 selects a separate random stream of the seed, so that drawing a gap does not change the other choices.
-    let mut gaps = Rng::new(parameters.config.seed, 9);
+    let mut gaps = Rng::new(parameters.config.seed, GAP_SEQUENCE);
     let mut faults = Vec::new();
     for _ in 0..rng.between(0, 30) {
         let fault = draw_one(rng, &mut gaps, parameters);
@@ -38,9 +41,9 @@ fn draw_one(rng: &mut Rng, gaps: &mut Rng, parameters: &Parameters) -> Fault {
         Fault::Budget(budget, change)
     };
 
-    // The width of a range is the fault's weight. The ranges overlap on purpose: if an arm's guard fails, the next arm
-    // that contains the number is taken. The numbers in the faults are milliseconds, except for `SetLimit`, which takes
-    // a percentage.
+    // The width of a range is the fault's weight. A run that must lose no data gets a harmless fault in place of each
+    // one that would: if an arm's guard fails, the next arm that contains the number is taken. The numbers in the
+    // faults are milliseconds, except for `SetLimit`, which takes a percentage.
     match rng.below(26) {
         0..4 => Fault::Node(node, NodeFault::Kill(downtime(rng))),
         4..6 if *loses_data => Fault::Node(node, NodeFault::PowerLoss(downtime(rng))),

@@ -12,19 +12,22 @@ pub fn minimise(plan: &Plan, planted: Option<PlantedFault>, max_runs: usize) -> 
     let mut runs_left = max_runs;
     let mut chunk = shortest.actions.len().div_ceil(2);
     while chunk > 0 && runs_left > 0 {
-        let before = shortest.actions.len();
+        let count_before = shortest.actions.len();
         let mut start = 0;
         while start < shortest.actions.len() && runs_left > 0 {
             runs_left -= 1;
             let shorter = without(&shortest, start, chunk);
-            let fails = run(&shorter, planted, Tracing::Off).violation;
-            if fails.is_some_and(|other| other.property == violation.property) {
+            let found = run(&shorter, planted, Tracing::Off).violation;
+            let still_fails = found.is_some_and(|found| found.property == violation.property);
+            if still_fails {
                 shortest = shorter;
             } else {
                 start += chunk;
             }
         }
-        if chunk > 1 || shortest.actions.len() == before {
+        // The pass with single actions is repeated for as long as it removes any. Halving 1 ends the search.
+        let repeats_pass = chunk == 1 && shortest.actions.len() < count_before;
+        if !repeats_pass {
             chunk /= 2;
         }
     }

@@ -1,4 +1,9 @@
-//! Draws what is constant during a run: node and user counts, budgets, network quality and the load pattern.
+//! Draws what is constant during a run of the quota simulator: node and user counts, budgets, network quality and the
+//! load pattern.
+//!
+//! `Plan::new` does this in two steps. `Parameters::new` draws everything but the budgets' limits, and `fit_limits`
+//! sets those to suit the number of requests. Each run starts shortly before a calendar boundary, such as midnight, so
+//! that windows end during it.
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::overrides::{Definition, Overrides};

@@ -11,6 +11,15 @@ use crate::world::rng::Rng;
 /// A run has one request for this many events.
 const EVENTS_PER_REQUEST: u64 = 8;
 
+// Each of these selects an independent sequence of random numbers, among those of the seed. Every optional part of a
+// plan has its own, so that it does not change what the other parts draw.
+const MAIN_SEQUENCE: u64 = 1;
+const STREAM_SEQUENCE: u64 = 4;
+const JOB_SEQUENCE: u64 = 5;
+const SLOW_DISK_SEQUENCE: u64 = 6;
+const COMBINED_CLUSTER_SEQUENCE: u64 = 7;
+const COMBINED_ACTION_SEQUENCE: u64 = 8;
+
 /// The kind of cluster that a plan is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cluster {
@@ -51,24 +60,22 @@ impl Planned {
 impl Plan {
     /// Generates the plan for a seed. `events` determines the size of the run.
     pub fn new(cluster: Cluster, seed: u64, events: u64) -> Self {
-        // The second argument of `Rng::new` selects an independent random stream of the seed. Each optional part of the
-        // plan has its own, so that it does not change what the other parts draw.
-        let mut rng = Rng::new(seed, 1);
+        let mut rng = Rng::new(seed, MAIN_SEQUENCE);
         let mut parameters = Parameters::new(&mut rng, seed, events);
         if cluster == Cluster::Combined {
             // Spread the cluster over three regions, and give it regional groups and a Capacity.
-            combined::widen(&mut Rng::new(seed, 7), &mut parameters);
+            combined::widen(&mut Rng::new(seed, COMBINED_CLUSTER_SEQUENCE), &mut parameters);
         }
 
         let requests = events / EVENTS_PER_REQUEST;
         let mut actions: Vec<Planned> = (0..requests).map(|_| request(&mut rng, &parameters)).collect();
         parameters.fit_limits(&mut rng, requests);
-        add_streams(&mut Rng::new(seed, 4), &mut actions);
-        actions.extend(jobs(&mut Rng::new(seed, 5), &parameters));
+        add_streams(&mut Rng::new(seed, STREAM_SEQUENCE), &mut actions);
+        actions.extend(jobs(&mut Rng::new(seed, JOB_SEQUENCE), &parameters));
         actions.extend(faults::draw(&mut rng, &parameters));
-        actions.extend(faults::slow_disks(&mut Rng::new(seed, 6), &parameters));
+        actions.extend(faults::slow_disks(&mut Rng::new(seed, SLOW_DISK_SEQUENCE), &parameters));
         if cluster == Cluster::Combined {
-            actions.extend(combined::actions(&mut Rng::new(seed, 8), &parameters));
+            actions.extend(combined::actions(&mut Rng::new(seed, COMBINED_ACTION_SEQUENCE), &parameters));
         }
         actions.sort_by_key(|planned| planned.at_ms);
 

@@ -1,5 +1,8 @@
-//! Machines that come and go without an operator. The cluster removes a node that has been absent for long, and each
-//! leader then writes off its leases. The scenario decides when the absence has lasted long enough.
+//! Simulates how the cluster handles a lost machine without an operator.
+//!
+//! The cluster removes a node that has been down or unreachable for long. The leader of each log (the global Raft log,
+//! or a regional group's) then *writes off* the node: its leases are forfeited, which is undone if the node returns.
+//! No timer is simulated. The scenario decides when the absence has lasted long enough, and injects a fault for it.
 
 use tollgate_ratelimit::quota_state::command::{Command, NodeId};
 
@@ -25,6 +28,7 @@ impl World {
         self.nodes[node].life = Life::Lost;
         self.remove_if_absent(node);
 
+        // The journals are gone, so the ground truth expects no more reports from any of the node's sessions.
         let logs: Vec<LogId> = self.logs.keys().copied().collect();
         for log in logs {
             self.observe_forgotten(log, self.nodes[node].id);
@@ -32,7 +36,8 @@ impl World {
         self.add_node(self.nodes[node].region);
     }
 
-    /// The periodic work of a log's leader on absent nodes.
+    /// The periodic work of a log's leader: writes off the removed nodes, and frees the slots of concurrency limits
+    /// that dead nodes still hold.
     pub(super) fn write_off_absent(&mut self, log: LogId) {
         let is_absent = |id: NodeId| self.nodes.iter().any(|node| node.id == id && node.is_absent);
         let absent = self.logs[&log].quota_state.nodes_to_write_off(is_absent);

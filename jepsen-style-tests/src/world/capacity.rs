@@ -1,9 +1,11 @@
-//! A node's real capacity queue, and what the gateway does to connect it to the wallet and to the other nodes. As in
-//! the gateway, what the queue draws from a wallet is not journaled.
+//! Runs the gateway's real capacity queue in a simulated node, and connects it to the wallet and to the other nodes.
 //!
-//! A Capacity describes a provider's rate and concurrency limits, which are enforced as budgets. A draw is the queue's
-//! request to the wallet for an amount from one of them. A slot is one unit of the concurrency limit. An account is a
-//! node's wallet and journal for one Raft log, and `account` is its index in `World::accounts`.
+//! A Capacity describes a provider's rate and concurrency limits, which are enforced as budgets. A request waits in its
+//! node's queue until the queue has *drawn* enough from those budgets through the wallet: requests, tokens, and a
+//! *slot*, which is one unit of the concurrency limit. The request then goes to the simulated `provider`. As in the
+//! gateway, draws are not journaled.
+//!
+//! An *account* is a node's wallet and journal for one Raft log, and `account` is its index in `World::accounts`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +24,7 @@ use super::World;
 use super::account::Waiter;
 use super::action::ProviderRequest;
 use super::event::{Event, ProcessEvent};
-use super::log::GLOBAL;
+use super::log::{GLOBAL, LogId};
 use super::network::Endpoint;
 use super::observation::Observation;
 use super::provider::{CAPACITY, CapacityConfig};
@@ -85,6 +87,17 @@ pub(super) enum Supplied {
     Slot,
 }
 
+/// What one poll of a capacity queue asks its node to do.
+#[derive(Default)]
+struct Decisions {
+    /// What to request from the wallet.
+    draws: Vec<Supplied>,
+    /// The requests to send to the provider.
+    admitted: Vec<(ProviderCall, Turn)>,
+    /// The requests that the queue has dismissed, or whose clients have left.
+    refused: Vec<ProviderCall>,
+}
+
 impl CapacityQueue {
     /// An empty queue, or `None` if the gateway has no Capacity.
     pub(super) fn new(config: &CapacityConfig, now: NodeTime) -> Option<Self> {
@@ -99,6 +112,35 @@ impl CapacityQueue {
 
     pub(super) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
+    }
+
+    /// Polls the real queue. `latency_ms` is how long a lease is expected to take. `now_ms` is the simulated time, and
+    /// `now` is the node's clock.
+    fn poll(&mut self, latency_ms: u64, now_ms: u64, now: NodeTime) -> Decisions {
+        let mut decisions = Decisions::default();
+        // Only a pool of model servers reports `headroom`, and the simulated provider is not one.
+        let supply = Supply { slots: self.slots.len() as u64, headroom: None, latency_ms };
+        for event in self.queue.poll(supply, now) {
+            match event {
+                QueueEvent::Admit(ticket, admission) => {
+                    let turn = Turn { admission, _slot: self.slots.pop() };
+                    if let Some(call) = self.waiting.remove(&ticket) {
+                        decisions.admitted.push((call, turn));
+                    }
+                }
+                QueueEvent::Dismiss(ticket, _) => decisions.refused.extend(self.waiting.remove(&ticket)),
+                QueueEvent::Draw(draw) => decisions.draws.push(Supplied::Metered(draw)),
+            }
+        }
+
+        // Dropping the slots that no request took returns them to the wallet.
+        self.slots.clear();
+        if self.queue.wants_slot() && !self.is_drawing_slot {
+            self.is_drawing_slot = true;
+            decisions.draws.push(Supplied::Slot);
+        }
+        decisions.refused.extend(self.take_departed(now_ms, now));
+        decisions
     }
 
     /// Removes the requests whose clients have left.
@@ -171,31 +213,7 @@ impl World {
         let latency_ms = self.lease_latency_ms(account);
         let Some(capacity) = &mut self.nodes[node].capacity else { return };
 
-        let mut admitted = Vec::new();
-        let mut refused = Vec::new();
-        let mut draws = Vec::new();
-        // Only a pool of model servers reports `headroom`, and the simulated provider is not one.
-        let supply = Supply { slots: capacity.slots.len() as u64, headroom: None, latency_ms };
-        for event in capacity.queue.poll(supply, now) {
-            match event {
-                QueueEvent::Admit(ticket, admission) => {
-                    let turn = Turn { admission, _slot: capacity.slots.pop() };
-                    if let Some(call) = capacity.waiting.remove(&ticket) {
-                        admitted.push((call, turn));
-                    }
-                }
-                QueueEvent::Dismiss(ticket, _) => refused.extend(capacity.waiting.remove(&ticket)),
-                QueueEvent::Draw(draw) => draws.push(Supplied::Metered(draw)),
-            }
-        }
-        // Dropping the slots that no request took returns them to the wallet.
-        capacity.slots.clear();
-        if capacity.queue.wants_slot() && !capacity.is_drawing_slot {
-            capacity.is_drawing_slot = true;
-            draws.push(Supplied::Slot);
-        }
-        refused.extend(capacity.take_departed(self.now_ms, now));
-
+        let Decisions { draws, admitted, refused } = capacity.poll(latency_ms, self.now_ms, now);
         for supplied in draws {
             self.draw(account, supplied);
         }
@@ -267,14 +285,23 @@ impl World {
             self.stats.draws_from_groups += 1;
         }
 
-        let Supplied::Metered(draw) = supplied else {
-            capacity.is_drawing_slot = false;
-            capacity.queue.end_slot_draw(outcome, now);
-            capacity.slots.extend(result.ok());
-            return;
-        };
-        capacity.queue.end_draw(draw, outcome, now);
-        let Ok(reservation) = result else { return };
+        match supplied {
+            Supplied::Slot => {
+                capacity.is_drawing_slot = false;
+                capacity.queue.end_slot_draw(outcome, now);
+                capacity.slots.extend(result.ok());
+            }
+            Supplied::Metered(draw) => {
+                capacity.queue.end_draw(draw, outcome, now);
+                if let Ok(reservation) = result {
+                    self.spend_draw(log, reservation);
+                }
+            }
+        }
+    }
+
+    /// Spends a granted draw of requests or tokens, and records it in the ground truth.
+    fn spend_draw(&mut self, log: LogId, reservation: WalletReservation) {
         // Without actual costs, each part is spent in full. The queue now owns the amount.
         for part in reservation.spend(&[]).parts() {
             if let Some(id) = part.lease {

@@ -62,7 +62,8 @@ pub enum Detail {
     /// Nodes have journals and drifting clocks, and settle a request in several steps. Each log has a follower. The
     /// properties that scan a whole quota state or all recorded spend are checked too.
     Full,
-    /// None of these, which makes runs with many requests affordable. A node that dies forfeits its leases.
+    /// No journals, clock drift, followers or scanning checks, which makes runs with many requests affordable. A node
+    /// that dies forfeits its leases.
     Light,
 }
 

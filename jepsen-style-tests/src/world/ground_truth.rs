@@ -5,6 +5,10 @@
 //! A *session* is a node's session with one quota state, unless it is called an agent session. A *journal offset*
 //! counts the bytes that a session has written, so a record is lost if its offset is above the bytes that survive.
 //! `Spent` describes the kinds of spend, such as `unknown` and `unproven`.
+//!
+//! Some budgets let a node spend before it has a lease. The window of that spend is not known yet, so it waits in
+//! `unleased`. It moves to `spent` when the session gets its first lease of the bucket, or to `unattributed` if the
+//! session ends without one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +36,7 @@ pub struct Expiry {
     pub forgotten: Amount,
     /// How often it could have expired.
     pub count: u64,
-    /// The leased spend at the time of its latest spend.
+    /// The bucket's total leased spend when it was last used. It becomes `forgotten` if the bucket then expires.
     leased: Amount,
 }
 
@@ -156,7 +160,9 @@ impl GroundTruth {
                     self.overran.insert(origin.name.budget);
                 }
 
-                self.rolling_leases.entry(*lease).and_modify(|rolling| rolling.spent += spent.leased);
+                if let Some(rolling) = self.rolling_leases.get_mut(lease) {
+                    rolling.spent += spent.leased;
+                }
                 let bucket = origin.bucket();
                 if lease.log != GLOBAL {
                     *self.leased_in_groups.entry(bucket.clone()).or_default() += spent.leased;
@@ -245,8 +251,8 @@ impl GroundTruth {
         let mut remainders = Vec::new();
         let mut excesses = Vec::new();
         for request in self.requests.iter_mut().filter(|request| request.session == session) {
-            // `truncate` updates the request's expected record, and returns whether the journal lacks its end.
-            if !request.truncate(kept) {
+            let lacks_end = request.truncate(kept);
+            if !lacks_end {
                 continue;
             }
             excesses.append(&mut request.excess);
@@ -262,17 +268,23 @@ impl GroundTruth {
             }
         }
 
-        // Without the lease's record, earlier spend is reported by bucket name, in whichever window is then current.
-        for lost in self.first_leases.extract_if(.., |first| first.session == session && first.offset > kept)
-        {
-            // The entry may be empty. Its presence makes the properties compare the budget's windows as one.
-            self.unattributed.entry(lost.budget).or_default();
-        }
+        self.lose_first_leases(session, kept);
         for (source, excess) in excesses {
             self.mark_unproven(&source, excess);
         }
         for (source, remainder) in remainders {
             self.spend(&source, remainder);
+        }
+    }
+
+    /// Handles a session's first leases whose records are beyond the `kept` bytes of its journal. Without such a
+    /// record, the spend that preceded the lease is reported by bucket name, and lands in whichever window is then
+    /// current.
+    fn lose_first_leases(&mut self, session: Session, kept: usize) {
+        let is_lost = |first: &mut FirstLease| first.session == session && first.offset > kept;
+        for lost in self.first_leases.extract_if(.., is_lost) {
+            // The entry may be empty. Its presence makes the properties compare the budget's windows as one.
+            self.unattributed.entry(lost.budget).or_default();
         }
     }
 
@@ -284,7 +296,9 @@ impl GroundTruth {
                 if lease.log != GLOBAL {
                     *self.leased_in_groups.entry(origin.bucket()).or_default() -= excess.leased;
                 }
-                self.rolling_leases.entry(*lease).and_modify(|rolling| rolling.spent -= excess.leased);
+                if let Some(rolling) = self.rolling_leases.get_mut(lease) {
+                    rolling.spent -= excess.leased;
+                }
                 self.spent.entry(origin.bucket()).or_default()
             }
             SpendSource::Unleased(session, name) => {

@@ -168,6 +168,7 @@ impl World {
                 self.apply_now(GLOBAL, &recover)?;
                 self.apply_now(GLOBAL, &recover)?;
             }
+            // A voter has survived, but there are no rows to recover.
             Some(_) => {}
             None => self.truth.lose_rows(rows),
         }
@@ -215,6 +216,7 @@ impl World {
         {
             let relay = &mut self.log_mut(id).relay;
             relay.notices_sent = first + pending.notices.len() as u64;
+            // The resend timer belongs to the oldest unapplied notice, so later notices do not restart it.
             if first == applied {
                 relay.notices_sent_ms = now_ms;
             }
@@ -231,7 +233,9 @@ impl World {
         let log = &self.logs[&id];
         let group = log.quota_state.group_state().expect("a group's quota state is regional");
         let Some(report) = &group.report else { return };
-        if report.sequence <= log.relay.report_sequence && now_ms < log.relay.report_sent_ms + RESEND_MS {
+        let is_new = report.sequence > log.relay.report_sequence;
+        let is_overdue = now_ms >= log.relay.report_sent_ms + RESEND_MS;
+        if !is_new && !is_overdue {
             return;
         }
 
@@ -239,6 +243,7 @@ impl World {
         let voters = log.voter_ids();
         let by = voters[0];
         let entry = Entry {
+            // If the group has undone forfeits since its last report, a command for them precedes this one.
             preceding: log.quota_state.command_before_report(id, sequence).map(Command::from),
             command: RegionCommand::Report { group: id, voters, report: report.clone() }.into(),
         };

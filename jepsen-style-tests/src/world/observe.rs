@@ -1,5 +1,8 @@
 //! Updates the ground truth from the commands that quota states apply: leases, reported rows, limits, adjustments,
-//! jobs, and sessions that are forgotten or inactive. Also notes which account holds each new session.
+//! jobs, and sessions that are forgotten or inactive. The *ground truth* is the simulator's independent record of a
+//! run, against which the checks compare the quota states.
+//!
+//! Also notes which *account* (a node's wallet and journal for one Raft log) holds each new session.
 
 use std::collections::BTreeSet;
 
@@ -37,11 +40,7 @@ impl World {
             (Command::ForgetNode { node }, Outcome::Done) => self.observe_forgotten(log, *node),
             (Command::WriteOff { .. }, Outcome::Done) => self.stats.write_offs += 1,
             (_, Outcome::BudgetSet { budget }) => self.observe_budget(*budget),
-            (Command::DeleteBudget { .. }, Outcome::Done) => {
-                let kept: BTreeSet<BudgetId> = self.global().budgets().map(|(id, _)| id).collect();
-                let gone = self.truth.budgets.keys().filter(|id| !kept.contains(id));
-                self.truth.deleted.extend(gone);
-            }
+            (Command::DeleteBudget { .. }, Outcome::Done) => self.observe_deleted_budgets(),
             (Command::Adjust(adjustment), Outcome::Done) => self.observe_adjustment(adjustment),
             (Command::Job(command), Outcome::Done) => self.observe_job(command),
             _ => {}
@@ -154,6 +153,13 @@ impl World {
             self.truth.missing.remove(&id);
         }
         self.truth.budgets.entry(id).or_insert(budget);
+    }
+
+    /// Records every budget that the global quota state no longer has.
+    fn observe_deleted_budgets(&mut self) {
+        let existing: BTreeSet<BudgetId> = self.global().budgets().map(|(id, _)| id).collect();
+        let gone = self.truth.budgets.keys().filter(|id| !existing.contains(id));
+        self.truth.deleted.extend(gone);
     }
 
     /// Records an operator's credits, debits and row corrections. A repeated id is ignored, as in the quota state.

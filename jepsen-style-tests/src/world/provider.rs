@@ -1,5 +1,8 @@
-//! The provider whose capacity the nodes share. It is the mock provider's rate limiter, which enforces its vendor's
-//! rule.
+//! Simulates the provider whose rate limits the nodes share, and a node's handling of its responses.
+//!
+//! The provider is the mock provider's rate limiter, which counts requests and tokens as a real vendor does, and
+//! responds with 429 beyond its limits. If the gateway has a Capacity, requests first wait in their node's capacity
+//! queue (see `capacity`), which learns from each response's rate limit headers and 429s.
 
 use std::sync::Arc;
 
@@ -40,6 +43,7 @@ pub struct Provider {
 /// A response that is on its way to a node.
 pub(super) struct ProviderResponse {
     call: ProviderCall,
+    /// The request's admission by the capacity queue, which ends with this response.
     turn: Turn,
     sent_ms: u64,
     /// The reason for a 429. `None` if the request was served.
@@ -52,6 +56,20 @@ impl CapacityConfig {
     /// The budgets that enforce the Capacity.
     pub(super) fn budgets(&self) -> impl Iterator<Item = Budget> {
         Source::ALL.into_iter().filter_map(|source| source.budget(CAPACITY, self.settings.as_ref()?))
+    }
+
+    /// What the gateway reads from this vendor's 429 response.
+    fn throttle(&self, refused: Refused, headers: [Option<Standing>; 3]) -> Throttle {
+        let is_exhausted = |header: &Option<Standing>| header.is_some_and(|standing| standing.remaining == 0);
+        let [requests_header, ..] = &headers;
+        Throttle {
+            wait_ms: self.stated_wait_ms(refused),
+            is_used_up: headers.iter().take(self.reported_meters().len()).any(is_exhausted),
+            // Only Google's error message says that the provider is busy although no limit is reached.
+            is_contention: refused == Refused::Contention && self.provider.vendor == Vendor::Gemini,
+            // Every vendor's error message names the limit that is reached, even if the vendor sends no headers.
+            is_about_requests: matches!(refused, Refused::Wait(_)) && is_exhausted(requests_header),
+        }
     }
 
     /// The wait that a 429 states. Anthropic states whole seconds. A provider without rate limit headers states none.
@@ -108,7 +126,8 @@ impl World {
             Box::new(ProviderResponse { call, turn, sent_ms: self.now_ms, refused: result.err(), headers });
         let event = Event::Process(self.process(call.request.node), ProcessEvent::ProviderResponse(response));
         // A client that leaves ends the request.
-        self.events.push((self.now_ms + duration_ms).min(call.leaves_at_ms().max(self.now_ms)), event);
+        let leaves_at_ms = call.leaves_at_ms().max(self.now_ms);
+        self.events.push(leaves_at_ms.min(self.now_ms + duration_ms), event);
     }
 
     /// Gives the node's capacity queue a response's rate limit headers, and tells it how the request ended. After a
@@ -120,16 +139,18 @@ impl World {
         let Some(capacity) = &mut self.nodes[call.request.node].capacity else { return };
         let queue = &mut capacity.queue;
 
-        if self.now_ms >= call.leaves_at_ms() {
+        let has_client_left = self.now_ms >= call.leaves_at_ms();
+        if has_client_left {
             queue.finish(turn.admission, Ending::Unknown, now);
-            if sent_ms > call.arrived_ms {
-                queue.record_departure(&call.flow(), sent_ms - call.arrived_ms, now);
+            // If the request had to wait, the queue learns from this how long its client is willing to wait.
+            let queued_ms = sent_ms.saturating_sub(call.arrived_ms);
+            if queued_ms > 0 {
+                queue.record_departure(&call.flow(), queued_ms, now);
             }
             return;
         }
 
-        let meters = config.reported_meters();
-        for (&meter, header) in meters.iter().zip(headers) {
+        for (&meter, header) in config.reported_meters().iter().zip(headers) {
             let Some(Standing { limit, remaining, reset_ms }) = header else { continue };
             let reset_ms = Some(reset_ms.next_multiple_of(1_000)); // Azure states whole seconds.
             let status = RateLimitStatus::new(config.counting, meter, (limit, remaining), reset_ms);
@@ -148,16 +169,7 @@ impl World {
             return;
         }
 
-        let is_used_up =
-            meters.iter().zip(headers).any(|(_, header)| header.is_some_and(|one| one.remaining == 0));
-        // Only Google's wording tells contention from a limit.
-        let is_contention = refused == Refused::Contention && config.provider.vendor == Vendor::Gemini;
-        // Every vendor's message names the limit that is reached.
-        let [requests, ..] = headers;
-        let is_about_requests =
-            matches!(refused, Refused::Wait(_)) && requests.is_some_and(|standing| standing.remaining == 0);
-        let wait_ms = config.stated_wait_ms(refused);
-        let throttle = Throttle { wait_ms, is_used_up, is_contention, is_about_requests };
+        let throttle = config.throttle(refused, headers);
         queue.finish_throttled(turn.admission, throttle, now);
         if call.retries < MAX_RETRIES {
             call.retries += 1;

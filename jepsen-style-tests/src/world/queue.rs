@@ -29,10 +29,12 @@ impl<T> Default for Queue<T> {
 impl<T> Queue<T> {
     /// Schedules `event` at `at_ms`.
     pub(super) fn push(&mut self, at_ms: u64, event: T) {
-        let slot = self.free_slots.pop().unwrap_or(self.slots.len());
-        if slot == self.slots.len() {
+        let slot = if let Some(free) = self.free_slots.pop() {
+            free
+        } else {
             self.slots.push(None);
-        }
+            self.slots.len() - 1
+        };
         self.slots[slot] = Some(event);
         self.keys.push(Reverse(Key { at_ms, number: self.pushed, slot }));
         self.pushed += 1;

@@ -64,7 +64,8 @@ impl World {
             let budgets = self.budget_terms();
             let bypasses_groups = budgets.iter().any(|budget| {
                 let name = BucketName { budget: budget.id, key: Key::default() };
-                self.global().bypasses_groups(&name, self.config.version == Version::Current)
+                let has_exact_leases = self.config.version == Version::Current;
+                self.global().bypasses_groups(&name, has_exact_leases)
             });
             let group = self.open_group(self.nodes[node].region);
 
@@ -87,7 +88,8 @@ impl World {
     }
 
     /// Enables shares and exact leases in an account's wallet, if the run uses them. The wallet needs the cluster time
-    /// and the number of nodes for that.
+    /// and the number of nodes for that. An *exact* lease holds only what requests are waiting for, and is used for
+    /// limits that are too small to divide among nodes.
     pub(super) fn configure_shares(&self, account: usize) {
         let Some(serving) = self.accounts[account].serving() else { return };
         if self.config.uses_shares {

@@ -1,6 +1,9 @@
-//! The ground truth about single requests: what the quota state should record for each, given what its journal kept.
+//! The simulator's independent record of each admitted request, from which the checks derive what the quota state
+//! should have recorded for it.
 //!
-//! A journal offset is the position at which a record ends. If a journal keeps fewer bytes, the record is lost.
+//! Normally that is the request's cost. After a crash, it depends on which of the request's records survive in the
+//! node's journal. So a `SentRequest` notes the *journal offset* of each record, which is the position at which the
+//! record ends. If a journal keeps fewer bytes than that, the record is lost.
 
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::ReservedPart;
@@ -156,14 +159,21 @@ impl SentRequest {
 
         if is_lost {
             self.ended_at = None;
-        }
-        if is_lost && !has_reservation {
-            self.expected = ExpectedRecord::Nothing;
-        } else if is_lost || matches!(self.expected, ExpectedRecord::Unknown(_)) {
-            let kept_extensions = self.extensions.iter().filter(|extension| extension.offset <= kept);
-            let extended: u64 = kept_extensions.map(|extension| extension.tokens).sum();
-            self.expected = ExpectedRecord::Unknown(self.initial_tokens + extended);
+            self.expected = if has_reservation {
+                ExpectedRecord::Unknown(self.journaled_tokens(kept))
+            } else {
+                ExpectedRecord::Nothing
+            };
+        } else if matches!(self.expected, ExpectedRecord::Unknown(_)) {
+            // The reservation has survived a second truncation, but some of its extensions may not have.
+            self.expected = ExpectedRecord::Unknown(self.journaled_tokens(kept));
         }
         is_lost
+    }
+
+    /// The tokens of the initial reservation, plus those of the extensions in the first `kept` bytes of the journal.
+    fn journaled_tokens(&self, kept: usize) -> u64 {
+        let kept_extensions = self.extensions.iter().filter(|extension| extension.offset <= kept);
+        self.initial_tokens + kept_extensions.map(|extension| extension.tokens).sum::<u64>()
     }
 }

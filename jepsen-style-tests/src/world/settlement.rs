@@ -166,11 +166,13 @@ impl World {
     pub(super) fn spend_open_reservations(&mut self, account: usize) {
         for running in std::mem::take(&mut self.accounts[account].running).into_values() {
             let session = self.truth.requests[running.sent].session;
-            let mut unpaid = vec![0; running.payers.len()];
-            if !matches!(running.request.behavior, Behavior::Aborts | Behavior::HoldsSlot) {
+            let is_free = matches!(running.request.behavior, Behavior::Aborts | Behavior::HoldsSlot);
+            let mut unpaid: Vec<Amount> = if is_free {
+                vec![0; running.payers.len()]
+            } else {
                 let tokens = self.rng.between(1, running.reserved);
-                unpaid = running.payers.iter().map(|payer| amount(&payer.unit, tokens)).collect();
-            }
+                running.payers.iter().map(|payer| amount(&payer.unit, tokens)).collect()
+            };
 
             // `unpaid` has the remaining cost for each budget. It is taken from the lease first, and then from the
             // allowance.

@@ -1,5 +1,8 @@
-//! The terms in which the ground truth records spend: who spent, from what, and how certain the quota state can be of
-//! it.
+//! The types in which the simulator records actual spend, independently of the code under test. The checks compare
+//! these records (the *ground truth*) with the quota states.
+//!
+//! A run has several Raft logs, each with its own quota state: the global one, and one per regional group. Session and
+//! lease ids are unique only within a log, so the types here pair them with a `LogId`.
 
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::quota_state::command::{LeaseId, SessionId};
@@ -73,7 +76,8 @@ pub enum SpendSource {
     Unleased(Session, BucketName),
 }
 
-/// The actual spend in a bucket.
+/// The spend in a bucket. The first four fields are actual spend. `unknown` and `unjournaled` were only reserved, but
+/// the quota state may count them after a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spent {
     /// Spent from leases.

@@ -1,5 +1,8 @@
-//! Streamed responses of unknown length. As in the gateway, the reservation grows with the response, and the request is
-//! cancelled when no more can be reserved. The provider keeps generating until the cancellation reaches it.
+//! Simulates streamed responses of unknown length. As in the gateway, the reservation grows with the response, and the
+//! request is cancelled when no more can be reserved. The provider keeps generating until the cancellation reaches it.
+//!
+//! Each chunk calls `grow`, which asks the gateway's real `Growth` what to do. An extension of the reservation is paid
+//! from the wallet's leases at once, or waits for a lease and continues in `on_extension_result`.
 //!
 //! `account` is the index of the paying account, which is a node's wallet and journal for one Raft log, and `number`
 //! identifies the request. `Request::actual` is the response's full length, until `finish_stream` replaces it with the
@@ -74,6 +77,18 @@ impl ResponseStream {
         }
     }
 
+    /// The number of chunks that the provider has sent by `at_ms`, if the response is long enough.
+    const fn chunks_sent_by(&self, at_ms: u64) -> u64 {
+        (at_ms - self.started_ms) / self.profile.interval_ms
+    }
+
+    /// Notes a suspension of the node, which shows as more than one chunk that is sent but not received.
+    const fn detect_suspension(&mut self, now_ms: u64) {
+        if self.chunks_sent_by(now_ms) > self.chunks + 1 {
+            self.was_suspended = true;
+        }
+    }
+
     /// The tokens received so far of a response with `length` tokens in total.
     fn progress(&self, length: u64) -> StreamProgress {
         let StreamProfile { chunk_tokens, .. } = self.profile;
@@ -112,17 +127,18 @@ impl World {
         let now_ms = self.now_ms;
         let Some(running) = self.accounts[account].running.get_mut(&number) else { return };
         let Some(stream) = &mut running.stream else { return };
-        let chunks = (now_ms - stream.started_ms) / stream.profile.interval_ms;
-        // Several chunks arrive at once only if this event was postponed.
-        stream.was_suspended |= chunks > stream.chunks + 1;
-        stream.chunks = chunks;
-        let next_ms = stream.started_ms + (chunks + 1) * stream.profile.interval_ms;
-        if stream.progress(running.request.actual).tokens == running.request.actual {
-            let length = running.request.actual;
+        stream.detect_suspension(now_ms);
+        stream.chunks = stream.chunks_sent_by(now_ms);
+        let next_ms = stream.started_ms + (stream.chunks + 1) * stream.profile.interval_ms;
+        let length = running.request.actual;
+        let is_complete = stream.progress(length).tokens == length;
+        if is_complete {
             self.finish_stream(account, number, length, length);
             return;
         }
+
         self.grow(account, number);
+        // `grow` may have truncated the stream.
         if self.accounts[account].running.contains_key(&number) {
             self.schedule_in_account(account, next_ms, AccountEvent::Chunk(number));
         }
@@ -163,6 +179,7 @@ impl World {
         let more = running.shortfall(to);
         let before: Vec<ReservedPart> = running.reservation.reserved_parts().collect();
         match running.reservation.extend(&more, now) {
+            // The wallet lacks a lease, so the extension goes into its queue below.
             Err(refused) if refused.reason.needs_lease() => {}
             Err(refused) => return Some(Err(refused)),
             Ok(()) => {
@@ -256,13 +273,11 @@ impl World {
         let delay_ms = self.rng.between(0, MAX_CANCEL_DELAY_MS);
         let Some(running) = self.accounts[account].running.get_mut(&number) else { return };
         let Some(stream) = &mut running.stream else { return };
-        stream.was_suspended |=
-            (self.now_ms - stream.started_ms) / stream.profile.interval_ms > stream.chunks + 1;
+        stream.detect_suspension(self.now_ms);
         // `ahead` estimates the tokens that the provider has generated but the node has not received.
         let charged = progress.tokens + stream.growth.ahead(progress);
-        let stopped_ms = self.now_ms + delay_ms - stream.started_ms;
-        let generated = (stopped_ms / stream.profile.interval_ms * stream.profile.chunk_tokens)
-            .min(running.request.actual);
+        let generated_chunks = stream.chunks_sent_by(self.now_ms + delay_ms);
+        let generated = (generated_chunks * stream.profile.chunk_tokens).min(running.request.actual);
         self.stats.truncated += 1;
         self.trace(|| {
             format!("account {account}: request {number} is truncated at {} tokens", progress.tokens)
@@ -277,8 +292,8 @@ impl World {
         let Some(stream) = running.stream.take() else { return };
         let ResponseStream { profile, rate, was_suspended, chunks, .. } = stream;
         let model_profile = &mut self.nodes[running.request.node].model_profile;
-        // The second argument says whether the response was truncated.
-        model_profile.record_length(charged, generated < running.request.actual);
+        let is_truncated = generated < running.request.actual;
+        model_profile.record_length(charged, is_truncated);
         model_profile.record_rate(chunks * profile.chunk_tokens, now_ms - stream.started_ms);
         running.request.actual = charged;
         let reserved = running.reserved;
