@@ -1,7 +1,9 @@
-//! Manual budget adjustments: top-ups for the current window, their withdrawal, and resets. Each is a quota state entry
-//! with a reason and an operator,
-//! recorded separately from spending. A strict budget therefore never spends more than its limit plus its
-//! adjustments. Requests with the same ID are idempotent.
+//! Handles manual adjustments of budgets. There are three kinds: a *top-up* adds an amount to one bucket for its
+//! current window, a *take-back* withdraws top-ups, and a *reset* gives buckets back what they have spent.
+//!
+//! Each adjustment is an entry in the quota state, with a reason and an operator, and is recorded separately from
+//! spending. A strict budget therefore never spends more than its limit plus its adjustments. Requests with the same ID
+//! are idempotent.
 //!
 //! The API calls a top-up "give". A request's `for` field, `whom` in the struct and `selector` below, picks buckets by
 //! their `per` values. The *operator* is the caller. One with a *scope*, such as a team admin, sees only some buckets.
@@ -42,14 +44,38 @@ const MAX_LISTED_KEYS: usize = 20;
 /// The operator name used if the request has none.
 const DEFAULT_OPERATOR: &str = "admin API";
 
-/// The quota state, and who changes it.
+/// The kind of adjustment that a request asks for.
+#[derive(Clone, Copy)]
+enum Kind<'a> {
+    /// Adds this amount.
+    TopUp(&'a Value),
+    /// Withdraws this amount of the earlier top-ups, or without an amount all that is left of them.
+    TakeBack(Option<&'a Value>),
+    Reset,
+}
+
+impl<'a> Kind<'a> {
+    /// The kind that the request's path selects. Fails if `amount` is missing or not allowed for that kind.
+    fn parse(path: &str, amount: Option<&'a Value>) -> Result<Self, ApiError> {
+        if path == TAKE_BACK_PATH {
+            return Ok(Self::TakeBack(amount));
+        }
+        let is_top_up = path == GIVE_PATH;
+        match amount {
+            Some(amount) if is_top_up => Ok(Self::TopUp(amount)),
+            None if !is_top_up => Ok(Self::Reset),
+            Some(_) | None => Err(ApiError::bad_request("amount: required for give, not allowed for reset")),
+        }
+    }
+}
+
+/// What `entries` needs, besides the request, to build an adjustment.
 #[derive(Clone, Copy)]
 struct Adjuster<'a> {
     quota_state: &'a QuotaState,
     operator: Operator<'a>,
-    /// Whether the request takes a top-up back. Otherwise it is a top-up if it has an amount, and else a reset.
-    takes_back: bool,
-    /// Whether the cluster's data format lets top-ups be told apart: see [`top_ups`].
+    kind: Kind<'a>,
+    /// Whether the cluster's data format allows the ID suffix that tells top-ups from resets: see [`top_ups`].
     marks_top_ups: bool,
 }
 
@@ -64,15 +90,11 @@ pub(super) async fn adjust(
     }
 
     let member = &admin.gateway.member;
-    let is_top_up = uri.path() == GIVE_PATH;
     let mut request: AdjustmentRequest = body.json().await?;
     // A verified name takes precedence over the one in the request.
     let by = principal.audit_name(request.by.as_deref().unwrap_or(DEFAULT_OPERATOR));
     request.by = Some(by);
-    let takes_back = uri.path() == TAKE_BACK_PATH;
-    if !takes_back && is_top_up != request.amount.is_some() {
-        return Err(ApiError::bad_request("amount: required for give, not allowed for reset"));
-    }
+    let kind = Kind::parse(uri.path(), request.amount.as_ref())?;
 
     let id = request.id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
     let outcome_unknown = |reason: &dyn Display| {
@@ -91,7 +113,7 @@ pub(super) async fn adjust(
     let entries = member.node.replica().with_state(|state| {
         let marks_top_ups = state.has_format(top_ups::SINCE_FORMAT);
         entries(
-            Adjuster { quota_state: state.quota(), operator, takes_back, marks_top_ups },
+            Adjuster { quota_state: state.quota(), operator, kind, marks_top_ups },
             &request,
             &id,
             clock::stamp(),
@@ -102,16 +124,16 @@ pub(super) async fn adjust(
         let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();
         let proposal = Proposal::Quota { at: clock::stamp(), commands };
         check_applied(&write_idempotent(member, proposal).await.map_err(|error| outcome_unknown(&error))?)?;
+        // The response is read from this node's replica, which must first apply the entries.
         catch_up(member).await.map_err(|error| outcome_unknown(&error))?;
         wait_until_reconciled(&admin.gateway.config, member).await;
     }
 
     member.node.replica().with_state(|state| {
         let quota_state = state.quota();
-        let recorded = quota_state.adjustments().find(|recorded| top_ups::given_id(&recorded.entry.id) == id);
-        recorded
-            .map(|recorded| Json(adjustment_record(quota_state, recorded)))
-            .ok_or_else(|| outcome_unknown(&"entry not found in the log"))
+        let recorded =
+            find_recorded(quota_state, &id).ok_or_else(|| outcome_unknown(&"entry not found in the log"))?;
+        Ok(Json(adjustment_record(quota_state, recorded)))
     })
 }
 
@@ -135,14 +157,12 @@ struct BudgetContext<'l> {
 
 /// Builds the quota state entries for a request. Returns none if `id` is already recorded.
 fn entries(
-    Adjuster { quota_state, operator, takes_back, marks_top_ups }: Adjuster<'_>,
+    Adjuster { quota_state, operator, kind, marks_top_ups }: Adjuster<'_>,
     request: &AdjustmentRequest,
     id: &str,
     now: Timestamp,
 ) -> Result<Vec<Adjustment>, ApiError> {
-    if let Some(recorded) =
-        quota_state.adjustments().find(|recorded| top_ups::given_id(&recorded.entry.id) == id)
-    {
+    if let Some(recorded) = find_recorded(quota_state, id) {
         // A caller with a limited scope must not get another operator's entry as the response to a retry.
         if operator.principal.scope().is_some() && Some(&recorded.entry.by) != request.by.as_ref() {
             return Err(ApiError::conflict("id: somebody else has used this ID"));
@@ -150,27 +170,17 @@ fn entries(
         return Ok(Vec::new());
     }
 
-    let texts = [("reason", Some(&request.reason)), ("by", request.by.as_ref()), ("id", request.id.as_ref())];
-    for (field, text) in texts {
-        if text.is_some_and(|text| text.chars().any(char::is_control)) {
-            return Err(ApiError::bad_request(format!(
-                "{field}: expected a line of text, without control characters"
-            )));
-        }
-    }
-
+    check_texts(request)?;
     let (budget_id, budget) = find(quota_state, operator, &request.budget)?;
     // The quota state's clock never goes back, so a node whose clock is behind uses that time.
     let context = BudgetContext { quota_state, operator, budget_id, budget, now: now.max(quota_state.now()) };
     let selector = request.whom.as_deref();
-    let changes = match &request.amount {
-        amount if takes_back => {
-            vec![top_ups::take_back(context, selector, amount.as_ref(), request.by.as_deref())?]
-        }
-        Some(amount) => vec![top_up(context, selector, amount)?],
-        None => reset(context, selector)?,
+    let changes = match kind {
+        Kind::TopUp(amount) => vec![top_up(context, selector, amount)?],
+        Kind::TakeBack(amount) => vec![top_ups::take_back(context, selector, amount, request.by.as_deref())?],
+        Kind::Reset => reset(context, selector)?,
     };
-    let is_reset = !takes_back && request.amount.is_none();
+    let is_reset = matches!(kind, Kind::Reset);
     let id = if marks_top_ups && !is_reset { top_ups::stored_id(id) } else { id.to_owned() };
 
     // A reset of many buckets needs several entries. The first has the request's ID, so that a retry finds it.
@@ -182,6 +192,24 @@ fn entries(
         rows: Vec::new(),
     });
     Ok(adjustments.collect())
+}
+
+/// The entry that an earlier request with this ID has recorded.
+fn find_recorded<'l>(quota_state: &'l QuotaState, id: &str) -> Option<&'l AppliedAdjustment> {
+    quota_state.adjustments().find(|recorded| top_ups::given_id(&recorded.entry.id) == id)
+}
+
+/// Rejects control characters in the request's free-text fields.
+fn check_texts(request: &AdjustmentRequest) -> Result<(), ApiError> {
+    let texts = [("reason", Some(&request.reason)), ("by", request.by.as_ref()), ("id", request.id.as_ref())];
+    for (field, text) in texts {
+        if text.is_some_and(|text| text.chars().any(char::is_control)) {
+            return Err(ApiError::bad_request(format!(
+                "{field}: expected a line of text, without control characters"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Finds a budget that the operator can see. The namespace may be omitted if the name is unique.
@@ -197,8 +225,9 @@ pub(super) fn find<'l>(
         return Ok(found);
     }
 
-    let short = |budget: &Budget| budget.name.split_once('/').is_some_and(|(_, short)| short == name);
-    let found: Vec<_> = all().filter(|(_, budget)| short(budget)).collect();
+    let has_short_name =
+        |budget: &Budget| budget.name.split_once('/').is_some_and(|(_, short)| short == name);
+    let found: Vec<_> = all().filter(|(_, budget)| has_short_name(budget)).collect();
     match found.as_slice() {
         [one] => Ok(*one),
         [] => Err(ApiError::not_found(format!(
@@ -222,25 +251,37 @@ fn top_up(
 
     // The start of the window in which the top-up applies.
     let window = budget.window.span_at(now).map(|span| span.start);
-    let is_scoped = context.operator.principal.scope().is_some();
-    let hint =
-        if is_scoped { "; people count as part of your team after their first key or request" } else { "" };
-    let key = match (budget.per.is_empty(), selector) {
-        // A budget without `per` has a single bucket.
-        (true, None) => Key::default(),
-        (_, selector) => match select_buckets(context, selector).as_deref() {
-            Ok([one]) => one.name.key.clone(),
-            Ok(several) => return Err(selector_error(budget, selector, several)),
-            // No open bucket matches, but the selector may name a bucket that has no usage yet.
-            Err(unknown) => selector
-                .and_then(|selector| new_bucket::key(context, selector))
-                .ok_or_else(|| ApiError::bad_request(unknown.message.clone() + hint))?,
-        },
-    };
+    let key = top_up_key(context, selector)?;
 
     // A caller with a scope may not raise every bucket that they can see, such as their own or their team's.
     delegation::check(context, &key, amount.unsigned_abs())?;
     Ok(BucketAdjustment { bucket: BucketName { budget: budget_id, key }, window, amount })
+}
+
+/// The key of the one bucket that a top-up is for.
+fn top_up_key(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Key, ApiError> {
+    // A budget without `per` has a single bucket.
+    if context.budget.per.is_empty() && selector.is_none() {
+        return Ok(Key::default());
+    }
+    let no_match = match select_buckets(context, selector) {
+        Ok(buckets) => {
+            let [only] = buckets.as_slice() else {
+                return Err(selector_error(context.budget, selector, &buckets));
+            };
+            return Ok(only.name.key.clone());
+        }
+        Err(error) => error,
+    };
+
+    // No open bucket matches, but the selector may name a bucket that has no usage yet.
+    if let Some(key) = selector.and_then(|selector| new_bucket::key(context, selector)) {
+        return Ok(key);
+    }
+    let is_scoped = context.operator.principal.scope().is_some();
+    let hint =
+        if is_scoped { "; people count as part of your team after their first key or request" } else { "" };
+    Err(ApiError::bad_request(no_match.message + hint))
 }
 
 /// Reads a positive amount in the budget's unit.
@@ -262,9 +303,9 @@ fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<Bucke
             Window::Rolling(_) => i128::from(bucket.missing),
             Window::Fixed(_) | Window::Lifetime => {
                 let top_up = top_ups.get(&bucket.name.key).copied().unwrap_or(0);
-                i128::from(bucket.limit.capacity) + i128::from(top_up)
-                    - bucket.free
-                    - i128::from(bucket.outstanding)
+                let full = i128::from(bucket.limit.capacity) + i128::from(top_up);
+                // What is free, or leased to nodes (`outstanding`), is not spent.
+                full - bucket.free - i128::from(bucket.outstanding)
             }
         };
         if missing > 0 {
@@ -354,21 +395,31 @@ pub(super) async fn log(AdminRequest { admin, principal, .. }: AdminRequest) -> 
     let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
     let entries = member.node.replica().with_state(|state| {
         let quota_state = state.quota();
-        let records = quota_state.adjustments().filter_map(|recorded| {
-            let mut recorded = recorded.clone();
-            let Some(selection) = &selection else { return Some(recorded) };
-            recorded.entry.buckets.retain(|BucketAdjustment { bucket, .. }| {
-                quota_state
-                    .budget_by_id(bucket.budget)
-                    .is_some_and(|budget| selection.has_bucket(budget, &bucket.key))
-            });
-            if recorded.entry.buckets.is_empty() { None } else { Some(recorded) }
+        let visible = quota_state.adjustments().filter_map(|recorded| match &selection {
+            Some(selection) => visible_part(quota_state, recorded, selection),
+            None => Some(recorded.clone()),
         });
-        records.map(|recorded| adjustment_record(quota_state, &recorded)).collect()
+        visible.map(|recorded| adjustment_record(quota_state, &recorded)).collect()
     });
     Ok(Json(AdjustmentLog { entries }))
 }
 
+/// A copy of an entry with only its changes to the buckets in `selection`, or `None` if it has no such changes.
+fn visible_part(
+    quota_state: &QuotaState,
+    recorded: &AppliedAdjustment,
+    selection: &Selection,
+) -> Option<AppliedAdjustment> {
+    let mut visible = recorded.clone();
+    visible.entry.buckets.retain(|BucketAdjustment { bucket, .. }| {
+        quota_state
+            .budget_by_id(bucket.budget)
+            .is_some_and(|budget| selection.has_bucket(budget, &bucket.key))
+    });
+    if visible.entry.buckets.is_empty() { None } else { Some(visible) }
+}
+
+/// Converts a quota state entry to its form in the API.
 fn adjustment_record(
     quota_state: &QuotaState,
     AppliedAdjustment { at, entry }: &AppliedAdjustment,

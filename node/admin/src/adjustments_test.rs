@@ -63,11 +63,15 @@ fn admin_entries(
     id: &str,
 ) -> Result<Vec<Adjustment>, ApiError> {
     // The reason stands in for the path.
-    let takes_back = request.reason == "take back";
+    let kind = match request.amount.as_ref() {
+        amount if request.reason == "take back" => Kind::TakeBack(amount),
+        Some(amount) => Kind::TopUp(amount),
+        None => Kind::Reset,
+    };
     let principal = Principal::admin(crate::principal::Credential::SharedToken);
     let operator =
         Operator { principal: &principal, selection: &Selection::default(), snapshot: &Snapshot::default() };
-    entries(Adjuster { quota_state, operator, takes_back, marks_top_ups: true }, request, id, NOW)
+    entries(Adjuster { quota_state, operator, kind, marks_top_ups: true }, request, id, NOW)
 }
 
 /// Returns the bucket key and amount of each resulting change, or the error message.

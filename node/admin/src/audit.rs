@@ -1,7 +1,7 @@
-//! The audit log endpoint, and the names in it.
+//! The audit log: records what operators do through the admin API, and serves `/v1/audit`.
 //!
-//! Verified names start with `user:` or `token:`. Operators who share the admin token send a name that the node cannot
-//! verify.
+//! Each entry names its operator. A name that a credential has verified starts with `user:` or `token:`. Operators who
+//! share the admin token send their name in a header, which the node cannot verify.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -68,10 +68,9 @@ pub(super) fn record(admin: &Admin, Operation { by, action, resource, detail }: 
         resource: resource.to_owned(),
         detail,
     };
-    // Only a cluster with an old data format is not detailed, and that format has no audit log.
-    if history.is_detailed()
-        && let Err(error) = history.cluster.record(Record::Audit(entry.truncated()))
-    {
+    // A cluster with an old data format has no audit log.
+    let has_audit_log = history.is_detailed();
+    if has_audit_log && let Err(error) = history.cluster.record(Record::Audit(entry.truncated())) {
         tracing::warn!("{action} of {resource} succeeded, but the audit log write failed: {error}");
     }
 }
@@ -105,7 +104,7 @@ fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, 
     let now = params::now(&pairs)?;
     let mut limit = DEFAULT_LIMIT;
     for (name, value) in &pairs {
-        // For `resource` and `by`: the words must occur in this order, with anything between them.
+        // For `resource` and `by`, the words must occur in this order: `Budget search` becomes `*budget*search*`.
         let pattern = format!("*{}*", params::pattern(name, value)?.to_lowercase().replace([' ', '/'], "*"));
         match name.as_str() {
             "resource" => all.retain(|item| matches(&pattern, &item.resource.to_lowercase())),

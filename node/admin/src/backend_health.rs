@@ -1,4 +1,7 @@
-//! The health of backends, as the status, the model list, `explain` and the metrics show it.
+//! Converts this node's view of each backend's health to the forms that the admin API shows: in the status, the model
+//! list, `explain` and the metrics.
+//!
+//! The source is the `Summary` that routing keeps from recent requests. `now_ms` is the gateway's elapsed time.
 
 use metrics::Label;
 use tollgate_admin_types::backends::{Health, PartHealth};
@@ -22,7 +25,8 @@ pub(super) fn summary(
     config.upstreams.get(backend).map_or(Summary::UNUSABLE, |upstream| upstream.summary(model, now_ms))
 }
 
-/// Whether a backend with this health gets requests while others could serve them.
+/// Whether a backend is neither down nor paused. Routing avoids down and paused backends while others can serve a
+/// request.
 pub(super) fn is_usable(summary: &Summary) -> bool {
     summary.state != State::Down && summary.reason != Some(Reason::Paused)
 }
@@ -36,11 +40,13 @@ pub(super) fn health(summary: &Summary) -> Health {
     }
 }
 
+/// A backend's entry in the status, with the health of its models and addresses, and the use of its API keys.
 pub(super) fn status(config: &ActiveConfig, backend: &ResourceName, now_ms: u64) -> BackendStatus {
     let summary = summary(config, backend, None, now_ms);
     let disabled = config.disabled.contains(backend);
     let usable = is_usable(&summary) && !disabled;
-    let released_health = if summary.state == State::Down {
+    // The API's `health` is a one-word verdict. `condition` has the details.
+    let verdict = if summary.state == State::Down {
         "broken"
     } else if !usable {
         "resting"
@@ -54,7 +60,7 @@ pub(super) fn status(config: &ActiveConfig, backend: &ResourceName, now_ms: u64)
     BackendStatus {
         name: backend.to_string(),
         usable,
-        health: released_health.to_owned(),
+        health: verdict.to_owned(),
         condition: health(&summary),
         disabled,
         models: upstream.map(|upstream| models(upstream, now_ms)).unwrap_or_default(),
@@ -86,11 +92,13 @@ pub(super) fn render_metrics(config: &ActiveConfig, now_ms: u64) -> String {
     recorder.handle().render()
 }
 
+/// The health of each model that this node has sent to the backend.
 fn models(upstream: &Upstream, now_ms: u64) -> Vec<PartHealth> {
     let part = |name: String| PartHealth { health: health(&upstream.summary(Some(&name), now_ms)), name };
     upstream.models().into_iter().map(part).collect()
 }
 
+/// The health of each of the backend's addresses. Empty unless it has several.
 fn addresses(upstream: &Upstream) -> Vec<PartHealth> {
     let endpoints = upstream.endpoints();
     if endpoints.len() < 2 {

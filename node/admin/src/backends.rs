@@ -1,4 +1,5 @@
-//! Takes a backend out of service on all nodes, and puts it back.
+//! Handles `/v1/backends/disable` and `/v1/backends/enable`, which take a backend out of service on all nodes and put
+//! it back. The switch is stored as a change to the replicated configuration.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +29,7 @@ pub(super) async fn enable(request: AdminRequest) -> JsonResult<SwitchResult> {
     switch(request, false).await
 }
 
+/// Stores whether the request's backend is `disabled`, and waits for the other nodes to confirm the change.
 async fn switch(
     AdminRequest { admin, operator, body, .. }: AdminRequest,
     disabled: bool,
@@ -59,7 +61,8 @@ async fn switch(
 
 /// Finds the backend for model requests that has this name. A disabled one is found even if it has been deleted.
 fn find(config: &ActiveConfig, name: &str) -> Result<ResourceName, ApiError> {
-    // The names of all other backends have their kind as a prefix.
+    // An AIServiceBackend has a plain name. The name of any other backend starts with its kind, as in
+    // `inferencepool/a`.
     let serves_models =
         |known: &&ResourceName| !known.name.contains('/') || known.name.starts_with("inferencepool/");
     let known = config.snapshot.backends.iter().map(|backend| &backend.name).filter(serves_models);
@@ -76,17 +79,20 @@ fn find(config: &ActiveConfig, name: &str) -> Result<ResourceName, ApiError> {
     }
 }
 
-/// Fails if a rule would be left without a backend.
+/// Whether `backend` is the only enabled backend of a rule. Fallbacks for oversized prompts do not count, because they
+/// serve no ordinary requests.
+fn is_last_backend(config: &ActiveConfig, rule: &Rule, backend: &ResourceName) -> bool {
+    let ordinary = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
+    let mut enabled = ordinary
+        .map(|candidate| &candidate.backend.name)
+        .filter(|name| !config.disabled.contains(name))
+        .peekable();
+    enabled.peek().is_some() && enabled.all(|name| name == backend)
+}
+
+/// Fails if disabling `backend` would leave a rule without a backend.
 fn check_others_serve(config: &ActiveConfig, backend: &ResourceName) -> Result<(), ApiError> {
-    let depends_on_it = |rule: &Rule| {
-        let candidates = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
-        let mut enabled = candidates
-            .map(|candidate| &candidate.backend.name)
-            .filter(|name| !config.disabled.contains(name))
-            .peekable();
-        enabled.peek().is_some() && enabled.all(|name| name == backend)
-    };
-    let rules = config.snapshot.routes.rules().iter().filter(|rule| depends_on_it(rule));
+    let rules = config.snapshot.routes.rules().iter().filter(|rule| is_last_backend(config, rule, backend));
     let routes: BTreeSet<String> = rules.map(|rule| rule.route.to_string()).collect();
     if routes.is_empty() {
         return Ok(());

@@ -1,5 +1,8 @@
-//! Budget, segment and reconciliation metrics. Each scrape uses a new recorder, so a bucket's series ends when the
-//! bucket is no longer among the most used.
+//! Renders the Prometheus metrics that are read from the cluster's state at each scrape: budget balances, comparisons
+//! with providers' bills (reconciliations), the ledger's segments, and what the logs have dropped.
+//!
+//! Only the most used buckets get series of their own. Each scrape uses a new recorder, so a bucket's series ends when
+//! the bucket is no longer among them.
 
 #![expect(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
 
@@ -95,6 +98,7 @@ impl Forfeits {
 fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &History) {
     let mut forfeits = Forfeits::default();
     let mut used = BTreeSet::new();
+    // The closure sees every bucket in use, including those that are not returned.
     let most_used = survey::most_used(cluster, |usage| {
         let (_, name) = &usage.bucket;
         used.insert(name.budget);
@@ -105,6 +109,8 @@ fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &Histo
         forfeits.add(usage);
     }
     forfeits.record(recorder);
+
+    // A label must not show the name of a person whose data was erased.
     let erased = ErasedNames::read(cluster);
     for status in most_used.into_iter().chain(unused) {
         let BucketUsage { budget, spent, allowed, .. } = &status;
@@ -115,14 +121,15 @@ fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &Histo
             Label::new("unit", unit.to_owned()),
             Label::new("kind", if status.is_rate_limit() { "rate" } else { "quota" }),
         ];
+        let set_amount = |metric, amount: Amount| set_gauge(recorder, metric, &labels, amount as f64 / scale);
 
         // `burn` is the bucket's sampled spending history.
-        let forecast =
-            status.forecast(cluster, &status.burn(cluster)).map(|forecast| (BUDGET_FORECAST, forecast.spent));
-        let amounts =
-            [(BUDGET_LIMIT, *allowed), (BUDGET_SPENT, *spent), (BUDGET_LEFT, allowed.saturating_sub(*spent))];
-        for (metric, amount) in amounts.into_iter().chain(forecast) {
-            set_gauge(recorder, metric, &labels, amount as f64 / scale);
+        let forecast = status.forecast(cluster, &status.burn(cluster));
+        set_amount(BUDGET_LIMIT, *allowed);
+        set_amount(BUDGET_SPENT, *spent);
+        set_amount(BUDGET_LEFT, allowed.saturating_sub(*spent));
+        if let Some(forecast) = forecast {
+            set_amount(BUDGET_FORECAST, forecast.spent);
         }
     }
 }
@@ -158,8 +165,10 @@ fn record_segments(recorder: &PrometheusRecorder, History { cluster, archiver, e
         .segments
         .iter()
         .filter(|segment| !setup.is_lazy && setup.directory.find(segment.digest).is_none());
-    // If this node does not export, `usize::MAX` makes the number of unexported segments 0.
-    let exported = exported.as_ref().map_or(usize::MAX, |count| count.load(Ordering::Relaxed));
+    // `exported` counts the exported segments, and is `None` if this node does not export.
+    let unexported = exported
+        .as_ref()
+        .map_or(0, |count| archive.segments.len().saturating_sub(count.load(Ordering::Relaxed)));
     let closing = archive.closing.as_ref().map_or(0, |closing| closing.rows.count());
 
     for (metric, count) in [
@@ -169,7 +178,7 @@ fn record_segments(recorder: &PrometheusRecorder, History { cluster, archiver, e
         (LEDGER_ROWS_CLOSING, closing),
         (SEGMENTS, archive.segments.len()),
         (SEGMENTS_MISSING, missing.count()),
-        (SEGMENTS_UNEXPORTED, archive.segments.len().saturating_sub(exported)),
+        (SEGMENTS_UNEXPORTED, unexported),
     ] {
         set_gauge(recorder, metric, &[], count as f64);
     }

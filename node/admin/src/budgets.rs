@@ -27,10 +27,12 @@ const MAX_BUCKETS: usize = 1_000;
 /// millisecond.
 const BUCKETS_PER_READ: u32 = 2_000;
 
-/// A budget, and what one of its buckets holds when it is full. The capacity is reported if no bucket is in use.
-#[derive(Clone, Copy)]
-struct SizedBudget<'a> {
+/// A budget in the response, with its buckets of the current window that the caller has selected.
+struct ListedBudget<'a> {
+    id: BudgetId,
     budget: &'a Budget,
+    buckets: Vec<BucketView>,
+    /// What an unused bucket holds. It is reported as the balance if `buckets` is empty.
     capacity: u64,
 }
 
@@ -45,36 +47,46 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     let mut budgets = survey::active_budgets(&admin.gateway.history.cluster);
     budgets.retain(|(_, budget)| listing.matches_search(|| budget.name.clone()));
     let now = replica.with_state(|state| clock::stamp().max(state.quota().now()));
-    let mut buckets = current_buckets(&admin.gateway.member, now);
+    let mut buckets_by_budget = current_buckets(&admin.gateway.member, now);
 
     // A team admin or member has a scope, and sees only the buckets in it.
     let is_filtered = principal.scope().is_some() || !listing.filters.is_empty();
     let selection = is_filtered.then(|| Selection::new(&admin, &principal, listing.filters.clone()));
-    let all = budgets.iter().filter_map(|(id, budget)| {
-        let mut buckets = buckets.remove(id).unwrap_or_default();
+    let mut listed = Vec::new();
+    for (id, budget) in &budgets {
+        let mut buckets = buckets_by_budget.remove(id).unwrap_or_default();
         let mut capacity = BucketLimit::of(budget).capacity;
         if let Some(selection) = &selection {
             buckets.retain(|bucket| selection.has_bucket(budget, &bucket.name.key));
             if buckets.is_empty() {
                 // Without usage, a budget is listed only if the selection would have a bucket in it.
-                let names =
-                    selection.expected_keys(budget).into_iter().map(|key| BucketName { budget: *id, key });
-                capacity = replica.with_state(|state| {
-                    names.filter_map(|name| Some(state.quota().bucket_limit(&name)?.capacity)).min()
-                })?;
+                let Some(smallest) = smallest_capacity(&admin.gateway.member, selection, *id, budget) else {
+                    continue;
+                };
+                capacity = smallest;
             }
         }
-        Some((*id, SizedBudget { budget, capacity }, buckets))
-    });
-    let all: Vec<_> = all.collect();
+        listed.push(ListedBudget { id: *id, budget, buckets, capacity });
+    }
 
     let erased = ErasedNames::read(&admin.gateway.history.cluster);
-    let page = listing.page(&all).map(|(id, budget, buckets)| {
-        let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
-        budget_status(*budget, buckets, &erased, reserved, now)
+    let page = listing.page(&listed).map(|entry| {
+        let reserved =
+            replica.with_state(|state| state.quota().reserved(entry.id).cloned().unwrap_or_default());
+        budget_status(entry, &erased, reserved, now)
     });
     let missing_regions = missing_regions::in_replica(&admin.gateway.member);
-    Ok(Json(BudgetList { budgets: page.collect(), total: all.len(), missing_regions }))
+    Ok(Json(BudgetList { budgets: page.collect(), total: listed.len(), missing_regions }))
+}
+
+/// The smallest capacity of the buckets that the selected callers would use in a budget, or `None` if they would use
+/// none.
+fn smallest_capacity(member: &Member, selection: &Selection, id: BudgetId, budget: &Budget) -> Option<u64> {
+    let names = selection.expected_keys(budget).into_iter().map(|key| BucketName { budget: id, key });
+    member
+        .node
+        .replica()
+        .with_state(|state| names.filter_map(|name| Some(state.quota().bucket_limit(&name)?.capacity)).min())
 }
 
 /// Reads the buckets of the current window, by budget.
@@ -96,15 +108,16 @@ pub(super) fn current_buckets(member: &Member, now: Timestamp) -> BTreeMap<Budge
     buckets
 }
 
-/// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance. Without buckets,
-/// `capacity` remains.
+/// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance. `reserved` has each
+/// region's reserve.
 fn budget_status(
-    SizedBudget { budget, capacity }: SizedBudget<'_>,
-    buckets: &[BucketView],
+    listed: &ListedBudget<'_>,
     erased: &ErasedNames,
     reserved: BTreeMap<String, u64>,
     now: Timestamp,
 ) -> BudgetStatus {
+    let ListedBudget { budget, capacity, .. } = *listed;
+    let buckets = &listed.buckets;
     let lowest = buckets.iter().min_by_key(|bucket| remaining(bucket));
     let least_free = buckets.iter().map(|bucket| bucket.free).min();
     let is_rolling = matches!(budget.window, Window::Rolling(_));
@@ -117,10 +130,10 @@ fn budget_status(
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
     // A rolling bucket refills, so only the amount that has not been refilled yet counts as spent.
     let spent = buckets.iter().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
-    // In the API, `held` is leased to nodes, `left` is free to be leased, and `remaining` is free plus leased.
-    // `whole_ms` is when the bucket is full again.
     let held = buckets.iter().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add);
 
+    // In the API, `held` is leased to nodes, `left` is free to be leased, and `remaining` is free plus leased.
+    // `whole_ms` is when the bucket is full again.
     BudgetStatus {
         reserved,
         name: budget.name.clone(),

@@ -1,4 +1,7 @@
-//! The queues of the Capacities, added up over all nodes.
+//! Handles `/v1/capacities`, which shows the requests that wait for providers' rate limits.
+//!
+//! A Capacity is the resource that describes such limits. Each node queues its own requests, in one queue per Capacity,
+//! or per backend or model. This module asks all nodes for their queues, and adds up those that belong together.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,8 +61,10 @@ fn add_up(
     for state in states {
         let [backend, model] = state.subject.clone();
         let queue = queues.entry(state.subject).or_insert_with(|| Queue { backend, model, ..empty_queue() });
+        // A node also reports the limits that it has learned from the provider's responses.
         queue.limits.extend(state.limits);
         queue.waiting += state.waiting;
+        // Each node's estimate already covers the requests of all nodes, so the estimates are not summed.
         queue.clears_in_ms = queue.clears_in_ms.max(state.clears_in_ms);
         if queue.waits_for.is_none() {
             queue.waits_for = state.waits_for;

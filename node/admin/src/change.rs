@@ -1,5 +1,5 @@
-//! The one path of every change that the admin API makes: compare, state the effects, and commit as a revision. A dry
-//! run is that path without the commit.
+//! Makes every configuration change of the admin API: compares the request with the stored resources, describes the
+//! result, and commits it. A dry run predicts the change's effects instead of committing it.
 //!
 //! The *store* is the replicated configuration, and each change gives it a new *revision*. A revision is *active* on a
 //! node once the node has compiled it and serves requests with it.
@@ -35,8 +35,9 @@ const MAX_DESCRIBED: usize = 1_000;
 
 /// A requested change to the stored resources.
 pub(super) enum ChangeRequest<'a> {
+    /// Creates or updates resources.
     Apply(Manifests),
-    /// Previews manifests as if each resource's own source had changed it.
+    /// Previews manifests, including changes to resources that another source, such as a configuration file, owns.
     Compare(Manifests, Pruning),
     Delete(Vec<ResourceKey>),
     Rollback(Target),
@@ -44,10 +45,11 @@ pub(super) enum ChangeRequest<'a> {
     Edit(&'a Edit<'a>),
     /// Deletes resources that hold credentials.
     Revoke(Vec<ResourceKey>),
-    /// Applies and deletes what a form writes. The function runs again after a conflict.
+    /// Applies and deletes the resources that a form of the console produces. The function runs again after a conflict.
     Form(&'a Form<'a>),
 }
 
+/// Computes a form's change from the stored resources and the compiled configuration.
 pub(super) type Form<'a> = dyn Fn(&ResourceMap, &Snapshot) -> Result<FormChange, ApiError> + Sync + 'a;
 
 /// The resources that a form applies and deletes.
@@ -56,15 +58,14 @@ pub(super) struct FormChange {
     pub(super) deleted: Vec<ResourceKey>,
 }
 
+/// Computes the resources to apply from the stored resources and the compiled configuration.
 pub(super) type Edit<'a> =
     dyn Fn(&ResourceMap, &Snapshot) -> Result<Vec<ResourceSource>, ApiError> + Sync + 'a;
 
 /// The resources in a request body.
 pub(super) enum Manifests {
-    Text {
-        name: String,
-        text: String,
-    },
+    /// YAML text, and the name under which problems in it are reported.
+    Text { name: String, text: String },
     /// Resources in the form in which they are stored: each with its file name, line and variables.
     Written(Vec<ResourceSource>),
 }
@@ -95,6 +96,11 @@ impl ChangeRequest<'_> {
             Self::Rollback(_) => ChangeSource::Rollback,
             Self::Edit(_) | Self::Revoke(_) => ChangeSource::Keys,
         }
+    }
+
+    /// Whether planning this change reads the compiled configuration, in addition to the stored resources.
+    const fn reads_config(&self) -> bool {
+        matches!(self, Self::Edit(_) | Self::Rollback(_) | Self::Form(_))
     }
 }
 
@@ -146,12 +152,8 @@ pub(super) async fn change(
                 "nothing was changed because the configuration has a newer revision",
             ));
         }
-        // These read the compiled configuration, which must therefore be as new as the store.
-        let reads_config = options.is_dry_run
-            || matches!(
-                request,
-                ChangeRequest::Edit(_) | ChangeRequest::Rollback(_) | ChangeRequest::Form(_)
-            );
+        // The compiled configuration must be as new as the store before anything reads it.
+        let reads_config = options.is_dry_run || request.reads_config();
         if reads_config && !wait_until_active(admin, current.revision).await {
             return Err(ApiError::unavailable("nothing was changed: this node is loading its configuration"));
         }
@@ -162,6 +164,7 @@ pub(super) async fn change(
             ..ChangeResult::default()
         };
         let edits = plan(admin, request, &current, options.scope, &mut result)?;
+        // The warnings about the resources themselves come first.
         result.warnings.splice(0..0, edits.warnings.iter().map(ToString::to_string));
         let shows_fields = options.is_dry_run || matches!(request, ChangeRequest::Rollback(_));
         result.resources = describe(&edits, &current.resources, if shows_fields { MAX_DESCRIBED } else { 0 });
@@ -175,6 +178,7 @@ pub(super) async fn change(
         match store.write(&edits.changes, Author { name: by, source: request.source() }, CHANGE_TIMEOUT).await
         {
             Ok(revision) => {
+                // A cluster that an operator has configured was not founded by accident, so that guard ends.
                 admin.gateway.member.node.probation().end();
                 // The change is stored, so it is reported as successful even if this wait times out.
                 if !wait_until_active(admin, revision).await {
@@ -195,8 +199,8 @@ pub(super) async fn change(
     Err(ApiError::conflict(format!("nothing was changed because of concurrent writes: {conflict}")))
 }
 
-/// Validates a request against the `current` resources, and returns the edits to the store. Adds to `result` what the
-/// caller should know besides.
+/// Validates a request against the `current` resources, and returns the edits to the store. Adds warnings, replaced
+/// files and a rollback's manual steps to `result`.
 fn plan(
     admin: &Admin,
     request: &ChangeRequest<'_>,
@@ -210,17 +214,17 @@ fn plan(
         |request| admin.store.with_context(current, |context| edit::apply(resources, request, context));
     // The manifests may be the output of `get`, with redacted secrets, and may lack the keys that were created through
     // the API. Both are taken from the stored resources.
-    let complete = |mut request: ApplyRequest, result: &mut ChangeResult| {
+    let restore_omitted = |mut request: ApplyRequest, result: &mut ChangeResult| {
         request.restore_secrets(resources);
         result.warnings.extend(created_keys::keep(&mut request, resources));
         request
     };
     let edits = match request {
         ChangeRequest::Apply(manifests) => {
-            apply(ApplyRequest { scope, ..complete(manifests.load()?, result) })
+            apply(ApplyRequest { scope, ..restore_omitted(manifests.load()?, result) })
         }
         ChangeRequest::Compare(manifests, pruning) => {
-            let request = complete(manifests.load()?, result);
+            let request = restore_omitted(manifests.load()?, result);
             let replaced = replaced_by(&request.loaded, resources, *pruning);
             result.replaced_files = replaced.files.into_iter().collect();
             apply(ApplyRequest { deleted: replaced.deleted, scope: EditScope::AsOwner, ..request })
@@ -233,7 +237,7 @@ fn plan(
             result.manual_steps = planned.manual_steps.into_iter().map(manual_step).collect();
             apply(ApplyRequest {
                 deleted: planned.deleted,
-                ..complete(load_sources(&planned.restored), result)
+                ..restore_omitted(load_sources(&planned.restored), result)
             })
         }
         ChangeRequest::Edit(edit) => apply(Manifests::Written(edit(resources, &config.snapshot)?).load()?),
@@ -285,7 +289,7 @@ async fn wait_until_active(admin: &Admin, revision: u64) -> bool {
     admin.gateway.config.latest().view.revision >= revision
 }
 
-/// Lists what happens to each resource, with the values of the first `max_described` that differ.
+/// Lists what happens to each resource. The first `max_described` changed resources also list their changed fields.
 fn describe(edits: &Edits, before: &ResourceMap, max_described: usize) -> Vec<ResourceChange> {
     let mut all = Vec::with_capacity(edits.actions.len());
     for (name, action) in &edits.actions {
@@ -295,14 +299,21 @@ fn describe(edits: &Edits, before: &ResourceMap, max_described: usize) -> Vec<Re
             fields: Vec::new(),
         });
     }
-    let differing = edits.changes.iter().filter_map(|change| {
+
+    let mut described = 0;
+    for change in &edits.changes {
+        if described == max_described {
+            break;
+        }
+        // `all` is sorted by name, like `edits.actions`.
         let name = name_of(&change.key);
-        let position = all.binary_search_by(|listed| listed.resource.cmp(&name)).ok()?;
-        (edits.actions[&name] != EditAction::Unchanged).then_some((position, change))
-    });
-    for (position, change) in differing.take(max_described).collect::<Vec<_>>() {
+        let Ok(position) = all.binary_search_by(|listed| listed.resource.cmp(&name)) else { continue };
+        if edits.actions[&name] == EditAction::Unchanged {
+            continue;
+        }
         let old = before.get(&change.key).map(|stored| &stored.entry.written);
         all[position].fields = field_changes(old, change.entry.as_ref().map(|entry| &entry.written));
+        described += 1;
     }
     all
 }

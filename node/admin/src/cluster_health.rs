@@ -1,7 +1,7 @@
 //! The health of backends across the cluster, for the lists of providers, models and MCP servers.
 //!
-//! A node's own view comes first. Nodes tell each other only about failures, so the request logs of all nodes answer
-//! for a backend that this node has not called.
+//! This node's own view of a backend is the main source. It says nothing about a backend that this node has not called,
+//! because nodes tell each other only about failures. The latest entry in the request logs of all nodes fills that gap.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,9 +35,11 @@ pub(super) struct Verdict {
     pub(super) detail: Option<&'static str>,
 }
 
+/// How an attempt at a backend has ended.
 #[derive(Clone, Copy)]
 enum Outcome {
     Served,
+    /// The provider refused the gateway access.
     Denied,
     Failed,
 }
@@ -46,8 +48,9 @@ impl ClusterHealth {
     /// Asks all nodes for their latest requests. Blocks.
     pub(super) fn read(admin: &Admin, config: &Arc<ActiveConfig>) -> Self {
         let since_ms = clock::unix_ms().saturating_sub(RECENT_MS);
-        // Without the logs, this node's own view remains.
+        // If the logs cannot be read, only this node's own view is used.
         let recent = requests::since(&admin.gateway.history, since_ms, MAX_REQUESTS).unwrap_or_default();
+        // The requests come newest first, so the first outcome for a backend is its latest.
         let mut latest = HashMap::new();
         for found in &recent.requests {
             let request = &found.request;
@@ -82,9 +85,13 @@ impl ClusterHealth {
 
 /// What a request says about the backend that it was sent to last.
 fn outcome(request: &Request<'_>) -> Option<Outcome> {
+    if request.attempts == 0 {
+        return None;
+    }
+    if request.reason == CREDENTIAL_REJECTED {
+        return Some(Outcome::Denied);
+    }
     match request.status {
-        _ if request.attempts == 0 => None,
-        _ if request.reason == CREDENTIAL_REJECTED => Some(Outcome::Denied),
         200..300 => Some(Outcome::Served),
         401 | 403 if is_fault(&request.reason) => Some(Outcome::Denied),
         500.. if is_fault(&request.reason) => Some(Outcome::Failed),

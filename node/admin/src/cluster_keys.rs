@@ -1,4 +1,8 @@
-//! Rotates the cluster key and the CA, and shows how far the nodes have followed.
+//! The admin endpoints that rotate the cluster key and the cluster's certificate authority (CA), and show their status.
+//!
+//! The cluster key encrypts the cluster's secrets, such as provider keys. Each rotation creates a new *version* of it,
+//! which every node stores on its disk and then reports. A node's keys are *wrapped* if a key from outside its data
+//! folder encrypts them there.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +41,8 @@ pub(super) async fn rotate_cluster_key(
     rotate(&admin, RotationOrder { overlap, replaces_authority: false, token_expires: None }).await
 }
 
-/// The CA's key is encrypted with a new version of the cluster key, so that no old disk can ever read it.
+/// Replaces the CA and the join token. This also rotates the cluster key, so that the keys on an old disk cannot
+/// decrypt the new CA's private key.
 pub(super) async fn rotate_ca(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<KeysRotated> {
     let mut order = RotationOrder { overlap: None, replaces_authority: true, token_expires: None };
     for (name, value) in params::pairs(uri.query()) {
@@ -56,7 +61,7 @@ pub(super) async fn rotate_ca(AdminRequest { admin, uri, .. }: AdminRequest) -> 
     rotate(&admin, order).await
 }
 
-/// Commits the rotation, and waits for the running nodes to follow.
+/// Commits the rotation, and waits until the running nodes have stored the new version.
 async fn rotate(admin: &Admin, order: RotationOrder) -> JsonResult<KeysRotated> {
     let member = &admin.gateway.member;
     let own = Arc::clone(member);
@@ -73,10 +78,12 @@ async fn rotate(admin: &Admin, order: RotationOrder) -> JsonResult<KeysRotated> 
     }
 
     let running = member.node.gossip().peers();
+    // A node that has reported no version yet has `None`, which is less than any version.
     let is_awaited =
         |node: &NodeKeys| node.version < Some(version) && running.borrow().contains_key(&node.id);
     wait_until(secrets::PROPAGATION_TIMEOUT, || !status(member).nodes.iter().any(is_awaited)).await;
-    // Another operator may have rotated the token meanwhile.
+
+    // Another operator may have rotated the join token meanwhile. The replaced token is then not returned.
     let is_replaced = |token: &JoinToken, state: &State| {
         let current = state.cluster().and_then(|cluster| cluster.secrets.join_token);
         state.keys().version() >= version && current != Some(token.hash().0)
@@ -86,7 +93,7 @@ async fn rotate(admin: &Admin, order: RotationOrder) -> JsonResult<KeysRotated> 
     Ok(Json(KeysRotated { status: status(member), join_token: join_token.map(|token| token.to_string()) }))
 }
 
-/// What `tollgate doctor` mentions without failing.
+/// The warnings for `tollgate doctor` about nodes whose keys are not wrapped or are out of date.
 pub(super) fn warnings(member: &Member) -> Vec<String> {
     let KeyStatus { version, nodes, .. } = status(member);
     let names = |is_listed: &dyn Fn(&NodeKeys) -> bool| {
@@ -109,11 +116,12 @@ pub(super) fn warnings(member: &Member) -> Vec<String> {
     warnings
 }
 
+/// The current key version, and the version that each node has stored.
 fn status(member: &Member) -> KeyStatus {
     let own_id = member.node.id();
     let is_wrapped = member.node.identity().is_wrapped();
     let mut status = member.node.replica().with_state(replicated_status);
-    // This node knows its own setting even if it has not reported it, as in an older data format.
+    // In an older data format, nodes report nothing. This node still knows whether its own keys are wrapped.
     for node in status.nodes.iter_mut().filter(|node| node.id == own_id) {
         node.wrapped = is_wrapped;
         node.version.get_or_insert(0);

@@ -10,6 +10,7 @@ use ring::digest::{SHA256, digest};
 
 use super::reply::response;
 
+/// Embeds JavaScript files. The name `"api"` becomes the pair of `/console/api.mjs` and that file's content.
 macro_rules! modules {
     ($($name:literal)*) => { [$((concat!("/console/", $name, ".mjs"), include_str!(concat!("console/", $name, ".mjs")))),*] };
 }
@@ -30,8 +31,8 @@ const STYLE: &str = concat!(
     include_str!("console/forms.css"),
     include_str!("console/narrow.css"),
 );
-/// A reverse proxy may publish the page under a path, with or without a final slash, so no relative URL finds the
-/// modules.
+/// The inline script that loads the main module. It builds an absolute URL, because a reverse proxy may publish the
+/// page under a path with or without a final slash, and no relative URL works for both.
 const LOADER: &str =
     r#"import(location.origin + location.pathname.replace(/\/+$/, "") + "/console/main.mjs");"#;
 
@@ -59,7 +60,8 @@ pub(super) fn file<B>(request: &Request<B>) -> Option<Response> {
     }
 
     let path = request.uri().path();
-    if path != "/" || !is_browser(request.headers()) {
+    let wants_page = path == "/" && is_browser(request.headers());
+    if !wants_page {
         let (_, module) = MODULES.iter().find(|(known, _)| *known == path)?;
         return Some(response(StatusCode::OK, "text/javascript; charset=utf-8", *module));
     }

@@ -1,5 +1,8 @@
-//! Reads the prompts and responses that ContentLogs have stored. That needs a permission of its own, and is audited
-//! before anything is returned.
+//! Serves the prompt and the response of a past request, if a ContentLog resource has stored them. Reading them needs a
+//! permission of its own, and is audited before anything is returned.
+//!
+//! The content is a list of encrypted *entries*, each with a header and a body. They are stored on the node that served
+//! the request. A node that leaves the cluster hands its files over to other nodes, which *inherit* them.
 
 use std::collections::HashSet;
 
@@ -20,7 +23,7 @@ use super::reply::{Json, JsonResult};
 
 pub(super) const PARAMETERS: [Parameter; 1] =
     [Parameter::new("skip", Values::PositiveInteger, "The `next` of the previous page.")];
-/// A batch or a session can have more encrypted content than this, which only its export shows.
+/// The most encrypted content that is fetched. A batch or a session can have more, which only an export shows in full.
 const MAX_FETCHED_BYTES: usize = 96 << 20;
 /// A page ends after this many entries.
 const MAX_PAGE_ENTRIES: usize = 100;
@@ -64,22 +67,48 @@ pub(super) async fn read(
     // Two nodes have the same file while it is handed over, or if the confirmation of that was lost.
     let mut seen = HashSet::new();
     all.retain(|(_, entry)| seen.insert(*entry));
-    if all.is_empty() && unanswered.is_empty() {
-        let elsewhere = if stopped.is_empty() {
-            String::new()
-        } else {
-            format!(", or it is on a stopped node ({})", stopped.join(", "))
-        };
-        return Err(ApiError::not_found(format!(
-            "there is no content of {id} within your role: no ContentLog has stored it, or it has expired or was erased{elsewhere}"
-        )));
-    } else if all.is_empty() {
-        return Err(ApiError::unavailable(format!(
-            "no content of {id} was found, but {}",
-            unanswered.join("; ")
-        )));
+    if all.is_empty() {
+        return Err(no_content(&id, &unanswered, &stopped));
     }
 
+    audit_read(history, operator, &id)?;
+
+    all.sort_by_key(|(header, _)| header.time_ms);
+    let count = all.len();
+    let mut entries = Vec::new();
+    let mut page_bytes = 0;
+    for (header, entry) in all.into_iter().skip(skip).take(MAX_PAGE_ENTRIES) {
+        let body =
+            cipher.body(entry).ok_or_else(|| ApiError::unavailable("the stored content is damaged"))?;
+        entries.push(readable_entry(header, &body));
+        page_bytes += body.len();
+        if page_bytes >= MAX_PAGE_BYTES {
+            break;
+        }
+    }
+
+    let end = skip.saturating_add(entries.len());
+    let next = (end < count).then_some(end);
+    Ok(Json(Content { entries, next, is_incomplete: fetched.len() >= MAX_FETCHED_BYTES }))
+}
+
+/// The error for a request whose content was not found. It is a 404 only if every running node has responded.
+fn no_content(id: &str, unanswered: &[String], stopped: &[String]) -> ApiError {
+    if !unanswered.is_empty() {
+        return ApiError::unavailable(format!("no content of {id} was found, but {}", unanswered.join("; ")));
+    }
+    let elsewhere = if stopped.is_empty() {
+        String::new()
+    } else {
+        format!(", or it is on a stopped node ({})", stopped.join(", "))
+    };
+    ApiError::not_found(format!(
+        "there is no content of {id} within your role: no ContentLog has stored it, or it has expired or was erased{elsewhere}"
+    ))
+}
+
+/// Records in the audit log that `operator` reads the content of request `id`.
+fn audit_read(history: &History, operator: String, id: &str) -> Result<(), ApiError> {
     let audit = AuditEntry {
         at: clock::stamp(),
         by: operator,
@@ -91,30 +120,13 @@ pub(super) async fn read(
         ApiError::unavailable(format!("content is not shown, because the audit log cannot be written: {why}"))
     };
     history.cluster.record(Record::Audit(audit)).map_err(unaudited)?;
-
-    all.sort_by_key(|(header, _)| header.time_ms);
-    let count = all.len();
-    let mut entries = Vec::new();
-    let mut bytes = 0;
-    for (header, entry) in all.into_iter().skip(skip).take(MAX_PAGE_ENTRIES) {
-        let body =
-            cipher.body(entry).ok_or_else(|| ApiError::unavailable("the stored content is damaged"))?;
-        entries.push(readable_entry(header, &body));
-        bytes += body.len();
-        if bytes >= MAX_PAGE_BYTES {
-            break;
-        }
-    }
-
-    let end = skip.saturating_add(entries.len());
-    let next = (end < count).then_some(end);
-    Ok(Json(Content { entries, next, is_incomplete: fetched.len() >= MAX_FETCHED_BYTES }))
+    Ok(())
 }
 
 /// Fetches a request's encrypted entries from the node that served it, or from those that have inherited them.
 fn fetch(history: &History, id: &str) -> Result<Fetched, ApiError> {
     let mut bytes = gather(|offset| history.content_chunk(id, offset).map_err(ApiError::unavailable))?;
-    // The files of a node that has left can be on several nodes.
+    // Content that this node has stored itself is complete. Inherited content may continue on other nodes.
     if !bytes.is_empty() && !history.content.has_inherited(id) {
         return Ok(Fetched { bytes, ..Fetched::default() });
     }
@@ -136,6 +148,7 @@ fn fetch(history: &History, id: &str) -> Result<Fetched, ApiError> {
     Ok(Fetched { bytes, unanswered, stopped })
 }
 
+/// Fetches a request's encrypted entries from another node.
 fn fetch_from(history: &History, node: u64, name: &str, id: &str) -> Result<Vec<u8>, ApiError> {
     let cluster = &history.cluster;
     let lost = || ApiError::unavailable(format!("node {name} stopped responding"));

@@ -1,10 +1,13 @@
 //! Limits the top-ups that a team admin may give. A top-up raises a bucket's limit for the current window. A team admin
 //! may give one only to somebody else in the team, and only up to what the team's own budget has left.
+//!
+//! The *operator* is the caller of the admin API. A team admin has a *scope*, which restricts them to their team.
 
 use tollgate_admin_types::error::ApiError;
 use tollgate_identity::person;
 use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement, Key};
 use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::quota_state::BucketView;
 use tollgate_ratelimit::selector::{Dimension, matches};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::Window;
@@ -36,13 +39,13 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
         return Err(ApiError::forbidden("you cannot raise your own team's limit; ask an admin"));
     }
     // The bucket is the caller's own if it names their user, a Consumer of that user, or their personal Consumer.
-    let own_name = principal.grant.user.as_deref().map(person::full_consumer_name);
+    let personal_consumer = principal.grant.user.as_deref().map(person::full_consumer_name);
     let consumer_user =
         consumer.as_deref().and_then(|name| snapshot.consumers.by_name(name)?.user.as_deref());
-    if principal.is_user(user.as_deref())
+    let is_own_bucket = principal.is_user(user.as_deref())
         || principal.is_user(consumer_user)
-        || (consumer.is_some() && consumer == own_name)
-    {
+        || (consumer.is_some() && consumer == personal_consumer);
+    if is_own_bucket {
         return Err(ApiError::forbidden("you cannot raise your own limit; ask an admin"));
     }
 
@@ -52,14 +55,8 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
             "your team has no enforced budget of {unit} to give from; ask an admin"
         )));
     };
-    let name = BucketName { budget: context.budget_id, key: key.clone() };
-    let bucket =
-        budget.window.span_at(context.now).and_then(|window| context.quota_state.bucket(&name, window.start));
-    // Earlier top-ups that the bucket has not spent yet still count against the team's balance. They are the net
-    // adjustments, but at most the bucket's own balance (free plus leased).
-    let promised = bucket
-        .map_or(0, |bucket| i128::from(bucket.adjusted).min(bucket.free + i128::from(bucket.outstanding)));
-    let remaining = remaining.saturating_sub(Amount::try_from(promised).unwrap_or(0));
+    // Earlier top-ups that the bucket has not spent yet still count against the team's balance.
+    let remaining = remaining.saturating_sub(unspent_top_ups(context, key));
     if amount > remaining {
         let remaining = if budget.unit == Unit::Cost { format_usd(remaining) } else { remaining.to_string() };
         return Err(ApiError::forbidden(format!(
@@ -69,38 +66,60 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
     Ok(())
 }
 
-/// The lowest balance of the team's budgets that count every request of `context.budget`.
+/// The net adjustments of a bucket in the current window, but at most the bucket's balance.
+fn unspent_top_ups(context: BudgetContext<'_>, key: &Key) -> Amount {
+    let name = BucketName { budget: context.budget_id, key: key.clone() };
+    let Some(window) = context.budget.window.span_at(context.now) else { return 0 };
+    let Some(bucket) = context.quota_state.bucket(&name, window.start) else { return 0 };
+    let unspent = i128::from(bucket.adjusted).min(balance(&bucket));
+    Amount::try_from(unspent).unwrap_or(0)
+}
+
+/// The lowest balance of the team's buckets in the budgets that can fund a top-up of `context.budget`. `None` if the
+/// team has no such bucket.
 fn team_remaining(
     BudgetContext { quota_state, operator, budget: target, now, .. }: BudgetContext<'_>,
 ) -> Option<Amount> {
-    // A budget qualifies if it is enforced, is divided at most by team and organization, has no other condition that
-    // the target lacks, and has the target's unit and kind of window.
-    let is_rolling = |budget: &Budget| matches!(budget.window, Window::Rolling(_));
-    let budgets = quota_state.budgets().filter(|(_, budget)| {
-        let covers_target = budget.covers.matchers.iter().all(|matcher| {
-            matches!(matcher.dimension, Dimension::Team | Dimension::Organization)
-                || target.covers.matchers.contains(matcher)
-        });
-        let is_enforced = budget.is_listed() && budget.enforcement != Enforcement::Shadow;
-        let is_of_team =
-            budget.per.iter().all(|one| matches!(one, Dimension::Team | Dimension::Organization));
-        is_enforced
-            && is_of_team
-            && covers_target
-            && budget.unit == target.unit
-            && is_rolling(budget) == is_rolling(target)
-    });
-
-    let balances = budgets.flat_map(|(id, budget)| {
-        let keys = operator.selection.expected_keys(budget).into_iter();
-        keys.filter(|key| Owner::of(budget, key).team.is_some()).filter_map(move |key| {
-            // A bucket's balance is what is free plus what is leased. A bucket without usage has its full capacity.
+    let mut lowest: Option<i128> = None;
+    for (id, budget) in quota_state.budgets().filter(|(_, budget)| can_fund(budget, target)) {
+        for key in operator.selection.expected_keys(budget) {
+            if Owner::of(budget, &key).team.is_none() {
+                continue;
+            }
+            let Some(window) = budget.window.span_at(now) else { continue };
             let name = BucketName { budget: id, key };
-            Some(match quota_state.bucket_at(&name, budget.window.span_at(now)?.start, now) {
-                Some(bucket) => bucket.free + i128::from(bucket.outstanding),
-                None => quota_state.bucket_limit(&name)?.capacity.into(),
-            })
-        })
-    });
-    balances.min().map(|balance| Amount::try_from(balance.max(0)).unwrap_or(Amount::MAX))
+            let remaining = match quota_state.bucket_at(&name, window.start, now) {
+                Some(bucket) => Some(balance(&bucket)),
+                // A bucket without usage has its full capacity.
+                None => quota_state.bucket_limit(&name).map(|limit| i128::from(limit.capacity)),
+            };
+            let Some(remaining) = remaining else { continue };
+            lowest = Some(lowest.map_or(remaining, |lowest| lowest.min(remaining)));
+        }
+    }
+    lowest.map(|lowest| Amount::try_from(lowest.max(0)).unwrap_or(Amount::MAX))
+}
+
+/// Whether `budget` is an enforced team budget that counts every request of `target`, in the same unit and with the
+/// same kind of window.
+fn can_fund(budget: &Budget, target: &Budget) -> bool {
+    let is_team_level =
+        |dimension: &Dimension| matches!(dimension, Dimension::Team | Dimension::Organization);
+    let is_rolling = |budget: &Budget| matches!(budget.window, Window::Rolling(_));
+
+    let is_enforced = budget.is_listed() && budget.enforcement != Enforcement::Shadow;
+    let is_of_team = budget.per.iter().all(is_team_level);
+    // Apart from team and organization, the budget has no condition that the target lacks.
+    let covers_target = budget
+        .covers
+        .matchers
+        .iter()
+        .all(|matcher| is_team_level(&matcher.dimension) || target.covers.matchers.contains(matcher));
+    let is_comparable = budget.unit == target.unit && is_rolling(budget) == is_rolling(target);
+    is_enforced && is_of_team && covers_target && is_comparable
+}
+
+/// What a bucket has not spent: the free amount plus the amount that is leased to nodes.
+fn balance(bucket: &BucketView) -> i128 {
+    bucket.free + i128::from(bucket.outstanding)
 }

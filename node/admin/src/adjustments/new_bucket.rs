@@ -1,4 +1,8 @@
-//! Names a bucket that has no usage yet, so that it can get a top-up before its first request.
+//! Builds the key of a bucket that has no usage yet, so that it can get a top-up before its first request.
+//!
+//! A key has one value for each *dimension* in the budget's `per`, such as team or model. The caller of the admin API
+//! (the *operator*) gives them in a *selector*, such as `team=search,model=gpt-5`. A typo would top up a bucket that
+//! nobody uses, so each value must be known, unless requests can have arbitrary values in that dimension.
 
 use std::collections::BTreeSet;
 
@@ -7,42 +11,59 @@ use tollgate_ratelimit::selector::{Dimension, matches_name};
 
 use super::{BudgetContext, Operator};
 
-/// The key that `selector` names, as in `team=search,model=gpt-5`. Returns `None` if a value may be a typo.
+/// The key that `selector` names. Returns `None` if a value is missing or may be a typo, or if the operator may not see
+/// the bucket.
 pub(super) fn key(BudgetContext { operator, budget, .. }: BudgetContext<'_>, selector: &str) -> Option<Key> {
-    let named = |dimension: &Dimension| {
-        let parts = selector.splitn(budget.per.len(), ',').filter_map(|part| part.trim().split_once('='));
-        parts.into_iter().find(|(name, _)| *name == dimension.to_string()).map(|(_, value)| value)
-    };
-    let value = |dimension: &Dimension| match named(dimension) {
-        Some(value) => known(operator, dimension, value).or_else(|| unlisted(operator, dimension, value)),
-        // A budget with one dimension needs no `name=` before the value.
-        None if budget.per.len() == 1 => known(operator, dimension, selector),
-        None => None,
-    };
+    let dimensions = budget.per.len();
+    if dimensions == 0 {
+        return None;
+    }
 
-    let values: Vec<String> = budget.per.iter().map(value).collect::<Option<_>>()?;
+    let mut values = Vec::new();
+    for dimension in &budget.per {
+        let value = match value_in(selector, dimensions, dimension) {
+            Some(text) => known(operator, dimension, text).or_else(|| unlisted(operator, dimension, text))?,
+            // A budget with one dimension needs no `name=` before a known value.
+            None if dimensions == 1 => known(operator, dimension, selector)?,
+            None => return None,
+        };
+        values.push(value);
+    }
     let key = Key::from_values(values.iter().map(String::as_str)).ok()?;
-    (!budget.per.is_empty() && operator.selection.has_bucket(budget, &key)).then_some(key)
+    operator.selection.has_bucket(budget, &key).then_some(key)
 }
 
-/// The full name of the only known value that `text` names.
+/// The value that `selector` gives for `dimension`. The selector has at most `dimensions` parts, so the last value may
+/// contain commas.
+fn value_in<'s>(selector: &'s str, dimensions: usize, dimension: &Dimension) -> Option<&'s str> {
+    let mut pairs = selector.splitn(dimensions, ',').filter_map(|part| part.trim().split_once('='));
+    pairs.find(|(name, _)| *name == dimension.to_string()).map(|(_, value)| value)
+}
+
+/// Looks `text` up among the values of the known callers and API keys. Returns the full name if exactly one matches.
 fn known(operator: Operator<'_>, dimension: &Dimension, text: &str) -> Option<String> {
     // A session is named `consumer/id`, and only the consumer can be checked.
     if let (Dimension::Session { .. }, Some((consumer, id))) = (dimension, text.rsplit_once('/')) {
         return Some(format!("{}/{id}", known(operator, &Dimension::Consumer, consumer)?));
     }
-    let of_callers = operator.selection.callers.iter().filter_map(|caller| caller.value(dimension));
-    let keys = operator.snapshot.consumers.keys().filter(|_| *dimension == Dimension::ApiKey);
-    let has_namespace = matches!(dimension, Dimension::Consumer | Dimension::ApiKey) && !text.contains('*');
+
+    // Consumers and API keys have a namespace, which `text` may omit. A `*` must not act as a wildcard.
+    let may_omit_namespace =
+        matches!(dimension, Dimension::Consumer | Dimension::ApiKey) && !text.contains('*');
     let is_match =
-        |name: &&str| !name.is_empty() && (*name == text || has_namespace && matches_name(text, name));
-    let found: BTreeSet<&str> = of_callers.chain(keys.map(|record| &*record.key)).filter(is_match).collect();
+        |name: &&str| !name.is_empty() && (*name == text || (may_omit_namespace && matches_name(text, name)));
+
+    let of_callers = operator.selection.callers.iter().filter_map(|caller| caller.value(dimension));
+    let mut found: BTreeSet<&str> = of_callers.filter(is_match).collect();
+    if *dimension == Dimension::ApiKey {
+        found.extend(operator.snapshot.consumers.keys().map(|record| &*record.key).filter(is_match));
+    }
     if found.len() == 1 { found.first().map(|name| (*name).to_owned()) } else { None }
 }
 
 /// Accepts a value that no known caller has, if requests can have such values.
 fn unlisted(operator: Operator<'_>, dimension: &Dimension, value: &str) -> Option<String> {
-    if !is_open(operator, dimension) {
+    if !allows_unlisted(operator, dimension) {
         return None;
     }
     // Sign-in converts e-mail addresses to lower case.
@@ -52,7 +73,8 @@ fn unlisted(operator: Operator<'_>, dimension: &Dimension, value: &str) -> Optio
 }
 
 /// Whether requests can have values that the configuration does not list.
-fn is_open(operator: Operator<'_>, dimension: &Dimension) -> bool {
+fn allows_unlisted(operator: Operator<'_>, dimension: &Dimension) -> bool {
+    // A token can name any organization, team or user.
     let has_tokens = operator.snapshot.sign_in.is_some() || !operator.snapshot.issuers.all().is_empty();
     match dimension {
         Dimension::Organization | Dimension::Team | Dimension::User => has_tokens,

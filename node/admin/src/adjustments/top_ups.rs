@@ -1,7 +1,8 @@
-//! Tells top-ups apart from resets in the quota state's log of adjustments, and takes them back.
+//! Tracks top-ups, so that they can be taken back. A *top-up* adds an amount to a bucket for its current window.
 //!
-//! A bucket has only the sum of its adjustments. So the entry of a top-up, and of taking one back, gets an ID with a
-//! suffix that the API does not show. An entry without it counts as a reset.
+//! A bucket stores only the sum of its adjustments, which also includes resets. The top-ups are therefore summed from
+//! the quota state's log of adjustments. To mark them there, a top-up or its withdrawal with the ID `abc` is stored as
+//! `abc/top-up`. The API does not show the suffix, and an entry without it counts as a reset.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use super::{BudgetContext, read_amount, select_buckets, selector_error};
 pub(super) const SINCE_FORMAT: u32 = 9;
 const SUFFIX: &str = "/top-up";
 
-/// The ID under which the top-up with the ID `id` is stored.
+/// The ID under which the top-up with the ID `id` is stored. An ID that is too long for the suffix stays unmarked.
 pub(super) fn stored_id(id: &str) -> String {
     if id.len() + SUFFIX.len() > MAX_NAME_BYTES { id.to_owned() } else { format!("{id}{SUFFIX}") }
 }
@@ -46,8 +47,9 @@ pub(super) fn sums<'l>(context: BudgetContext<'l>, by: Option<&str>) -> BTreeMap
     sums
 }
 
-/// Builds the adjustment that takes back the top-ups of one bucket, or `amount` of them. What the bucket has already
-/// spent of them stays, because a debt would reach into the next window.
+/// Builds the adjustment that takes back `amount` of one bucket's top-ups, or without an amount as much as possible. It
+/// never takes more than the bucket has left, because the debt would carry over into the next window. `by` is the
+/// caller's name.
 pub(super) fn take_back(
     context: BudgetContext<'_>,
     selector: Option<&str>,
@@ -55,14 +57,9 @@ pub(super) fn take_back(
     by: Option<&str>,
 ) -> Result<BucketAdjustment, ApiError> {
     let budget = context.budget;
-    let all = sums(context, None);
-    // A team admin can undo only their own top-ups, as far as nobody else has.
-    let mut sums = sums(context, if context.operator.principal.scope().is_some() { by } else { None });
-    for (key, sum) in &mut sums {
-        *sum = all[key].min(*sum);
-    }
+    let withdrawable = withdrawable(context, by);
     let mut buckets = select_buckets(context, selector)?;
-    buckets.retain(|bucket| sums.get(&bucket.name.key).is_some_and(|sum| *sum > 0));
+    buckets.retain(|bucket| withdrawable.get(&bucket.name.key).is_some_and(|sum| *sum > 0));
     let bucket = match buckets.as_slice() {
         [] => {
             return Err(ApiError::conflict(format!(
@@ -75,7 +72,7 @@ pub(super) fn take_back(
     };
 
     let unspent = i64::try_from(bucket.free + i128::from(bucket.outstanding)).unwrap_or(i64::MAX);
-    let max = sums[&bucket.name.key].min(unspent);
+    let max = withdrawable[&bucket.name.key].min(unspent);
     if max <= 0 {
         return Err(ApiError::conflict(format!("the top-up of {} is already spent", budget.name)));
     }
@@ -90,4 +87,21 @@ pub(super) fn take_back(
         )));
     }
     Ok(BucketAdjustment { bucket: bucket.name.clone(), window: Some(bucket.window.start), amount: -amount })
+}
+
+/// By bucket, the top-ups that the caller `by` may take back.
+fn withdrawable<'l>(context: BudgetContext<'l>, by: Option<&str>) -> BTreeMap<&'l Key, i64> {
+    let of_everybody = sums(context, None);
+    let is_team_admin = context.operator.principal.scope().is_some();
+    if !is_team_admin {
+        return of_everybody;
+    }
+
+    // A team admin may take back only their own top-ups. Somebody else may have taken those back already, so the
+    // bucket's total is an upper bound.
+    let mut own = sums(context, by);
+    for (key, sum) in &mut own {
+        *sum = of_everybody[key].min(*sum);
+    }
+    own
 }

@@ -1,4 +1,8 @@
-//! The checks of `tollgate doctor` that look at the configured resources.
+//! The checks of `tollgate doctor` that look at the configured resources, such as routes without authentication, and
+//! consumers without a budget.
+//!
+//! They read the `Snapshot`, which is the compiled configuration. In it, each route has *rules*, and each rule has
+//! *candidates*: the backends that may serve its requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -88,13 +92,14 @@ fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
 
 /// The open routes that lead to a backend with a credential, so that anybody who reaches them spends the operator's
 /// money.
-pub fn open_routes_with_credentials(snapshot: &Snapshot) -> std::collections::BTreeSet<String> {
+pub fn open_routes_with_credentials(snapshot: &Snapshot) -> BTreeSet<String> {
     let has_credential = |rule: &&Rule| {
         rule.candidates.iter().any(|one| one.backend.credential.is_some() || one.backend.google.is_some())
     };
     open_rules(snapshot).filter(has_credential).map(|rule| rule.route.to_string()).collect()
 }
 
+/// The rules that need no credential on some listener. A rule appears once for each such listener.
 fn open_rules(snapshot: &Snapshot) -> impl Iterator<Item = &Rule> {
     // Pair each rule with each listener of its Gateway. `attachments` has such pairs for HTTPRoutes and MCPRoutes.
     let for_models = model_rules(snapshot).flat_map(|rule| {
@@ -102,21 +107,23 @@ fn open_rules(snapshot: &Snapshot) -> impl Iterator<Item = &Rule> {
         listeners.filter(|(_, listener)| listener.gateway == rule.gateway).map(|(id, _)| (id, &**rule))
     });
 
-    let is_open = move |(id, rule): &(ListenerId, &Rule)| {
-        let has_policy = rule.access.as_ref().is_some_and(|access| {
-            access.api_keys.is_some()
-                || access.external.is_some()
-                || access.jwt.as_ref().is_some_and(|jwt| !jwt.optional)
-        });
-        let validation = snapshot.listeners[*id].client_validation.as_ref();
-        let needs_certificate =
-            validation.is_some_and(|validation| validation.is_mandatory && !validation.accepts_invalid);
-        !has_policy
-            && !needs_certificate
-            && !snapshot.requires_auth(RequestScope { listener: Some(*id), route: Some(&rule.route) })
-    };
+    let all = for_models.chain(snapshot.http.attachments());
+    all.filter(move |(listener, rule)| !needs_credential(snapshot, *listener, rule)).map(|(_, rule)| rule)
+}
 
-    for_models.chain(snapshot.http.attachments()).filter(is_open).map(|(_, rule)| rule)
+/// Whether a client must authenticate to use `rule` through this listener.
+fn needs_credential(snapshot: &Snapshot, listener: ListenerId, rule: &Rule) -> bool {
+    let has_policy = rule.access.as_ref().is_some_and(|access| {
+        access.api_keys.is_some()
+            || access.external.is_some()
+            || access.jwt.as_ref().is_some_and(|jwt| !jwt.optional)
+    });
+    let validation = snapshot.listeners[listener].client_validation.as_ref();
+    let needs_certificate =
+        validation.is_some_and(|validation| validation.is_mandatory && !validation.accepts_invalid);
+    has_policy
+        || needs_certificate
+        || snapshot.requires_auth(RequestScope { listener: Some(listener), route: Some(&rule.route) })
 }
 
 /// Whether one of a listener's own certificates, or a CA that it trusts for clients, expires soon or has expired.
@@ -157,32 +164,47 @@ fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     })
 }
 
-/// The consumers that have a credential whose requests no budget counts, whichever model they ask for.
+/// The consumers that can spend without a limit: no budget counts the requests of one of their credentials, whichever
+/// model it asks for.
 fn unlimited_consumers(snapshot: &Snapshot) -> impl Iterator<Item = String> {
-    let mut targets = targets(snapshot).collect::<Vec<_>>();
-    let consumers = &snapshot.consumers;
-    let has_targets = !targets.is_empty();
-    let mut is_limited = move |consumer: &Arc<Consumer>, key: Option<&KeyRecord>| {
-        let found = targets.iter().position(|target| meets_budget(snapshot, consumer, key, *target));
-        let Some(index) = found else { return false };
-        // The next consumer most likely meets a budget at the same target, so that one is tried first.
-        targets.swap(0, index);
-        true
-    };
+    let mut search = BudgetSearch { snapshot, targets: targets(snapshot).collect() };
+    let unlimited = snapshot.consumers.all().filter(move |consumer| search.is_unlimited(consumer));
+    unlimited.map(|consumer| consumer.full_name.clone())
+}
 
-    let unlimited = consumers.all().filter(move |consumer| {
+/// Searches all targets for one at which a budget counts a consumer's requests.
+struct BudgetSearch<'s> {
+    snapshot: &'s Snapshot,
+    /// The targets in the order in which they are tried. The order affects only the speed.
+    targets: Vec<Target<'s>>,
+}
+
+impl BudgetSearch<'_> {
+    /// Whether the consumer has a credential that no budget counts.
+    fn is_unlimited(&mut self, consumer: &Arc<Consumer>) -> bool {
         // Without a model to call, nobody can spend anything.
-        if !has_targets {
+        if self.targets.is_empty() {
             return false;
         }
-        let mut keys = consumers.keys_of(consumer).peekable();
-        if keys.peek().is_none() {
-            // Without keys, only a token or a certificate can authenticate the consumer.
-            return !is_limited(consumer, None) && consumers.has_subject(consumer);
+        let snapshot = self.snapshot;
+        let mut keys = snapshot.consumers.keys_of(consumer).peekable();
+        let has_keys = keys.peek().is_some();
+        if has_keys {
+            return keys.any(|key| !self.finds_budget(consumer, Some(key)));
         }
-        !keys.all(|key| is_limited(consumer, Some(key)))
-    });
-    unlimited.map(|consumer| consumer.full_name.clone())
+        // A consumer without keys can send requests only if it has a subject, which a token or a certificate can prove.
+        !self.finds_budget(consumer, None) && snapshot.consumers.has_subject(consumer)
+    }
+
+    /// Whether a budget counts the consumer's requests with this key at any target.
+    fn finds_budget(&mut self, consumer: &Arc<Consumer>, key: Option<&KeyRecord>) -> bool {
+        let found =
+            self.targets.iter().position(|target| meets_budget(self.snapshot, consumer, key, *target));
+        let Some(index) = found else { return false };
+        // The next consumer most likely has a budget at the same target, so that target is tried first.
+        self.targets.swap(0, index);
+        true
+    }
 }
 
 /// Whether a budget, other than a concurrency limit, would count a request of this consumer to this target.

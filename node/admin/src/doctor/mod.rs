@@ -1,4 +1,7 @@
-//! Checks the cluster against a checklist for production.
+//! Serves `tollgate doctor`, which checks the cluster against a checklist for production.
+//!
+//! A *finding* is a failed check, with advice. A *warning* is only mentioned, and fails no check. `nodes` has the
+//! checks of each node's flags, the voters and the clock, and `configuration` has those of the resources.
 
 mod configuration;
 mod nodes;
@@ -9,6 +12,8 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tollgate_admin_types::Extensible;
 use tollgate_admin_types::doctor::{self, Check, Report};
+use tollgate_cluster::member::Member;
+use tollgate_crds::Snapshot;
 use tollgate_pipeline::state::peer::PeerRequest;
 
 pub use self::configuration::open_routes_with_credentials;
@@ -40,6 +45,7 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
         join_all(others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor)))
             .await;
 
+    // `exposure` has the checks of this node's own flags.
     let mut findings = admin.exposure.findings(&admin.gateway);
     let mut silent = Vec::new();
     for (peer, response) in others.iter().zip(responses) {
@@ -61,10 +67,11 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
     findings.extend(configuration::findings(&config));
     findings.sort_by_key(|finding| finding.check);
 
-    let has_finding = |check| findings.iter().any(|finding| finding.check == check);
-    // Too few voters cannot be spread over zones.
-    let has_failed = |check| has_finding(check) || (check == Check::Zones && has_finding(Check::Voters));
-    let passed = Check::ALL.into_iter().filter(|check| !has_failed(*check)).map(Extensible::Known).collect();
+    let passed = Check::ALL
+        .into_iter()
+        .filter(|check| !has_failed(&findings, *check))
+        .map(Extensible::Known)
+        .collect();
 
     let findings = findings.into_iter().map(|Finding { check, problem, action }| doctor::Finding {
         check: check.into(),
@@ -72,15 +79,29 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
         action,
     });
     let checks = Check::ALL.map(Extensible::Known).into();
-    let (catalog, held_back) = super::prices::status(&config.view.resources);
-    let mut warnings = config.snapshot.unmetered_routes();
-    warnings.extend(held_back);
-    warnings.extend(super::cluster_keys::warnings(member));
-    warnings.extend(config.snapshot.backends.iter().filter_map(|backend| {
-        let (preset, day) = backend.closed_preset()?;
-        Some(format!("the backend {} uses {preset}, whose service closed on {day}", backend.name))
-    }));
+    let (catalog, price_warning) = super::prices::status(&config.view.resources);
+    let warnings = warnings(member, &config.snapshot, price_warning);
     Json(Report { checks, passed, findings: findings.collect(), warnings, catalog: Some(catalog) })
+}
+
+fn has_failed(findings: &[Finding], check: Check) -> bool {
+    let has_finding = |check: Check| findings.iter().any(|finding| finding.check == check);
+    // The zones are not checked while there is a finding about the voters, so that check has not passed either.
+    has_finding(check) || (check == Check::Zones && has_finding(Check::Voters))
+}
+
+/// Collects the warnings. `price_warning` is set if the last import of prices has held changes back.
+fn warnings(member: &Member, snapshot: &Snapshot, price_warning: Option<String>) -> Vec<String> {
+    let mut warnings = snapshot.unmetered_routes();
+    warnings.extend(price_warning);
+    warnings.extend(super::cluster_keys::warnings(member));
+    for backend in &*snapshot.backends {
+        if let Some((preset, day)) = backend.closed_preset() {
+            warnings
+                .push(format!("the backend {} uses {preset}, whose service closed on {day}", backend.name));
+        }
+    }
+    warnings
 }
 
 impl Finding {

@@ -9,7 +9,7 @@ use serde_json::json;
 use tollgate_admin_types::doctor::Check;
 use tollgate_cluster::member::Member;
 use tollgate_config::expiry;
-use tollgate_crds::Protocol;
+use tollgate_crds::{Protocol, Snapshot};
 use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_runtime::clock::format_duration;
 
@@ -41,68 +41,76 @@ impl Exposure {
     pub(super) fn findings(&self, gateway: &Gateway) -> Vec<Finding> {
         let config = gateway.config.latest();
         let node = &gateway.member.node.member().name;
-        let is_exposed = |address: SocketAddr| !address.ip().to_canonical().is_loopback();
+        let findings = [
+            self.check_client_tls(node, &config.snapshot),
+            self.check_price_import(node, &gateway.member),
+            self.check_admin_auth(node, &config.snapshot),
+            self.check_admin_tls(node),
+        ];
+        findings.into_iter().flatten().collect()
+    }
 
-        let plain = config
-            .snapshot
-            .listeners
-            .iter()
-            .filter(|listener| listener.protocol == Protocol::Http && is_exposed(self.listen));
-        let mut findings = Vec::new();
+    fn check_client_tls(&self, node: &str, snapshot: &Snapshot) -> Option<Finding> {
+        if !is_exposed(self.listen) {
+            return None;
+        }
+        let plain = snapshot.listeners.iter().filter(|listener| listener.protocol == Protocol::Http);
+        let names = plain.map(|listener| format!("{}/{}", listener.gateway, listener.name));
         let problem = format!(
             "the node {node} accepts keys and prompts without TLS at {}, on the listeners",
             self.listen.ip()
         );
-        let names = plain.map(|listener| format!("{}/{}", listener.gateway, listener.name));
         let action =
             "Use HTTPS listeners. If a proxy on a private network terminates TLS, ignore this check.";
-        findings.extend(Finding::listing(Check::ClientTls, &problem, names, action));
-
-        if let Some(reason) = &*self.price_import_failure.lock().unwrap_or_else(PoisonError::into_inner)
-            && gateway.member.node.is_leader()
-        {
-            let problem = format!("the scheduled import of prices on the node {node} fails: {reason}");
-            findings.push(Finding::new(Check::Prices, problem, "Correct --prices-from, or the source."));
-        }
-
-        // `sign_in_issuers` has an entry for every SignIn, valid or not.
-        if !self.has_admin_token && config.snapshot.sign_in_issuers.is_empty() {
-            let problem = format!("every local user of the node {node} is an admin");
-            findings.push(Finding::new(
-                Check::AdminAuth,
-                problem,
-                "Set TOLLGATE_ADMIN_TOKEN, or define a SignIn.",
-            ));
-        }
-
-        match self.admin_port.certificate().map(CertificateFiles::current) {
-            None if is_exposed(self.admin) => {
-                let problem = format!(
-                    "the node {node} accepts admin tokens and sessions without TLS at {}",
-                    self.admin
-                );
-                findings.push(Finding::new(
-                    Check::AdminTls,
-                    problem,
-                    "Set --admin-tls-cert and --admin-tls-key.",
-                ));
-            }
-            Some(key)
-                if key.cert.first().and_then(|der| expiry::not_after(der)).is_some_and(expiry::is_soon) =>
-            {
-                let problem = format!(
-                    "the admin certificate of the node {node} expires within 14 days, or has expired"
-                );
-                findings.push(Finding::new(
-                    Check::Certificates,
-                    problem,
-                    "Replace the files. The node reloads them.",
-                ));
-            }
-            Some(_) | None => {}
-        }
-        findings
+        Finding::listing(Check::ClientTls, &problem, names, action)
     }
+
+    /// Reports a failed import of prices, but only on the leader.
+    fn check_price_import(&self, node: &str, member: &Member) -> Option<Finding> {
+        let failure = self.price_import_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let reason = failure.as_deref()?;
+        if !member.node.is_leader() {
+            return None;
+        }
+        let problem = format!("the scheduled import of prices on the node {node} fails: {reason}");
+        Some(Finding::new(Check::Prices, problem, "Correct --prices-from, or the source."))
+    }
+
+    fn check_admin_auth(&self, node: &str, snapshot: &Snapshot) -> Option<Finding> {
+        // `sign_in_issuers` has an entry for every SignIn, valid or not.
+        let has_sign_in = !snapshot.sign_in_issuers.is_empty();
+        if self.has_admin_token || has_sign_in {
+            return None;
+        }
+        let problem = format!("every local user of the node {node} is an admin");
+        Some(Finding::new(Check::AdminAuth, problem, "Set TOLLGATE_ADMIN_TOKEN, or define a SignIn."))
+    }
+
+    /// Checks that an exposed admin API has a certificate, and that its certificate does not expire soon.
+    fn check_admin_tls(&self, node: &str) -> Option<Finding> {
+        let Some(key) = self.admin_port.certificate().map(CertificateFiles::current) else {
+            if !is_exposed(self.admin) {
+                return None;
+            }
+            let problem =
+                format!("the node {node} accepts admin tokens and sessions without TLS at {}", self.admin);
+            return Some(Finding::new(Check::AdminTls, problem, "Set --admin-tls-cert and --admin-tls-key."));
+        };
+
+        let expires_soon =
+            key.cert.first().and_then(|der| expiry::not_after(der)).is_some_and(expiry::is_soon);
+        if !expires_soon {
+            return None;
+        }
+        let problem =
+            format!("the admin certificate of the node {node} expires within 14 days, or has expired");
+        Some(Finding::new(Check::Certificates, problem, "Replace the files. The node reloads them."))
+    }
+}
+
+/// Whether other machines can reach this address.
+fn is_exposed(address: SocketAddr) -> bool {
+    !address.ip().to_canonical().is_loopback()
 }
 
 /// Checks that a quorum of the voters has responded, and that the cluster survives the loss of a node or a zone. The
