@@ -14,7 +14,7 @@ use super::capacity::CapacityQueue;
 use super::config::{Detail, Version};
 use super::event::Event;
 use super::fault::Downtime;
-use super::log::GLOBAL;
+use super::log::{GLOBAL, LogId};
 use super::network::Endpoint;
 use super::observation::Observation;
 use super::routing::ClusterView;
@@ -205,7 +205,15 @@ impl World {
         let Life::Stopping { since_ms, downtime } = self.nodes[node].life else { return };
         let is_leaving = self.nodes[node].is_leaving;
         let has_open_account = self.open_accounts(node).next().is_some();
-        let must_wait = has_open_account || self.waits_for_group(node);
+        // The node deals with its regional group only after its accounts are closed.
+        let group = if has_open_account { None } else { self.group_of_voter(node) };
+        let closing_group = group.filter(|group| self.must_close(*group));
+        if let Some(group) = closing_group {
+            self.send_command(Endpoint::Node(node), GLOBAL, RegionCommand::Close { group }.into());
+        }
+        // A voter that leaves the cluster waits until its group has replaced it.
+        let awaits_replacement = is_leaving && group.is_some();
+        let must_wait = has_open_account || closing_group.is_some() || awaits_replacement;
 
         if must_wait {
             let Some(timeout_ms) = self.config.stop_timeout_ms else { return };
@@ -224,19 +232,17 @@ impl World {
         self.observations.push(Observation::Stopped { node, since_ms });
     }
 
-    /// Whether a stopping node has to wait for the group that it votes in. A node that leaves waits to be replaced. If
-    /// the group would lose its quorum, the node asks for it to be closed and waits for that.
-    fn waits_for_group(&mut self, node: usize) -> bool {
-        let Some((&group, log)) = self.logs.iter().find(|(_, log)| log.voters.contains(&node)) else {
-            return false;
-        };
+    /// The regional group in which a node votes, if any.
+    fn group_of_voter(&self, node: usize) -> Option<LogId> {
+        let (group, _) = self.logs.iter().find(|(_, log)| log.voters.contains(&node))?;
+        Some(*group)
+    }
+
+    /// Whether a group has to be closed before one of its voters stops, because it would lose its quorum.
+    fn must_close(&self, group: LogId) -> bool {
+        let log = &self.logs[&group];
         let is_up = |voter: NodeId| self.node_by_id(voter).is_up();
-        let must_close =
-            self.config.version == Version::Current && !log.quota_state.keeps_quorum(&log.voter_ids(), is_up);
-        if must_close {
-            self.send_command(Endpoint::Node(node), GLOBAL, RegionCommand::Close { group }.into());
-        }
-        must_close || self.nodes[node].is_leaving
+        self.config.version == Version::Current && !log.quota_state.keeps_quorum(&log.voter_ids(), is_up)
     }
 
     /// Kills a node's process, which loses everything in its memory.
