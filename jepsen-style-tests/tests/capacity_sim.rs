@@ -94,20 +94,11 @@ fn a_capacity_delivers_as_many_responses_as_none() {
 #[test]
 fn with_mixed_sizes_a_capacity_delivers_as_many_responses() {
     // With seed 115, the limit on requests is reached first, and only 429s show it.
-    for seed in (12..24).chain([115]) {
+    // With seeds 44 and 104, the provider alone accepts mostly small requests, so the queue must prefer them too.
+    for seed in (12..24).chain([44, 104, 115]) {
         let scenario = paired::draw(seed);
         let pair = Pair::run(&scenario);
         assert!(pair.is_harmless(), "{pair:?} in {scenario:?}");
-    }
-}
-
-/// The provider alone refuses the large requests of the highest priority. Each of them displaces several small ones.
-#[test]
-fn serving_large_requests_of_the_highest_priority_costs_no_tokens() {
-    for seed in [44, 104] {
-        let scenario = paired::draw(seed);
-        let pair = Pair::run(&scenario);
-        assert!(pair.is_harmless_in_tokens(), "{pair:?} in {scenario:?}");
     }
 }
 

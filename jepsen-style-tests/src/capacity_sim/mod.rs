@@ -120,8 +120,6 @@ pub struct TeamOutcome {
     pub refused: u64,
     /// The responses that ended before their clients gave up.
     pub delivered: u64,
-    /// The tokens that the provider counted for the delivered responses.
-    pub delivered_tokens: u64,
     /// The tokens that the provider counted for all of the team's requests.
     pub tokens: u64,
     /// For each request that was served, the time from its arrival at the gateway until it reached the provider.

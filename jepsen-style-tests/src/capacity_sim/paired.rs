@@ -1,9 +1,5 @@
 //! Runs the same traffic with and without a Capacity. A seed draws the provider's limits, burst and noise, the load and
 //! the clients' timeouts.
-//!
-//! If requests differ in size, a provider at its token limit accepts mostly the small ones. A Capacity serves the large
-//! requests of the highest priority too, so the same tokens make fewer responses. Such runs may therefore show their
-//! worth in tokens instead.
 
 use tollgate_mock_provider::rate_limit::{RateLimit, Vendor};
 
@@ -25,8 +21,6 @@ pub struct Delivered {
     pub all: u64,
     /// Those of the team with the highest priority.
     pub highest_priority: u64,
-    /// The tokens of all delivered responses.
-    pub tokens: u64,
 }
 
 /// The results of a scenario with and without its Capacity.
@@ -97,11 +91,6 @@ impl Pair {
         100 * self.with.all >= MIN_DELIVERED_PERCENT * self.without.all && self.keeps_priority()
     }
 
-    /// The same, measured in tokens instead of responses.
-    pub const fn is_harmless_in_tokens(self) -> bool {
-        100 * self.with.tokens >= MIN_DELIVERED_PERCENT * self.without.tokens && self.keeps_priority()
-    }
-
     const fn keeps_priority(self) -> bool {
         100 * self.with.highest_priority >= MIN_PRIORITY_PERCENT * self.without.highest_priority
     }
@@ -110,7 +99,6 @@ impl Pair {
 impl Delivered {
     fn of(outcome: &Outcome) -> Self {
         let all = outcome.teams.iter().map(|team| team.delivered).sum();
-        let tokens = outcome.teams.iter().map(|team| team.delivered_tokens).sum();
-        Self { all, highest_priority: outcome.teams[1].delivered, tokens }
+        Self { all, highest_priority: outcome.teams[1].delivered }
     }
 }

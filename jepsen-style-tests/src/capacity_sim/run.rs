@@ -152,7 +152,6 @@ impl Counts {
                 team.tokens += tokens + output;
                 if now_ms + duration_ms < call.leaves_at_ms() {
                     team.delivered += 1;
-                    team.delivered_tokens += tokens + output;
                 }
                 team.waits_ms.push(now_ms - call.arrived_ms);
             }

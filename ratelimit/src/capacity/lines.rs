@@ -242,6 +242,11 @@ impl Lines {
         (weighted_wait_ms > safe_wait_ms).then_some(costliest)
     }
 
+    /// Whether the line that a request waits in is overloaded.
+    pub(super) fn is_overloaded(&self, request: &Request, now: NodeTime) -> bool {
+        self.active.get(&LineKey::of(request)).is_some_and(|line| now < line.overloaded_until)
+    }
+
     pub(super) fn waiter(&self, ticket: Ticket) -> Option<&Waiter> {
         self.waiters.get(&ticket)
     }

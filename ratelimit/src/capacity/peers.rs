@@ -29,6 +29,9 @@ pub struct Report {
     pub(super) at: NodeTime,
     /// The request that is next on the sender, if it has to wait.
     pub(super) first: Option<FirstWaiter>,
+    /// The cost of that request, if its line is overloaded. Much costlier requests of its flow then yield to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) overloaded_cost_ms: Option<f64>,
     /// The rank of the request that was recently last in the sender's order. A request elsewhere that ranks ahead of it
     /// may run up a larger debt, and so passes it.
     pub(super) last: Option<Rank>,

@@ -78,3 +78,33 @@ fn an_overloaded_line_refuses_its_largest_requests_at_once() {
         rig.dismissed
     );
 }
+
+#[test]
+fn a_large_request_yields_to_small_ones_of_its_overloaded_flow_on_another_node() {
+    #[rustfmt::skip]
+    let rows = [
+        // seconds  class  tokens  is served  why
+        (  9,       0,     300,    false,     "it would displace three"),
+        (  9,       0,     150,    true,      "it is not much larger"),
+        (  9,       1,     300,    true,      "it is of another flow"),
+        (  2,       0,     300,    true,      "the other line is not overloaded yet"),
+    ];
+    for (seconds, class, tokens, is_served, why) in rows {
+        let mut busy = rig();
+        busy.add(0, 200, 100);
+        busy.run(seconds * 1_000);
+        // A node reports its first request only while that is blocked.
+        let report = loop {
+            let report = busy.queue.report(busy.now);
+            if report.first.is_some() {
+                break report;
+            }
+            busy.step();
+        };
+
+        let mut quiet = rig();
+        quiet.queue.receive(1, report, 0, quiet.now);
+        quiet.add(class, 1, tokens);
+        assert_eq!(!quiet.step().is_empty(), is_served, "{why}");
+    }
+}

@@ -286,6 +286,7 @@ impl Queue {
         Report {
             at: now,
             first: self.first_blocked().map(|blocked| blocked.first.clone()),
+            overloaded_cost_ms: self.first_blocked().and_then(|blocked| blocked.overloaded_cost_ms),
             last: self.own_last_ranks().min_by_key(|rank| rank.priority),
             backlog: self.backlog(),
             debt_ms: self.debt_ms(),

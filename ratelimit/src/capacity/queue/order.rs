@@ -6,12 +6,12 @@
 //! 2. then the higher priority;
 //! 3. then the flow with the least *service*, which is the tokens that it has recently received.
 //!
-//! The first request of the best line is the [`Candidate`]. It is admitted unless there is an [`Obstacle`]. To keep
-//! about the same order across the cluster, each node reports the ranks of its first and last waiting request. A node
-//! holds back for another node's first request, and lets its own candidate pass another node's last one.
+//! The first request of the best line is the [`Candidate`]. It is admitted unless there is an [`Obstacle`].
+//!
+//! To keep about the same order across the cluster, each node reports the ranks of its first and last waiting request.
+//! A node holds back for another node's first request, and lets its own candidate pass another node's last one.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use super::super::lines::{Line, LineKey, Waiter};
 use super::super::peers::FirstWaiter;
@@ -26,6 +26,8 @@ const BACKLOG_MS: u64 = 500;
 const HOLD_BACK_MS: u64 = 150;
 /// How long a request that could not be admitted still counts as waiting, so that others can outrank it.
 pub(super) const OUTRANK_MS: u64 = 2_000;
+/// A request yields to one in an overloaded line on another node if it costs more than this many times as much.
+const YIELD_COST_RATIO: f64 = 2.0;
 /// The part of a minute's tokens that running requests may have reserved at the provider. The rest is for the burst.
 const MAX_RESERVED: f64 = 0.4;
 /// The same for a request with an extra overdraft, which may exceed that cap by half.
@@ -52,6 +54,8 @@ pub(super) struct Blocked {
     pub(super) obstacle: Obstacle,
     /// The request that was next.
     pub(super) first: FirstWaiter,
+    /// The cost of that request, if its line is overloaded.
+    pub(super) overloaded_cost_ms: Option<f64>,
     /// The rank of the request that was last in this node's order.
     last: Rank,
     at: NodeTime,
@@ -97,9 +101,12 @@ impl Queue {
         let flow = &waiter.request.flow;
         let candidate = Candidate { rank, last, is_backlog: self.is_backlog(waiter) };
 
-        if let Some(obstacle) = self.obstacle(candidate, supply) {
+        if let Some(obstacle) = self.obstacle(waiter, candidate, supply) {
+            let overloaded_cost_ms =
+                self.lines.is_overloaded(&waiter.request, self.now).then_some(waiter.cost_ms);
             let first = FirstWaiter { rank, flow: flow.clone() };
-            self.blocked = Some(Blocked { obstacle, first, last, at: self.now, is_served: false });
+            self.blocked =
+                Some(Blocked { obstacle, first, overloaded_cost_ms, last, at: self.now, is_served: false });
             return None;
         }
 
@@ -115,7 +122,7 @@ impl Queue {
 
     /// The request with the best rank on this node. Among equal ranks, the oldest request goes first.
     fn first_in_order(&self) -> Option<(Rank, Ticket)> {
-        let heads = self.ranks().filter_map(|(rank, tickets)| Some((rank, *tickets.first()?)));
+        let heads = self.ranks().filter_map(|(rank, line)| Some((rank, *line.tickets.first()?)));
         heads.min_by(|(rank, ticket), (other_rank, other_ticket)| {
             rank.order(other_rank).then(ticket.cmp(other_ticket))
         })
@@ -185,7 +192,7 @@ impl Queue {
     }
 
     /// What the request has to wait for, if anything.
-    fn obstacle(&self, candidate: Candidate, supply: Supply) -> Option<Obstacle> {
+    fn obstacle(&self, waiter: &Waiter, candidate: Candidate, supply: Supply) -> Option<Obstacle> {
         let overdraft = self.overdraft(candidate, supply.latency_ms);
         if let Some(meter) = self.overdrawn_meter(overdraft) {
             return Some(Obstacle::Rate(meter));
@@ -200,7 +207,8 @@ impl Queue {
         if supply.headroom == Some(0) {
             return Some(Obstacle::Saturation);
         }
-        if self.is_behind_peer(candidate) || (!has_extra_overdraft && self.is_peer_overdrawn(overdraft)) {
+        let must_let_peer_repay = !has_extra_overdraft && self.is_peer_overdrawn(overdraft);
+        if self.is_behind_peer(candidate) || self.has_cheaper_peer(waiter) || must_let_peer_repay {
             return Some(Obstacle::OtherNodes);
         }
         if !self.has_slot(supply) || self.fills_lowered_limit() {
@@ -224,15 +232,27 @@ impl Queue {
         self.peer_first_ranks().any(|other| other.leads(&rank) || (other.is_starved && is_backlog))
     }
 
+    /// Whether a much cheaper request of the same flow and priority waits in an overloaded line on another node.
+    /// That line refuses its costliest requests, so serving a costlier one here would displace several responses.
+    fn has_cheaper_peer(&self, waiter: &Waiter) -> bool {
+        let request = &waiter.request;
+        self.peers.reports().any(|report| {
+            let Some(first) = &report.first else { return false };
+            let is_much_cheaper =
+                report.overloaded_cost_ms.is_some_and(|ms| ms * YIELD_COST_RATIO < waiter.cost_ms);
+            is_much_cheaper && first.flow == request.flow && first.rank.priority == request.priority
+        })
+    }
+
     /// The lines on this node whose limit is not paused.
     pub(super) fn open_lines(&self) -> impl Iterator<Item = (&LineKey, &Line)> {
         self.lines.iter().filter(|(key, _)| self.pause_ms(key.limit) == 0)
     }
 
-    /// The rank and the tickets of each open line on this node.
-    fn ranks(&self) -> impl Iterator<Item = (Rank, &BTreeSet<Ticket>)> {
+    /// Each open line on this node, with its rank.
+    fn ranks(&self) -> impl Iterator<Item = (Rank, &Line)> {
         self.open_lines()
-            .map(|(key, line)| (self.service.rank(&key.flow, key.priority, &self.settings), &line.tickets))
+            .map(|(key, line)| (self.service.rank(&key.flow, key.priority, &self.settings), line))
     }
 
     /// The rank of the request that is next on each other node.
