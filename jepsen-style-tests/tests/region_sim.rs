@@ -258,6 +258,41 @@ fn quiet_regions_leave_a_small_limit_to_a_busy_one() {
     }
 }
 
+/// Region 1 gets three quarters of the traffic, which is 99 % of the limit. Each quiet node needs just over one or two
+/// requests per second, and wants a whole one more.
+#[test]
+fn quiet_regions_leave_their_margins_to_a_busy_one() {
+    for kind in [Kind::EverySecond, Kind::Rolling(1_000)] {
+        for has_groups in [false, true] {
+            for limit in [30, 50] {
+                let regions = vec![0, 1, 1, 1, 1, 1, 1, 2];
+                let interval_us = 100_000_000 / (99 * limit);
+                let traffic = Traffic { regions, interval_us, is_random: false, duration_ms: 200 };
+                let plan = Plan { has_groups, traffic, ..Plan::healthy(kind, limit) };
+                let comparison = compare_plan(&plan);
+                assert!(comparison.per_mille() >= 970, "{plan:?}: {comparison:?}");
+            }
+        }
+    }
+}
+
+/// Region 1 gets four fifths of the traffic, which is twice the limit. One counter would refuse half of the others'.
+#[test]
+fn an_overloaded_region_costs_the_quiet_ones_hardly_a_request() {
+    for kind in [Kind::EverySecond, Kind::Rolling(1_000)] {
+        for has_groups in [false, true] {
+            let regions = vec![0, 1, 1, 1, 1, 1, 1, 1, 1, 2];
+            let traffic = Traffic { regions, interval_us: 25_000, is_random: true, duration_ms: 200 };
+            let plan = Plan { has_groups, traffic, length_ms: 90_000, ..Plan::healthy(kind, 20) };
+            let outcome = run(&plan, Version::Current).expect("no property is violated");
+
+            let quiet_requests = (outcome.admitted.len() + outcome.refused.len()) / 5;
+            let quiet_refusals = outcome.refused.iter().filter(|refusal| refusal.region != 1).count();
+            assert!(quiet_refusals * 100 < quiet_requests, "{plan:?}: {quiet_refusals} of {quiet_requests}");
+        }
+    }
+}
+
 #[test]
 fn a_small_limit_per_second_stays_with_the_only_group_that_uses_it() {
     let traffic = Traffic { regions: vec![1], interval_us: 250_000, is_random: false, duration_ms: 200 };
@@ -272,8 +307,9 @@ fn a_partitioned_region_gets_its_advance_of_a_bypassed_limit_back() {
     plan.traffic.interval_us = 300_000;
     let outcome = run(&plan, Version::Current).expect("no property is violated");
 
-    let mut before = outcome.admitted.iter().filter(|one| (20_000..29_000).contains(&one.arrived_ms));
-    assert!(before.all(|admission| admission.wait_ms >= 2 * plan.latency_ms), "the leader counts them");
+    let before = outcome.admitted.iter().filter(|one| (20_000..29_000).contains(&one.arrived_ms));
+    let shortest_wait_ms = before.map(|admission| admission.wait_ms).min();
+    assert!(shortest_wait_ms >= Some(2 * plan.latency_ms), "the leader counts them");
     let in_partition = 40_000..90_000;
     let served = outcome.admitted.iter().filter(|one| in_partition.contains(&one.arrived_ms)).count();
     let refused = outcome.refused.iter().filter(|one| in_partition.contains(&one.arrived_ms)).count();

@@ -71,6 +71,8 @@ pub struct Refusal {
     pub arrived_ms: u64,
     /// How long it waited.
     pub wait_ms: u64,
+    /// The region of its node.
+    pub region: usize,
     /// Why it was refused.
     pub reason: RefusalReason,
 }
@@ -194,7 +196,9 @@ impl<'a> Service<'a> {
         reason: RefusalReason,
     ) -> Result<(), Violation> {
         let arrived_ms = arrival.arrived_ms;
-        self.outcome.refused.push(Refusal { arrived_ms, wait_ms: world.now_ms - arrived_ms, reason });
+        let wait_ms = world.now_ms - arrived_ms;
+        let region = world.nodes[arrival.request.node].region;
+        self.outcome.refused.push(Refusal { arrived_ms, wait_ms, region, reason });
         if self.has_recovered_at(world, arrived_ms) && self.has_room(world, arrival) {
             let detail =
                 format!("node {} refused a request from {arrived_ms} ms: {reason}", arrival.request.node);

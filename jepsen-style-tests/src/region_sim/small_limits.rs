@@ -11,7 +11,7 @@ use crate::world::config::Version;
 pub const KINDS: [Kind; 5] =
     [Kind::EverySecond, Kind::Rolling(1_000), Kind::Rolling(15_000), Kind::EveryMinute, Kind::Lifetime];
 /// The limits that are compared.
-pub const LIMITS: [u64; 11] = [1, 2, 3, 4, 7, 9, 10, 12, 14, 20, 100];
+pub const LIMITS: [u64; 13] = [1, 2, 3, 4, 7, 9, 10, 11, 12, 14, 15, 20, 100];
 /// The loads that are compared.
 pub const LOADS: [Load; 5] = [
     Load { is_random: false, percent: 81 },

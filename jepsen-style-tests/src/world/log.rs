@@ -91,6 +91,7 @@ impl Log {
             let mut quota_state = QuotaState::new(seed);
             quota_state.set_time_ahead(config.time_ahead);
             quota_state.set_renews_shared_sessions(true);
+            quota_state.set_grants_margins_last(true);
             quota_state
         };
         let follower = match config.detail {
@@ -192,6 +193,7 @@ impl Log {
         follower.quota_state.set_node_regions(self.node_regions.clone());
         follower.quota_state.set_time_ahead(self.time_ahead);
         follower.quota_state.set_renews_shared_sessions(true);
+        follower.quota_state.set_grants_margins_last(true);
         Ok(())
     }
 

@@ -45,6 +45,7 @@ mod resize;
 mod rewind;
 pub mod rows;
 mod session;
+mod share_sizes;
 mod shared_session;
 mod shares;
 mod slab;
@@ -103,11 +104,12 @@ pub struct QuotaState {
     overruns: BTreeMap<u32, Amount>,
     /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
     excess: BTreeMap<u32, Excess>,
-    /// This and the next three fields select behavior that depends on the cluster's data format.
+    /// This and the next four fields select behavior that depends on the cluster's data format.
     resizing: Resizing,
     late_refunds: jobs::LateRefunds,
     time_ahead: TimeAhead,
     renews_shared_sessions: bool,
+    grants_margins_last: bool,
     /// See `set_max_budgets`.
     max_budgets: Option<usize>,
     sessions: BTreeMap<SessionId, Session>,

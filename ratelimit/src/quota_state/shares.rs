@@ -24,9 +24,10 @@ use serde::{Deserialize, Serialize};
 use super::QuotaState;
 use super::bucket::{RefilledElsewhere, base_capacity};
 use super::outcome::{LeaseNotification, NotificationReason, Verdict};
+use super::share_sizes::{Claim, divide_fairly, divide_margins_last};
 use crate::time::Timestamp;
-use crate::unit::{Amount, MAX_AMOUNT};
-use crate::window::{Refill, Window};
+use crate::unit::{Amount, MAX_AMOUNT, Unit};
+use crate::window::{Refill, Window, are_shares_scarce};
 
 /// Shares make room for a denied request for this long, which covers the retry of a distant node.
 const NEED_TTL_MS: u64 = 3_000;
@@ -110,6 +111,11 @@ impl Shares {
 }
 
 impl QuotaState {
+    /// Selects how a limit on requests is divided (see `share_sizes`), which depends on the cluster's data format.
+    pub const fn set_grants_margins_last(&mut self, grants_margins_last: bool) {
+        self.grants_margins_last = grants_margins_last;
+    }
+
     /// Makes a lease a share, or an ordinary lease if nothing is wanted. The bucket must be refilled up to now.
     pub(super) fn set_demand(&mut self, lease: u32, demand: ShareDemand) {
         if demand.wanted == 0 {
@@ -334,8 +340,7 @@ impl QuotaState {
 
     /// Divides a bucket among the holders of its shares, and returns each lease with its share. It changes nothing.
     ///
-    /// Waiting requests are served from the pool first, and the holders divide the rest. For example, if 100 are left
-    /// and three nodes want 10, 60 and 80, they get 10, 45 and 45.
+    /// Waiting requests are served from the pool first, and the holders divide the rest.
     fn allocate(&self, slot: u32) -> Vec<(u32, Share)> {
         let claimants = self.claimants(slot);
         let need = self.total_need(slot);
@@ -344,25 +349,24 @@ impl QuotaState {
         let pool = self.pool(slot, any_lease);
         let count = claimants.len() as u64;
 
-        // Max-min fairness: the smallest demand comes first, and leaves what it does not want to the others.
-        let mut left = pool.saturating_sub(need);
-        let mut nodes_left: u128 = claimants.iter().map(|(demand, _)| u128::from(demand.nodes)).sum();
+        let claim = |&(demand, lease): &(ShareDemand, Option<u32>)| Claim {
+            demand,
+            held: lease.map_or(0, |lease| self.leases[lease].outstanding()),
+        };
+        let claims: Vec<Claim> = claimants.iter().map(claim).collect();
+        let available = pool.saturating_sub(need);
+        let sizes = self.divide(slot, available, &claims);
+        let left = available - sizes.iter().sum::<Amount>();
+
         let mut still_to_grant = need;
         let mut already_held = 0;
-        let mut shares = Vec::with_capacity(claimants.len());
-        for (ShareDemand { wanted, min, nodes }, lease) in claimants {
-            // Every remaining node is due an equal part. A share too small for one request is raised, or else is 0.
-            let fair = Amount::try_from(u128::from(left) * u128::from(nodes) / nodes_left).unwrap_or(left);
-            let useful = fair.max(min).min(wanted);
-            let size = if useful <= left { useful } else { 0 };
-            left -= size;
-            nodes_left -= u128::from(nodes);
-
-            let outstanding = lease.map_or(0, |lease| self.leases[lease].outstanding());
-            still_to_grant = still_to_grant.saturating_add(size.saturating_sub(outstanding));
-            already_held += outstanding;
-            if let Some(lease) = lease {
-                shares.push((lease, Share { size, is_limited: size < wanted }));
+        let mut shares = Vec::with_capacity(claims.len());
+        for (index, Claim { demand, held }) in claims.into_iter().enumerate() {
+            let size = sizes[index];
+            still_to_grant = still_to_grant.saturating_add(size.saturating_sub(held));
+            already_held += held;
+            if let (_, Some(lease)) = claimants[index] {
+                shares.push((lease, Share { size, is_limited: size < demand.wanted }));
             }
         }
 
@@ -379,6 +383,29 @@ impl QuotaState {
             share.size = (share.size + extra + for_waiting).max(kept);
         }
         shares
+    }
+
+    /// The part of `amount` that each claim to a bucket gets.
+    fn divide(&self, slot: u32, amount: Amount, claims: &[Claim]) -> Vec<Amount> {
+        if self.grants_margins_last_in(slot) {
+            return divide_margins_last(amount, claims);
+        }
+        let demands: Vec<ShareDemand> = claims.iter().map(|claim| claim.demand).collect();
+        divide_fairly(amount, &demands)
+    }
+
+    /// Whether the margins of a bucket's holders are handed out last, as they are for a global limit on requests.
+    ///
+    /// The exception is a scarce rolling bucket that groups share. Their nodes keep switching between shares and
+    /// ordinary leases, and a group without a margin would leave some of them waiting until they time out.
+    fn grants_margins_last_in(&self, slot: u32) -> bool {
+        let rule = self.rule_of(slot);
+        if !self.grants_margins_last || self.group_state().is_some() || rule.unit != Unit::Requests {
+            return false;
+        }
+        let is_scarce = are_shares_scarce(base_capacity(rule), 1, self.node_regions.len() as u64);
+        let is_exception = is_scarce && self.is_rolling(slot) && !self.groups().is_empty();
+        !is_exception
     }
 
     /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.

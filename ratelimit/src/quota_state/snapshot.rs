@@ -149,6 +149,7 @@ impl QuotaState {
             late_refunds: _,
             time_ahead: _,
             renews_shared_sessions: _,
+            grants_margins_last: _,
             max_budgets: _,
             sessions,
             next_session,

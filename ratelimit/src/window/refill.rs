@@ -78,6 +78,12 @@ pub const fn is_divisible(capacity: Amount, node_count: u64) -> bool {
     capacity >= MIN_DIVISIBLE && capacity >= node_count
 }
 
+/// Whether a bucket is so small that rarely used shares would leave too little for the busy nodes. That is so if a
+/// share of one request for every node takes more than half of it.
+pub(crate) const fn are_shares_scarce(capacity: Amount, request_size: Amount, node_count: u64) -> bool {
+    request_size.saturating_mul(node_count) > capacity / 2
+}
+
 /// The time in which an empty rolling bucket fills, rounded up. `u64::MAX` if it never does.
 fn fill_ms(rolling: &Rolling, limit: Amount) -> u64 {
     if limit == 0 {

@@ -282,6 +282,7 @@ impl State {
         let can_rewind = self.has_format(quota::REWIND_FORMAT);
         self.quota.set_time_ahead(if can_rewind { TimeAhead::Runs } else { TimeAhead::Stops });
         self.quota.set_renews_shared_sessions(self.has_format(quota::SHARED_SESSIONS_FORMAT));
+        self.quota.set_grants_margins_last(self.has_format(quota::MARGINS_LAST_FORMAT));
         self.quota.set_max_budgets(if self.has_large_limits() { MAX_BUDGETS } else { FORMER_MAX_BUDGETS });
     }
 

@@ -41,6 +41,8 @@ pub const EXACT_LEASES_FORMAT: u32 = 9;
 pub const SLOTS_FORMAT: u32 = 9;
 /// The first data format in which refused requests do not keep a budget's shared session (`none`) from expiring.
 pub const SHARED_SESSIONS_FORMAT: u32 = 9;
+/// The first data format in which the shares of a limit on requests get their margins only from what no node needs.
+pub const MARGINS_LAST_FORMAT: u32 = 9;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(

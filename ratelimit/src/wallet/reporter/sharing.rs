@@ -18,7 +18,7 @@ use super::tracked::{Role, TrackedLease};
 use crate::budget::Enforcement;
 use crate::time::{NodeTime, Timestamp};
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::window::Refill;
+use crate::window::{self, Refill};
 
 /// A second wait within this time starts sharing, and this long without a request ends it.
 const BUSY_MS: u64 = 3_000;
@@ -148,11 +148,9 @@ impl LocalBucketState {
         if let Refill::Rolling { burst, .. } = terms.refill { burst } else { terms.limit }
     }
 
-    /// Whether the bucket is so small that rarely used shares would leave too little for the busy nodes. That is so if
-    /// a share of one request for every node takes more than half of it.
     fn are_shares_scarce(&self) -> bool {
-        let smallest_shares = self.request_size().saturating_mul(self.current().handle.shared.node_count());
-        smallest_shares > self.bucket_capacity() / 2
+        let node_count = self.current().handle.shared.node_count();
+        window::are_shares_scarce(self.bucket_capacity(), self.request_size(), node_count)
     }
 
     /// Whether the budget, the first waiting request and the wallet all allow a share.
