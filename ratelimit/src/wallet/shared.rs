@@ -1,11 +1,13 @@
-//! State that reservations update without locking the reporter: the rows of finished requests, the lists of changed
-//! local buckets, and the draining flag. The rows are split into stripes, each with its own lock. A stripe is the only
-//! data here that every request writes.
+//! State that a wallet's requests share with its *reporter*, the part of the wallet that talks to the leader. Requests
+//! use it without taking the reporter's lock. It has three parts:
 //!
-//! The reporter is the part of the wallet that talks to the leader. A row is a usage total for the ledger.
+//! - The usage of finished requests, summed into *rows* for the ledger. Every request writes here, so the rows are
+//!   split
+//!   into *stripes*, each with its own lock.
+//! - Lists of the local buckets that need the reporter's attention, by their index in the reporter.
+//! - Values that apply to the whole wallet, such as until when leases may be spent.
 //!
-//! Local buckets are identified by their index in the reporter. *Node time* is this node's monotonic clock, and
-//! *cluster time* is the wall clock by which windows begin and end.
+//! *Node time* is this node's monotonic clock, and *cluster time* is the wall clock by which windows begin and end.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -28,6 +30,8 @@ const MAX_ROWS_PER_STRIPE: usize = 2_048;
 /// repeated requests are summed up first.
 const FEW_ROWS: usize = 256;
 
+/// The value of `valid_until` while the session has had no response. Requests then wait for the leader.
+pub(super) const NO_RESPONSE_YET: NodeTime = NodeTime(0);
 /// The value of `clock_offset` while the wallet must not use shares.
 const SHARES_DISABLED: u64 = 0;
 
@@ -71,7 +75,7 @@ pub(super) struct SharedState {
     clock_offset: AtomicU64,
     /// The number of nodes in the cluster, or 0 if it is unknown.
     node_count: AtomicU64,
-    /// Whether limits that are too small to divide use exact leases.
+    /// Whether limits that are too small to divide among the nodes are leased per request (see `quota_state::exact`).
     uses_exact_leases: AtomicBool,
 }
 
@@ -85,7 +89,7 @@ impl SharedState {
             low: Mutex::default(),
             urgent: AtomicBool::new(false),
             draining: AtomicBool::new(false),
-            valid_until: AtomicU64::new(0),
+            valid_until: AtomicU64::new(NO_RESPONSE_YET.0),
             clock_offset: AtomicU64::new(SHARES_DISABLED),
             node_count: AtomicU64::new(0),
             uses_exact_leases: AtomicBool::new(false),
@@ -207,7 +211,8 @@ impl SharedState {
     /// Records that the cluster time is `at` at node time `now`. `None` stops the wallet from using shares.
     pub(super) fn set_cluster_time(&self, at: Option<Timestamp>, now: NodeTime) {
         let offset = match at {
-            // A negative offset wraps, and `cluster_time` wraps it back. A true offset of 0 is stored as 1 ms.
+            // A negative offset wraps, and `cluster_time` wraps it back. An offset of 0 would read as
+            // `SHARES_DISABLED`, so it is stored as 1 ms.
             Some(at) => at.0.wrapping_sub(now.0).max(1),
             None => SHARES_DISABLED,
         };
@@ -240,10 +245,10 @@ impl SharedState {
     }
 
     /// Whether the leader has responded before, but too long ago for leases to be spent. False before the first
-    /// response, when `valid_until` is still 0.
+    /// response.
     pub(super) fn has_expired(&self, now: NodeTime) -> bool {
         let valid_until = self.valid_until();
-        valid_until != NodeTime(0) && now >= valid_until
+        valid_until != NO_RESPONSE_YET && now >= valid_until
     }
 
     /// Signals that the reporter should be polled soon.
@@ -271,7 +276,7 @@ impl SharedState {
         self.valid_until.store(until.0, Ordering::Release);
     }
 
-    /// Until when leases may be spent without another response from the leader. 0 before the first response.
+    /// Until when leases may be spent without another response from the leader, or `NO_RESPONSE_YET`.
     pub(super) fn valid_until(&self) -> NodeTime {
         NodeTime(self.valid_until.load(Ordering::Acquire))
     }

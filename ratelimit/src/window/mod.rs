@@ -12,8 +12,8 @@ use crate::invalid::InvalidField;
 use crate::time::{Span, Timestamp};
 pub use calendar::{UnknownZone, upcoming};
 pub use fixed::{Fixed, MAX_BOUNDARIES, Period};
-pub(crate) use refill::are_shares_scarce;
 pub use refill::{Refill, is_divisible};
+pub(crate) use refill::{SECOND_MS, are_shares_scarce};
 pub use rolling::{Minted, Rolling};
 pub use start::Start;
 

@@ -1,15 +1,22 @@
-//! How quickly a budget's buckets refill. A bucket that refills within a few round trips cannot be served by ordinary
-//! leases, so its holders get standing shares instead (see `quota_state::shares`).
+//! Classifies budgets by how quickly their buckets refill, which determines how they are leased to nodes.
+//!
+//! - A *fast* bucket fills within ten seconds. An ordinary lease needs a round trip to the leader for each refill and
+//!   would
+//!   lose much of the rate, so busy nodes get shares instead (see `quota_state::shares`).
+//! - A *slow* bucket needs more than a minute, so an amount that is lost with a node stays missing for long.
+//! - A bucket may also be too small to divide among the nodes (see `quota_state::exact`).
 
 use super::{Period, Rolling, Window};
 use crate::budget::Budget;
 use crate::unit::{Amount, Unit};
 
+/// The length of a window with [`Refill::EverySecond`].
+pub(crate) const SECOND_MS: u64 = 1_000;
 /// A bucket is fast if it refills completely within this time.
 const MAX_FAST_FILL_MS: u64 = 10_000;
 /// A bucket is slow if it needs longer than this to refill completely.
 const MAX_MEDIUM_FILL_MS: u64 = 60_000;
-/// A smaller bucket cannot be divided, however few nodes there are.
+/// A bucket that holds fewer requests than this is never divided among nodes, however few nodes there are.
 const MIN_DIVISIBLE: Amount = 10;
 
 /// The way in which a budget's buckets refill.
@@ -29,8 +36,9 @@ pub enum Refill {
         /// The time in which an empty bucket fills, rounded up.
         fill_ms: u64,
     },
-    /// Continuously, for a provider's capacity. Holders lease only what they spend at once, because an idle lease would
-    /// keep the small bucket from refilling. They get no shares, which are divided equally and not by priority.
+    /// Continuously, for a budget that models a provider's capacity. Nodes lease only what they spend at once, because
+    /// an idle lease would keep the small bucket from refilling. They get no shares, because shares are divided equally
+    /// and would ignore the priority of requests.
     Paced,
 }
 
@@ -52,13 +60,13 @@ impl Refill {
     /// The time in which an empty bucket fills, if that is at most ten seconds.
     pub const fn fast_fill_ms(self) -> Option<u64> {
         match self {
-            Self::EverySecond => Some(1_000),
+            Self::EverySecond => Some(SECOND_MS),
             Self::Rolling { fill_ms, .. } if fill_ms <= MAX_FAST_FILL_MS => Some(fill_ms),
             Self::Rolling { .. } | Self::Rarely | Self::EveryMinute | Self::Paced => None,
         }
     }
 
-    /// Whether an amount that is lost with a node can be missing for more than a minute.
+    /// Whether an empty bucket can need more than a minute to fill.
     pub const fn is_slow(self) -> bool {
         match self {
             Self::Rarely => true,

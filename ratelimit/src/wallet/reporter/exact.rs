@@ -1,17 +1,22 @@
-//! The node's side of exact leases (see `quota_state::exact`), which serve limits that are too small to divide.
+//! The node's side of exact leases (see `quota_state::exact`). They serve rate limits that are too small to divide
+//! among the nodes, such as 2 requests per second.
 //!
-//! Such a local bucket keeps nothing in advance: no spare balance, no share and no lease of the next window. Any of
-//! those would be most of the limit, and would be missing on the other nodes.
+//! An *exact* lease covers only the requests that are waiting, and the leader counts it as spent when it grants it
+//! (`is_counted`). The node returns at once what those requests do not use. It keeps no spare balance, share or lease
+//! of the next window, because any of those would be most of the limit, and would be missing on the other nodes.
+//!
+//! A request's *patience* is how long it waits for the bucket to refill before it is refused.
 
-use super::local_bucket_state::{LeaseRequest, LocalBucketState};
+use super::lease_request::LeaseRequest;
+use super::local_bucket_state::LocalBucketState;
 use super::tracked::TrackedLease;
 use crate::budget::Enforcement;
 use crate::time::NodeTime;
 use crate::unit::{Amount, Unit};
 use crate::window::{Refill, is_divisible};
 
-/// A request waits this long for a refill, plus one and a half round trips. That makes up for the jitter of its way
-/// to the leader, so that evenly spaced requests within the limit are not refused.
+/// The patience is this time plus one and a half round trips. Network jitter can make evenly spaced requests reach the
+/// leader slightly early, and they should not be refused for that.
 const MIN_PATIENCE_MS: u64 = 25;
 /// The patience is shorter than a window of one second, or no request would be refused before its deadline.
 const MAX_PATIENCE_MS: u64 = 900;
@@ -44,7 +49,7 @@ impl LocalBucketState {
             && !is_divisible(capacity, shared.node_count())
     }
 
-    /// The request for all waiting requests. `need` is what the first of them lacks.
+    /// The lease request that covers all waiting requests. `need` is what the first of them lacks.
     pub(super) fn exact_request(&self, need: Amount, round_trip_ms: u64) -> LeaseRequest {
         let amount = self.first_waiting();
         let want = need.saturating_add(self.backlog.saturating_sub(amount));
@@ -73,8 +78,8 @@ impl LocalBucketState {
         }
     }
 
-    /// Withdraws what the waiting requests have not used of an exact lease in time, or have released since. Returns
-    /// whether there was any.
+    /// Makes the unused part of an exact lease unspendable, so that the next batch returns it. Does nothing before
+    /// `return_at`. Returns whether there was an unused part.
     pub(super) fn withdraw_unused(&mut self, now: NodeTime) -> bool {
         if self.return_at.is_some_and(|at| now < at) {
             return false;

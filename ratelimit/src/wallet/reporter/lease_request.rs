@@ -4,10 +4,29 @@
 //! requests that are expected. The leader recalls other nodes' leases only for a need. To *restock* is to ask for more
 //! before any request has to wait.
 
-use super::local_bucket_state::{LeaseRequest, LocalBucketState};
+use super::local_bucket_state::LocalBucketState;
 use crate::time::NodeTime;
+use crate::unit::Amount;
 use crate::wallet::demand::Sizing;
 use crate::window::Refill;
+
+/// The amounts to request from the leader: `need` unblocks a waiting request, and `want` also covers expected ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LeaseRequest {
+    pub(super) want: Amount,
+    pub(super) need: Amount,
+    /// The size of the request that `need` is for. A denial is cached for this size and larger ones.
+    pub(super) amount: Amount,
+    /// For an exact lease, how long the requests would wait for a refill.
+    pub(super) patience_ms: Option<u64>,
+}
+
+impl LeaseRequest {
+    /// A request for an ordinary lease.
+    pub(super) const fn new(want: Amount, need: Amount, amount: Amount) -> Self {
+        Self { want, need, amount, patience_ms: None }
+    }
+}
 
 impl LocalBucketState {
     /// The request to send for the current window. `None` if the balance is sufficient or nothing is available.
@@ -30,19 +49,12 @@ impl LocalBucketState {
         if self.local_bucket.refill() == Refill::Paced {
             return is_need_due.then_some(LeaseRequest::new(need, need, amount));
         }
-        if self.is_exact() && !self.is_sharing() {
-            return is_need_due.then(|| self.exact_request(need, round_trip_ms));
-        }
         if self.is_sharing() {
-            // A share of a rolling bucket refills by itself. With one-second windows, waiting requests may take what is
-            // still free in this window. The need is sent as 0, because the next window's share arrives sooner than
-            // the result of a recall would.
-            let may_ask =
-                !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
-            if need == 0 || !may_ask {
-                return None;
-            }
-            return Some(LeaseRequest::new(self.backlog, 0, amount));
+            return self.request_beside_share(need, amount, now);
+        }
+        // A limit that is too small to divide among the nodes is leased only for waiting requests (see `exact`).
+        if self.is_exact() {
+            return is_need_due.then(|| self.exact_request(need, round_trip_ms));
         }
         if is_need_due {
             // After a recall, other nodes are short too, so ask for no more than the need.
@@ -50,6 +62,17 @@ impl LocalBucketState {
             return Some(LeaseRequest::new(want, need, amount));
         }
         self.restock_request(sizing, now)
+    }
+
+    /// The request for more than the share provides. With one-second windows, waiting requests may take what is still
+    /// free in the current window. A share of a rolling bucket refills by itself, so it never asks.
+    fn request_beside_share(&self, need: Amount, amount: Amount, now: NodeTime) -> Option<LeaseRequest> {
+        if need == 0 || self.has_rolling_share() {
+            return None;
+        }
+        let may_ask = self.current().handle.balance.is_open_at(now) && now >= self.quiet_until;
+        // The need is sent as 0, because the next window's share arrives sooner than the result of a recall would.
+        may_ask.then_some(LeaseRequest::new(self.backlog, 0, amount))
     }
 
     /// The request for more, made before any request has to wait.
@@ -62,6 +85,7 @@ impl LocalBucketState {
 
         let amount = sizing.typical.max(1);
         let want = self.want(sizing, now);
+        // Running streams are expected to need more than the balance has.
         if self.local_bucket.is_short_for_streams(now) {
             return Some(LeaseRequest::new(want.max(1), 0, amount));
         }
@@ -71,6 +95,7 @@ impl LocalBucketState {
             return has_spend.then_some(LeaseRequest::new(want.max(1), 0, amount));
         }
 
+        // With a distant leader, the balance is kept at a minimum, so that requests need not wait for a round trip.
         let below_min = self.min_for_distant_leader(now).saturating_sub(sizing.avail);
         let want = want.max(below_min);
         // The lease is too small if what is missing (`want`) exceeds what is left, as happens when spending rises. That

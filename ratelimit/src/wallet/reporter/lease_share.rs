@@ -1,14 +1,17 @@
-//! The node's side of one standing share (see `quota_state::shares`): refills it, and keeps it within its size.
+//! The node's side of one share (see `quota_state::shares`): refills it, keeps it within the size that the leader
+//! allows, and decides when to report it. A report is an *item*, the entry for one lease in a batch to the leader.
 //!
-//! Spend from a rolling share stays outstanding at the quota state until the node has refilled it. The node then
-//! reports the spend and the refill together, so the quota state always counts the share's whole capacity as leased.
-//!
-//! An *item* is the entry for one lease in a batch to the leader.
+//! The node refills a share of a rolling bucket by itself, and reports spend only together with its refill. For
+//! example, a share of 10 that has spent 4 and refilled 3 reports 3 as settled and 3 as refilled, so the leader still
+//! counts 10 as leased. The remaining 1 is the share's *deficit*. To shrink, a share reports spend without a refill.
 
 use super::tracked::TrackedLease;
 use crate::time::{NodeTime, Timestamp};
 use crate::unit::Amount;
 use crate::window::{Minted, Rolling};
+
+/// The interval between items for a share that has only minor news.
+const REPORT_MS: u64 = 1_000;
 
 /// The state of a lease that is a share.
 #[derive(Debug, Default)]
@@ -21,20 +24,21 @@ pub(super) struct LeaseShare {
     pub(super) asked_at: NodeTime,
     /// The most that the leader lets this node keep. `None` until it has responded.
     pub(super) size: Option<Amount>,
-    /// The spend beyond `size` that this node refills and then returns, instead of leaving that refill to the leader.
+    /// When the share must shrink, the node refills this much of the excess and returns it full. The leader refills the
+    /// rest of the excess.
     pub(super) refills_before_return: Amount,
     /// The amount that was refilled and is not yet reported.
     pub(super) refilled: Amount,
     /// The spend that may be reported as settled: this node has refilled it, or has left its refill to the leader.
     reportable: Amount,
-    /// The spend that was waiting to be refilled at the time in `minted`.
+    /// The spend that was still to be refilled after the last call of `refill_share`.
     deficit: Amount,
     /// How far the refill has been computed.
     minted: Minted,
 }
 
 impl LeaseShare {
-    /// The total to report as settled. `None` if that is all spend.
+    /// The total to report as settled. `None` once the share has ended, because all its spend is then reported.
     pub(super) fn settled(&self) -> Option<Amount> {
         (self.wanted > 0).then_some(self.reportable)
     }
@@ -85,10 +89,10 @@ impl TrackedLease {
         let excess = capacity.saturating_sub(share.size.unwrap_or(capacity));
         // Reporting spend without refilling it shrinks the share, and leaves that refill to the leader.
         let left_to_leader = excess.saturating_sub(share.refills_before_return);
-        let unrefilled = left_to_leader.min(lease.spent() - share.reportable);
-        share.reportable += unrefilled;
-        share.deficit = share.deficit.saturating_sub(unrefilled);
-        lease.withdraw(excess - unrefilled);
+        let given_up_spend = left_to_leader.min(lease.spent() - share.reportable);
+        share.reportable += given_up_spend;
+        share.deficit = share.deficit.saturating_sub(given_up_spend);
+        lease.withdraw(excess - given_up_spend);
     }
 
     /// Refills a share of a rolling bucket, at its capacity per `fill_ms`.
@@ -98,16 +102,41 @@ impl TrackedLease {
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
 
         let rolling = Rolling { period_ms: fill_ms, burst: capacity };
-        // Only spend that was known at the last call (`deficit`) counts, because a full bucket gains nothing. `mint`
-        // returns what was refilled since that call. It only measures elapsed time, so node time can stand in for a
-        // `Timestamp`.
+        // `mint` returns the amount refilled since the last call. That is at most the deficit of the last call, because
+        // a full bucket gains nothing. `mint` only measures elapsed time, so node time can stand in for a `Timestamp`.
         let rate = share.rate(capacity);
-        let fresh = rolling.mint(rate, &mut share.minted, Timestamp(now.0), share.deficit);
+        let refill = rolling.mint(rate, &mut share.minted, Timestamp(now.0), share.deficit);
 
-        lease.grant(lease.parts().granted + fresh);
-        share.refilled += fresh;
-        share.reportable += fresh;
+        lease.grant(lease.parts().granted + refill);
+        share.refilled += refill;
+        share.reportable += refill;
         share.deficit = lease.spent() - share.reportable;
+    }
+
+    /// Whether the next batch should have an item for this share. Major news is sent at once, and minor news every
+    /// `REPORT_MS`.
+    pub(super) fn is_share_report_due(&self, now: NodeTime) -> bool {
+        let Some(share) = &self.share else { return false };
+        let has_ended = share.wanted == 0;
+        let was_never_requested = share.asked == 0;
+        let is_short = self.capacity() < share.wanted;
+        // The wanted size has grown by more than an eighth since the last item.
+        let wants_much_more = is_short && share.wanted > share.asked + share.asked / 8;
+        if has_ended || was_never_requested || self.recalled || wants_much_more {
+            return true;
+        }
+
+        // A share shrinks by returning an amount, or by settling spend that it has not refilled. Other nodes can use
+        // that.
+        let totals = self.totals();
+        let has_shrunk = totals.returned != self.reported.returned
+            || totals.settled != self.reported.settled + share.refilled;
+        if has_shrunk {
+            return true;
+        }
+
+        let has_minor_news = share.refilled > 0 || is_short || share.wanted != share.asked;
+        has_minor_news && now.since(share.asked_at) >= REPORT_MS
     }
 
     /// When a share of a rolling bucket will have refilled another unit.

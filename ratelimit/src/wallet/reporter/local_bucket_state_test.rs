@@ -5,6 +5,7 @@ use crate::budget::{BucketName, BudgetId, Enforcement, Key};
 use crate::unit::Unit;
 use crate::wallet::balance::Usable;
 use crate::wallet::local_bucket::Terms;
+use crate::wallet::shared::SharedState;
 
 #[test]
 fn covered_overrun_restores_at_most_the_allowance() {

@@ -3,23 +3,35 @@
 //!
 //! An *entry* is the reporter's state for one local bucket, and `index` is its position in `entries`. A *batch* is one
 //! message to the leader. It has *items*, each about one lease, and *rows*, which are usage totals for the ledger.
+//!
+//! This file holds the state, and creates and evicts entries. The work starts in four modules: `wait` queues the
+//! requests that need a lease, `send` builds batches, `receive` applies the responses, and `tick` runs the timers.
 
+mod clocks;
 mod demand_history;
 mod exact;
 mod install;
+mod items;
 mod lease_request;
 mod lease_share;
 mod lease_size;
+mod lease_switch;
 mod local_bucket_state;
+mod recall;
 mod receive;
+mod restock;
 mod schedule;
 mod send;
+mod share_overload;
+mod share_upkeep;
 mod sharing;
 mod shrink;
 mod tick;
 mod tracked;
 mod used_allowance;
+mod verdict;
 mod wait;
+mod wait_queue;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -82,9 +94,8 @@ pub(super) struct Reporter {
     /// equals this is part of the latest attempt.
     drafts: u64,
     in_flight: Option<InFlightBatch>,
-    /// Leases for which the leader has announced that more is available, since the in-flight batch was built. A denial
-    /// in the response to that batch may be older than the announcement, which is not repeated, so the denial is
-    /// ignored.
+    /// The leases that have had a `Changed` notification ("more is available") since the in-flight batch was built. The
+    /// response to that batch may be older than the notification, so a denial in it is ignored for these leases.
     changed: BTreeSet<LeaseId>,
     /// The max items per batch. It is halved whenever the leader refuses a batch as too large.
     max_items: usize,

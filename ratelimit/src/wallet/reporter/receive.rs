@@ -9,23 +9,24 @@
 use std::sync::Arc;
 
 use super::Reporter;
-use super::install::Clocks;
+use super::clocks::Clocks;
+use super::items::{ItemContext, ItemTarget};
 use super::local_bucket_state::NextLease;
-use super::send::{self, HEARTBEATS, InFlightBatch, ItemContext, ItemTarget};
+use super::send::{self, HEARTBEATS, InFlightBatch};
+use super::verdict::RetryTiming;
 use super::wait::WaitResult;
 use crate::fault::{self, PlantedFault};
 use crate::quota_state::FENCED_AFTER_MS;
 use crate::quota_state::command::{Batch, Item, Keep, SessionId};
 use crate::quota_state::outcome::{
-    BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, NotificationReason, Verdict,
+    BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, LeaseState, NotificationReason, Verdict,
 };
 use crate::quota_state::rows::{Row, RowKey};
 use crate::time::{NodeTime, Timestamp};
 use crate::unit::Amount;
+use crate::wallet::shared::NO_RESPONSE_YET;
 use crate::window::Refill;
 
-/// The value of `valid_until` while the session has had no response. Requests then wait for the leader.
-const NO_RESPONSE_YET: NodeTime = NodeTime(0);
 /// A value of `valid_until` that lies in the past. Requests that need a lease are then refused at once.
 const EXPIRED: NodeTime = NodeTime(1);
 
@@ -108,7 +109,7 @@ impl Reporter {
             self.round_trip_ms = (3 * self.round_trip_ms + sample_ms).div_ceil(4);
             return;
         }
-        // This fault only shows when batches are resent, so it keeps the timeout short.
+        // The simulator can detect this planted bug only if batches are resent, so the timeout must stay short.
         if fault::planted(PlantedFault::SequenceUnchecked) {
             return;
         }
@@ -135,12 +136,7 @@ impl Reporter {
 
     /// Applies the response to one item to its local bucket.
     fn handle_item(&mut self, item: &Item, context: ItemContext, response: &ItemResponse, clocks: Clocks) {
-        let round_trip_ms = self.round_trip_ms;
-        // A denial is cached for at most one heartbeat interval, in case the notification that ends it is lost.
-        let max_cache_ms = self.settings.validity_ms / HEARTBEATS;
         let shared = Arc::clone(&self.shared);
-        // The response may be out of date if a `Changed` notification for its lease arrived before it.
-        let is_stale = matches!(response, ItemResponse::Lease(state) if self.changed.contains(&state.lease));
         let Some(entry) = self.entry(context.index) else { return };
 
         // Forget what was spent without a lease in windows that have ended.
@@ -153,35 +149,7 @@ impl Reporter {
             entry.responded_at = clocks.now;
         }
         match response {
-            ItemResponse::Lease(state) => {
-                entry.install((item, context), state, clocks);
-                // A stale denial is ignored, because the notification said that more has become available.
-                let is_denial = matches!(
-                    state.verdict,
-                    Verdict::Held | Verdict::Exhausted { .. } | Verdict::TooLarge { .. }
-                );
-                if !(is_stale && is_denial) {
-                    entry.apply_verdict((item, context), state, clocks, (round_trip_ms, max_cache_ms));
-                }
-
-                let entry_is_sharing = entry.is_sharing();
-                let needs_report = item.keep != Keep::Close && entry.has_unreported(context);
-                if let Some(position) = entry.find(state.lease) {
-                    // For a share, `Changed` means that its size must change, and only the response to another item has
-                    // the new size. Marking the lease as recalled sends that item.
-                    let must_resize = is_stale && entry.leases[position].is_share();
-                    if state.recalled || must_resize {
-                        entry.leases[position].recalled = true;
-                    }
-                    self.leases.insert(state.lease, context.index);
-                }
-                // A recall needs a prompt reply. For a share, the next draft decides whether an item is due.
-                if state.recalled || entry_is_sharing {
-                    self.make_urgent(context.index);
-                } else if needs_report {
-                    self.report_later(context.index);
-                }
-            }
+            ItemResponse::Lease(state) => self.on_lease_state(item, context, state, clocks),
             ItemResponse::Closed => {
                 entry.drop_lease(context.target, &shared);
                 self.forget_lease(context.target);
@@ -195,6 +163,44 @@ impl Reporter {
                 self.rejected += 1;
                 self.forget_lease(context.target);
             }
+        }
+    }
+
+    /// Installs the lease that the leader has responded with, acts on its verdict, and schedules any follow-up item.
+    fn on_lease_state(&mut self, item: &Item, context: ItemContext, state: &LeaseState, clocks: Clocks) {
+        let timing = RetryTiming {
+            round_trip_ms: self.round_trip_ms,
+            // One heartbeat interval, in case the notification that ends the denial is lost.
+            max_cache_ms: self.settings.validity_ms / HEARTBEATS,
+        };
+        // The response may be out of date if a `Changed` notification for its lease arrived before it.
+        let is_stale = self.changed.contains(&state.lease);
+        let Some(entry) = self.entry(context.index) else { return };
+
+        entry.install(item, context, state, clocks);
+        // A stale denial is ignored, because the notification said that more has become available.
+        let is_stale_denial = is_stale
+            && matches!(state.verdict, Verdict::Held | Verdict::Exhausted { .. } | Verdict::TooLarge { .. });
+        if !is_stale_denial {
+            entry.apply_verdict(item, context, state, clocks, timing);
+        }
+
+        let is_sharing = entry.is_sharing();
+        let needs_report = item.keep != Keep::Close && entry.has_unreported(context);
+        if let Some(position) = entry.find(state.lease) {
+            // For a share, `Changed` means that its size must change, and only the response to another item has the new
+            // size. Marking the lease as recalled sends that item.
+            let must_resize = is_stale && entry.leases[position].is_share();
+            if state.recalled || must_resize {
+                entry.leases[position].recalled = true;
+            }
+            self.leases.insert(state.lease, context.index);
+        }
+        // A recall needs a prompt reply. For a share, building the next batch decides whether an item is due.
+        if state.recalled || is_sharing {
+            self.make_urgent(context.index);
+        } else if needs_report {
+            self.report_later(context.index);
         }
     }
 
@@ -272,7 +278,7 @@ impl Reporter {
         if notification.session != self.session {
             return;
         }
-        // Remember this for `handle_item`, because the response to the in-flight batch may be older.
+        // Remember this for `on_lease_state`, because the response to the in-flight batch may be older.
         if notification.reason == NotificationReason::Changed && self.in_flight.is_some() {
             self.changed.insert(notification.lease);
         }

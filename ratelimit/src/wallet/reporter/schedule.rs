@@ -4,7 +4,8 @@
 //! Idle times are measured in *horizons*. A horizon is the time that a lease is sized to last, from 250 ms for a busy
 //! local bucket to 10 s for a rarely used one.
 
-use super::local_bucket_state::{LocalBucketState, NextLease, RECALL_COOLDOWN_MS};
+use super::local_bucket_state::{LocalBucketState, NextLease};
+use super::recall::RECALL_COOLDOWN_MS;
 use super::tracked::Role;
 use crate::time::{NodeTime, Timestamp};
 

@@ -1,4 +1,11 @@
-//! Time-driven work of the reporter: deadlines, window ends, idle leases, and draining.
+//! The time-driven work of the reporter, which is the part of the wallet that talks to the leader.
+//!
+//! Each local bucket has one timer, for its next event: the end of a window, a prefetch of the next window's lease, the
+//! refill of a share, or the return of an idle lease. `tick` runs the timers that are due, and ends the *waits*
+//! (requests that wait for a lease) whose deadline has passed. `drain` begins the shutdown.
+//!
+//! An `index` identifies a local bucket, and its `entry` is the reporter's state for it. A *row* is a usage total for
+//! the ledger.
 
 use std::sync::Arc;
 
@@ -11,8 +18,7 @@ use crate::time::NodeTime;
 const MAX_UNREPORTED_ROWS: usize = 1_000_000;
 
 impl Reporter {
-    /// Runs the timers that are due, and returns the waits that have ended. A *wait* is a request that waits for a
-    /// lease. It ends when it is served or its deadline expires. An `index` identifies a local bucket.
+    /// Runs the timers that are due, and returns the waits that were served or have expired.
     pub(in crate::wallet) fn tick(&mut self, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
         // A share with new spend must start to refill, so its timer runs now.
@@ -32,10 +38,12 @@ impl Reporter {
         results
     }
 
-    /// While no leader responds, moves rows out of the shared state before that fills up and merges their names.
+    /// While no leader responds, moves rows from the shared state to the reporter. The shared state has little room,
+    /// and once it is full, further usage loses its consumer, model and backend.
     fn keep_unreported_rows(&mut self) {
-        let is_waiting = self.is_lost || self.in_flight.as_ref().is_some_and(|flight| flight.copies > 1);
-        if is_waiting && self.rows.len() < MAX_UNREPORTED_ROWS && self.shared.is_filling_up() {
+        let is_leader_silent =
+            self.is_lost || self.in_flight.as_ref().is_some_and(|flight| flight.copies > 1);
+        if is_leader_silent && self.rows.len() < MAX_UNREPORTED_ROWS && self.shared.is_filling_up() {
             self.shared.collect(&mut self.rows);
         }
     }
@@ -55,17 +63,21 @@ impl Reporter {
         let must_report_unleased = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
 
         // An urgent local bucket is reported to the leader at once. A surplus is what can be returned after a recall.
-        let mut is_urgent =
-            entry.maintain_shares(now, round_trip_ms) || has_switched_lease || entry.has_surplus(now);
+        let has_share_news = entry.maintain_shares(now, round_trip_ms);
+        let mut is_urgent = has_share_news || has_switched_lease || entry.has_surplus(now);
+        // A lease that is larger than needed returns the excess with the next regular report.
         let mut has_amount_to_return = entry.check_for_unneeded(now, round_trip_ms);
         if must_report_unleased {
             entry.owed_at = None; // Set again when the spend is reported.
             is_urgent = true;
         }
         if entry.prefetch_at().is_some_and(|at| at <= now) {
-            // `Due` makes the next batch ask for the next window's lease. If this one is unused, decide again later.
-            entry.next = if is_used { NextLease::Due } else { entry.postpone_prefetch(now) };
-            is_urgent |= is_used;
+            if is_used {
+                entry.next = NextLease::Due; // The next batch asks for the next window's lease.
+                is_urgent = true;
+            } else {
+                entry.next = entry.postpone_prefetch(now);
+            }
         }
         if is_idle && entry.can_release(now) {
             entry.release_lease(&shared);

@@ -112,7 +112,8 @@ impl Reporter {
         // A new window may have begun since the last tick. If so, switch to the lease that was fetched for it.
         for part in parts {
             let index = part.local_bucket.index;
-            let has_switched = self.entry(index).is_some_and(|entry| entry.roll(now));
+            let Some(entry) = self.entry(index) else { continue };
+            let has_switched = entry.roll(now);
             if has_switched {
                 self.set_timer(index, Some(now)); // Existing waiters are served at the next tick.
             }
@@ -126,12 +127,12 @@ impl Reporter {
         let short = short_parts(parts, refused.part, now);
         for &part_index in &short {
             let Part { local_bucket, amount } = parts[part_index];
-            let index = local_bucket.index;
-            if self.entry(index).is_some_and(|entry| entry.waiting.len() >= MAX_WAITERS) {
+            let Some(entry) = self.entry(local_bucket.index) else { continue };
+            if entry.waiting.len() >= MAX_WAITERS {
                 let reason = RefusalReason::QueueFull { max: MAX_WAITERS };
                 return Enqueued::Ready(Err(Refused { part: part_index, reason }));
             }
-            if let Some(until_ms) = self.entry(index).and_then(|entry| entry.refuse_overload(amount, now)) {
+            if let Some(until_ms) = entry.refuse_overload(amount, now) {
                 let reason = RefusalReason::Exhausted { budget: local_bucket.name().budget, until_ms };
                 return Enqueued::Ready(Err(Refused { part: part_index, reason }));
             }
@@ -204,13 +205,7 @@ impl Reporter {
                     if short_index == index || waiter.is_short_at(index, now) {
                         break;
                     }
-                    // This local bucket has enough, so the request waits at the other one.
-                    self.dequeue_at(index, ticket);
-                    self.queue_at(short_index, ticket, now);
-                    let round_trip_ms = self.round_trip_ms;
-                    if let Some(entry) = self.entry(index) {
-                        entry.keep_for_other_lease(now, round_trip_ms);
-                    }
+                    self.move_waiter(ticket, index, short_index, now);
                 }
                 // The request has its reservation, or a refusal that waiting cannot change.
                 result @ (Ok(_) | Err(_)) => {
@@ -219,13 +214,29 @@ impl Reporter {
                 }
             }
         }
-        if let Some(entry) = self.entry(index) {
-            entry.end_if_late(now);
+        self.finish_exact_lease(index, now);
+        self.schedule_request(index, now);
+    }
+
+    /// Moves a waiter from the local bucket `from`, which now has enough for it, to the short local bucket `to`.
+    fn move_waiter(&mut self, ticket: u64, from: u32, to: u32, now: NodeTime) {
+        self.dequeue_at(from, ticket);
+        self.queue_at(to, ticket, now);
+        let round_trip_ms = self.round_trip_ms;
+        if let Some(entry) = self.entry(from) {
+            entry.keep_for_other_lease(now, round_trip_ms);
         }
-        if self.entry(index).is_some_and(|entry| entry.withdraw_unused(now)) {
+    }
+
+    /// An exact lease is only for the requests that were waiting (see `exact`), so what they have left is returned at
+    /// once. This has no effect on other leases.
+    fn finish_exact_lease(&mut self, index: u32, now: NodeTime) {
+        let Some(entry) = self.entry(index) else { return };
+        entry.end_if_late(now);
+        let has_amount_to_return = entry.withdraw_unused(now);
+        if has_amount_to_return {
             self.make_urgent(index);
         }
-        self.schedule_request(index, now);
     }
 
     fn dequeue_at(&mut self, index: u32, ticket: u64) {

@@ -1,0 +1,70 @@
+//! Refuses a new request at once if the node's share cannot keep up with the demand. A queue absorbs a burst, but under
+//! sustained overload it would only delay every request. `Reporter::enqueue` checks this before it queues a request.
+//!
+//! A share of size `n` serves `n` units per *fill time* (`fill_ms`). The *backlog* is the amount that requests are
+//! waiting for.
+
+use super::demand_history::RecentDemand;
+use super::local_bucket_state::LocalBucketState;
+use super::sharing::Sharing;
+use crate::time::NodeTime;
+use crate::unit::Amount;
+
+/// If the cluster has no larger share to give, requests that would wait longer than this are refused.
+const MAX_QUEUE_MS: u64 = 3_000;
+/// The time that shares need to reach their sizes. Until then, a small share does not indicate overload.
+const WARM_UP_MS: u64 = 5_000;
+
+impl LocalBucketState {
+    /// Decides whether to refuse a new request for `amount`. For a refusal, returns how many milliseconds the request
+    /// would have waited. `None` means that the request may be queued.
+    pub(super) fn refuse_overload(&mut self, amount: Amount, now: NodeTime) -> Option<u64> {
+        let taken = self.current().taken();
+        let backlog = self.backlog;
+        let Sharing::On(state) = &mut self.sharing else { return None };
+        let share = state.current_share?;
+        // A share that is as large as the node asked for shows no overload. An empty one has no rate to compute with.
+        if share.size >= share.asked || share.size == 0 {
+            return None;
+        }
+
+        let recent = state.demand.sample(taken.saturating_add(backlog), now);
+        let rate = ShareRate { size: share.size, fill_ms: state.fill_ms };
+        let is_warming_up = recent.elapsed_ms < WARM_UP_MS;
+        // With only one request in the queue, a small share would often be idle until the next one arrives.
+        let is_queue_short = backlog <= amount;
+        if is_warming_up || is_queue_short || !rate.is_overloaded(recent, backlog, amount) {
+            return None;
+        }
+        // The refused request still counts as demand, although it never takes from the share.
+        state.demand.add_past_demand(amount);
+        Some(rate.ms_to_serve(backlog.saturating_add(amount)).max(1))
+    }
+}
+
+/// The rate at which a share serves requests: `size` units per `fill_ms`. The size is never 0.
+#[derive(Clone, Copy)]
+struct ShareRate {
+    size: Amount,
+    fill_ms: u64,
+}
+
+impl ShareRate {
+    /// Whether the share is far behind the recent demand, or is behind it and also has a long queue.
+    fn is_overloaded(self, recent: RecentDemand, backlog: Amount, request_size: Amount) -> bool {
+        // Shares are whole numbers of requests, and leftover requests move to the nodes with the longest queues. So the
+        // delays are estimated for a share that is larger by one request.
+        let best_case = Self { size: self.size.saturating_add(request_size), ..self };
+        // For example, a share that needs 12 s to serve the demand of the last 8 s is 4 s behind.
+        let behind_ms = best_case.ms_to_serve(recent.amount).saturating_sub(recent.elapsed_ms);
+        if behind_ms > MAX_QUEUE_MS {
+            return true;
+        }
+        let is_behind = self.ms_to_serve(recent.amount) > recent.elapsed_ms;
+        is_behind && best_case.ms_to_serve(backlog) > MAX_QUEUE_MS
+    }
+
+    const fn ms_to_serve(self, amount: Amount) -> u64 {
+        amount.saturating_mul(self.fill_ms) / self.size
+    }
+}
