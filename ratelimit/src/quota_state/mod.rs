@@ -45,6 +45,8 @@ mod resize;
 mod rewind;
 pub mod rows;
 mod session;
+mod share_allocation;
+mod share_refill;
 mod share_sizes;
 mod shared_session;
 mod shares;
@@ -211,8 +213,8 @@ impl QuotaState {
         Self { index: Index::new(seed), ..Self::default() }
     }
 
-    /// Applies one command from the log. `stamp` is the time at the leader that proposed it. An older stamp does not set
-    /// cluster time back, unless the command is `Rewind`.
+    /// Applies one command from the log. `stamp` is the time at the leader that proposed it. An older stamp does not
+    /// set cluster time back, unless the command is `Rewind`.
     pub fn apply(&mut self, command: &Command, stamp: Timestamp) -> Applied {
         self.advance_time(command, stamp);
         // Whether a regional group counts as disconnected depends on the time, which has just advanced.

@@ -1,37 +1,31 @@
-//! Standing shares of buckets that refill within seconds. Since data format 4.
+//! Grants shares of buckets that refill within seconds. Since data format 4.
 //!
 //! An ordinary lease is requested, spent, reported and requested again. Between distant regions that cycle takes longer
-//! than such a bucket needs to refill, so most of the rate would be lost. A holder with steady traffic therefore states
-//! how much of the bucket it needs, and keeps that much:
+//! than such a bucket needs to refill, so most of the rate would be lost. A *holder* (a node or a regional group) with
+//! steady traffic therefore states its *demand*, and keeps that much of the bucket:
 //!
-//! - In a rolling window, the holder refills its share by itself. Every part of the bucket refills at the same fraction
-//!   of the rate as it is of the burst, so the parts together never exceed the rate or the burst.
+//! - In a rolling window, the holder refills its share by itself (see `share_refill`). A share with a fifth of the
+//!   capacity refills at a fifth of the rate, so the shares together never exceed the rate or the burst.
 //! - In windows of one second, the holder gets its share of each window a few seconds before the window begins.
 //!
-//! A share is a lease, so the quota state's invariants apply. Sizes are max-min fair, and requests that wait for an
-//! ordinary lease come first. A regional group holds the shares of its nodes as one share of the global bucket.
+//! A share is a lease, so the quota state's invariants apply. `share_allocation` computes the sizes. A regional group
+//! holds the shares of its nodes as one share of the leader's *global* bucket.
 //!
-//! A holder states its demand in an *item*, the entry for one lease in a node's batch, and learns its size from the
-//! response. A group does the same with reports and notices (see `regions`).
-//!
-//! In this file, `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount
-//! is what its holder has not spent or returned yet.
+//! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
+//! holder has not spent or returned yet.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
-use super::bucket::{RefilledElsewhere, base_capacity};
 use super::outcome::{LeaseNotification, NotificationReason, Verdict};
-use super::share_sizes::{Claim, divide_fairly, divide_margins_last};
 use crate::time::Timestamp;
-use crate::unit::{Amount, MAX_AMOUNT, Unit};
-use crate::window::{Refill, Window, are_shares_scarce};
+use crate::unit::{Amount, MAX_AMOUNT};
+use crate::window::{Refill, Window};
 
 /// Shares make room for a denied request for this long, which covers the retry of a distant node.
 const NEED_TTL_MS: u64 = 3_000;
-const SECOND_MS: u64 = 1_000;
 
 /// The state of all shares.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +79,17 @@ impl Shares {
         self.holders.contains_key(&lease)
     }
 
+    /// Whether no lease is a share.
+    pub(super) fn is_empty(&self) -> bool {
+        self.holders.is_empty()
+    }
+
+    /// What the holder of a lease asks for. `None` if the lease is not a share.
+    pub(super) fn demand_of(&self, lease: u32) -> Option<ShareDemand> {
+        self.holders.get(&lease).map(|holder| holder.demand)
+    }
+
+    /// In a regional quota state, the group's share of the global bucket.
     pub(super) fn borrowed(&self, slot: u32) -> Option<Share> {
         self.borrowed.get(&slot).copied()
     }
@@ -139,61 +144,13 @@ impl QuotaState {
 
     /// Records what requests for an ordinary lease are waiting for, so that shares and groups leave room for them.
     pub(super) fn set_need(&mut self, lease: u32, need: Amount) {
-        let has_format_4 = self.rules.is_some();
+        let has_format_4 = self.rules.is_some(); // The regional settings exist from data format 4 on.
         let has_groups = has_format_4 && !self.groups().is_empty();
         if need > 0 && (has_groups || self.has_shares(self.leases[lease].bucket)) {
             self.shares.needs.insert(lease, Need { amount: need, since: self.now });
         } else {
             self.shares.needs.remove(&lease);
         }
-    }
-
-    /// Adds to a lease what its holder has refilled by itself.
-    pub(super) fn add_refilled(&mut self, lease: u32, amount: Amount) {
-        let slot = self.leases[lease].bucket;
-        if amount == 0 {
-            return;
-        }
-        // The refill is new to the bucket, so the bucket's total grows along with the lease.
-        let Some(refills) = &mut self.buckets[slot].minted else { return };
-        refills.total = refills.total.saturating_add(amount);
-        self.add_grant(lease, amount);
-        self.report_refilled(slot, amount);
-    }
-
-    /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
-    pub(super) fn refilled_elsewhere(&self, slot: u32) -> RefilledElsewhere {
-        // A part of the rate is ceded (left) to disconnected groups, which refill on their own. That does not apply to
-        // a bucket of which no group takes an advance.
-        let ceded = self.budgets.get(&self.buckets[slot].budget).map_or(0, |entry| entry.ceded);
-        let ceded_rate = if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded };
-        RefilledElsewhere { ceded_rate, delegated_capacity: self.delegated(slot) }
-    }
-
-    /// The part of a rolling bucket's capacity that its holders refill: the shares and, if the bucket fills within
-    /// seconds, all leases and advances of regional groups.
-    fn delegated(&self, slot: u32) -> Amount {
-        let bucket = &self.buckets[slot];
-        let has_no_holders = self.shares.holders.is_empty() && self.groups().is_empty();
-        let is_refilled = bucket.minted.is_some();
-        if !is_refilled || has_no_holders {
-            return 0;
-        }
-
-        let has_format_4 = self.rules.is_some();
-        let groups_refill = has_format_4 && self.refill_of(slot).is_fast_rolling();
-        let mut delegated: Amount = 0;
-        for (lease, record) in self.bucket_leases(bucket) {
-            if self.shares.is_share(lease) || (groups_refill && self.regions.is_group(record.session)) {
-                delegated = delegated.saturating_add(record.outstanding());
-            }
-        }
-        if groups_refill {
-            for (_, advance) in self.unclaimed(slot) {
-                delegated = delegated.saturating_add(advance);
-            }
-        }
-        delegated
     }
 
     /// Computes the size of a lease's share, grants what it lacks as far as that is free, and recalls the rest from
@@ -209,8 +166,8 @@ impl QuotaState {
             self.mark_used(slot);
         }
 
-        let all = self.allocate(slot);
-        let share = all.iter().find(|(other, _)| *other == lease).map(|(_, share)| *share);
+        let allocation = self.allocate(slot);
+        let share = allocation.iter().find(|(other, _)| *other == lease).map(|(_, share)| *share);
         let share = share.unwrap_or_default();
         self.fill_share(lease, share);
 
@@ -249,16 +206,6 @@ impl QuotaState {
         }
     }
 
-    /// The demand of all holders of a bucket's shares. `None` if it has no shares.
-    pub(super) fn total_demand(&self, slot: u32) -> Option<ShareDemand> {
-        let demands = self.claimants(slot).into_iter().map(|(demand, _)| demand);
-        demands.reduce(|sum, one| ShareDemand {
-            wanted: sum.wanted.saturating_add(one.wanted),
-            min: sum.min.min(one.min),
-            nodes: sum.nodes.saturating_add(one.nodes),
-        })
-    }
-
     pub(super) fn has_shares(&self, slot: u32) -> bool {
         !self.shares.holders.is_empty()
             && self.bucket_leases(&self.buckets[slot]).any(|(lease, _)| self.shares.is_share(lease))
@@ -294,35 +241,6 @@ impl QuotaState {
         }
     }
 
-    /// The active holders of a bucket's shares, as (demand, lease).
-    fn holders_of(&self, slot: u32) -> impl Iterator<Item = (ShareDemand, u32)> {
-        let active =
-            self.bucket_leases(&self.buckets[slot]).filter(|(_, record)| self.is_active(record.session));
-        active.filter_map(|(lease, _)| Some((self.shares.holders.get(&lease)?.demand, lease)))
-    }
-
-    /// The demands for a bucket, smallest per node first, each with its lease.
-    ///
-    /// In windows of one second, holders in the previous window that have not asked for this one yet are included
-    /// without a lease. Otherwise the first holder to ask would get their part, and would have to give it back.
-    fn claimants(&self, slot: u32) -> Vec<(ShareDemand, Option<u32>)> {
-        let mut all: Vec<_> = self.holders_of(slot).map(|(demand, lease)| (demand, Some(lease))).collect();
-        let bucket = &self.buckets[slot];
-        if !all.is_empty()
-            && self.refill_of(slot) == Refill::EverySecond
-            && let Some(previous) =
-                self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(SECOND_MS)))
-        {
-            let present: BTreeSet<_> = self.bucket_leases(bucket).map(|(_, record)| record.session).collect();
-            let expected = self
-                .holders_of(previous)
-                .filter(|(_, lease)| !present.contains(&self.leases[*lease].session));
-            all.extend(expected.map(|(demand, _)| (demand, None)));
-        }
-        all.sort_unstable_by_key(|&(demand, lease)| (demand.wanted / u64::from(demand.nodes), demand, lease));
-        all
-    }
-
     /// What a lease's requests have recently been waiting for, or 0.
     pub(super) fn need_of(&self, lease: u32) -> Amount {
         match self.shares.needs.get(&lease) {
@@ -336,120 +254,5 @@ impl QuotaState {
         self.bucket_leases(&self.buckets[slot])
             .map(|(lease, _)| self.need_of(lease))
             .fold(0, Amount::saturating_add)
-    }
-
-    /// Divides a bucket among the holders of its shares, and returns each lease with its share. It changes nothing.
-    ///
-    /// Waiting requests are served from the pool first, and the holders divide the rest.
-    fn allocate(&self, slot: u32) -> Vec<(u32, Share)> {
-        let claimants = self.claimants(slot);
-        let need = self.total_need(slot);
-        // What is withheld from a holder depends on its region. One holder stands in for all of them.
-        let Some(any_lease) = claimants.iter().find_map(|(_, lease)| *lease) else { return Vec::new() };
-        let pool = self.pool(slot, any_lease);
-        let count = claimants.len() as u64;
-
-        let claim = |&(demand, lease): &(ShareDemand, Option<u32>)| Claim {
-            demand,
-            held: lease.map_or(0, |lease| self.leases[lease].outstanding()),
-        };
-        let claims: Vec<Claim> = claimants.iter().map(claim).collect();
-        let available = pool.saturating_sub(need);
-        let sizes = self.divide(slot, available, &claims);
-        let left = available - sizes.iter().sum::<Amount>();
-
-        let mut still_to_grant = need;
-        let mut already_held = 0;
-        let mut shares = Vec::with_capacity(claims.len());
-        for (index, Claim { demand, held }) in claims.into_iter().enumerate() {
-            let size = sizes[index];
-            still_to_grant = still_to_grant.saturating_add(size.saturating_sub(held));
-            already_held += held;
-            if let (_, Some(lease)) = claimants[index] {
-                shares.push((lease, Share { size, is_limited: size < demand.wanted }));
-            }
-        }
-
-        // Half of what nobody wants is spread evenly. The other half stays free for ordinary leases and new shares.
-        let extra = left / (2 * count);
-        // A holder that has more than its share may keep it, unless the bucket is contended: the holders together have
-        // more than the pool, or the free amount does not cover what is still to be granted.
-        let is_contended =
-            already_held > pool || still_to_grant > self.grantable(slot, self.leases[any_lease].session);
-        for (lease, share) in &mut shares {
-            // Only a group has both a share and waiting requests. What was set aside for them is added to its share.
-            let for_waiting = self.need_of(*lease).min(pool);
-            let kept = if is_contended { 0 } else { self.leases[*lease].outstanding() };
-            share.size = (share.size + extra + for_waiting).max(kept);
-        }
-        shares
-    }
-
-    /// The part of `amount` that each claim to a bucket gets.
-    fn divide(&self, slot: u32, amount: Amount, claims: &[Claim]) -> Vec<Amount> {
-        if self.grants_margins_last_in(slot) {
-            return divide_margins_last(amount, claims);
-        }
-        let demands: Vec<ShareDemand> = claims.iter().map(|claim| claim.demand).collect();
-        divide_fairly(amount, &demands)
-    }
-
-    /// Whether the margins of a bucket's holders are handed out last, as they are for a global limit on requests.
-    ///
-    /// The exception is a scarce rolling bucket that groups share. Their nodes keep switching between shares and
-    /// ordinary leases, and a group without a margin would leave some of them waiting until they time out.
-    fn grants_margins_last_in(&self, slot: u32) -> bool {
-        let rule = self.rule_of(slot);
-        if !self.grants_margins_last || self.group_state().is_some() || rule.unit != Unit::Requests {
-            return false;
-        }
-        let is_scarce = are_shares_scarce(base_capacity(rule), 1, self.node_regions.len() as u64);
-        let is_exception = is_scarce && self.is_rolling(slot) && !self.groups().is_empty();
-        !is_exception
-    }
-
-    /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.
-    /// Reserves are seen from the region that holds `any_lease`.
-    fn pool(&self, slot: u32, any_lease: u32) -> Amount {
-        let bucket = &self.buckets[slot];
-        let is_deleted = self.budgets[&bucket.budget].deleted;
-        if is_deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() {
-            return 0;
-        }
-
-        // Leases can be recalled only from holders that still respond.
-        let free = self.free(slot);
-        let active = self.bucket_leases(bucket).filter(|(_, record)| self.is_active(record.session));
-        let recallable: i128 = active.map(|(_, record)| i128::from(record.outstanding())).sum();
-        let withheld = self.withheld(slot, self.leases[any_lease].session);
-        let unresponsive_advances = withheld.silent;
-
-        let pool = match self.group_state() {
-            // A partitioned group has only what it holds, and the spend that it can refill by itself.
-            Some(group_state) if group_state.is_partitioned(self.now) => {
-                free + recallable + i128::from(self.unrefilled(slot))
-            }
-            // A connected group divides its own share of the global bucket.
-            Some(_) => match self.shares.borrowed(slot).unwrap_or_default() {
-                // The group has asked for more than it got, so this is all there is.
-                Share { size, is_limited: true } => i128::from(size),
-                // The group can ask for more, so it counts on getting all that its nodes want and wait for.
-                Share { size, is_limited: false } => {
-                    let wanted = self.total_demand(slot).unwrap_or_default().wanted;
-                    i128::from(size.max(wanted.saturating_add(self.total_need(slot))))
-                }
-            },
-            // In a global rolling bucket that is not overdrawn, all spend will be refilled. The whole capacity counts,
-            // except for what unresponsive holders have.
-            None if self.is_rolling(slot) && free >= 0 => {
-                let unresponsive_leases = i128::from(bucket.outstanding) - recallable;
-                i128::from(base_capacity(self.rule_of(slot))) - (unresponsive_leases + unresponsive_advances)
-            }
-            // In any other global bucket, only the unspent amount counts, without the reserves of other regions.
-            None => free + recallable - unresponsive_advances - withheld.reserved_unspent,
-        };
-        // An operator's credit can lift a bucket above its capacity. Shares do not get that part, because a holder that
-        // refilled it would exceed the rate.
-        Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.rule_of(slot)))
     }
 }

@@ -1,9 +1,9 @@
-//! Decides which buckets bypass the regional groups. Since data format 4.
+//! Decides which buckets *bypass* the regional groups: nodes lease them directly from the leader's global quota state,
+//! as long as they can reach it. Since data format 4.
 //!
 //! If a bucket that refills within seconds is too small to divide, not every node can have a useful share (see
-//! `shares`). Under load, groups would keep passing its few units to each other, and lose much of the rate. From when
-//! such a bucket runs short until it is idle again, nodes therefore lease it from the global quota state while they can
-//! reach it.
+//! `shares`). Under load, groups would keep passing its few units to each other, and lose much of the rate. Such a
+//! bucket therefore bypasses the groups from when it runs short until it is idle again.
 //!
 //! A lightly used bucket stays with the groups, which grant it without a round trip to another region, and keep
 //! granting it in a partition.
@@ -15,12 +15,10 @@ use crate::budget::{BucketName, Enforcement};
 use crate::quota_state::QuotaState;
 use crate::quota_state::bucket::base_capacity;
 use crate::unit::Unit;
-use crate::window::{Refill, is_divisible};
+use crate::window::{Refill, SECOND_MS, is_divisible};
 
-/// The length of a window with `Refill::EverySecond`.
-const WINDOW_MS: u64 = 1_000;
-/// A limit per second goes on bypassing the groups for this many windows without a request. The advances of as many
-/// windows are recalled ahead of time.
+/// A per-second limit keeps bypassing the groups for this many windows after its last request. The groups' advances are
+/// recalled for the same number of future windows.
 const BYPASSED_WINDOWS: u64 = 3;
 
 impl QuotaState {
@@ -29,11 +27,13 @@ impl QuotaState {
     pub fn bypasses_groups(&self, name: &BucketName, has_exact_leases: bool) -> bool {
         let Some(entry) = self.budgets.get(&name.budget) else { return false };
         let budget = entry.rule(&name.key);
-        if self.rules.is_none() || budget.enforcement != Enforcement::Strict {
+        let has_format_4 = self.rules.is_some();
+        if !has_format_4 || budget.enforcement != Enforcement::Strict {
             return false;
         }
         let capacity = base_capacity(budget);
         let refill = Refill::of(budget);
+        // A budget with slots limits concurrent requests, not their rate.
         let is_rate = matches!(refill, Refill::Rolling { .. } | Refill::EverySecond) && !budget.has_slots();
         if is_rate && capacity < self.region_count() as u64 {
             return true; // Not even every region can have an advance.
@@ -43,7 +43,9 @@ impl QuotaState {
         }
 
         if refill == Refill::EverySecond {
-            return has_exact_leases && budget.unit == Unit::Requests && self.bypasses_each_second(name);
+            return has_exact_leases
+                && budget.unit == Unit::Requests
+                && self.is_per_second_limit_bypassed(name);
         }
         let Some(window) = budget.window.span_at(self.now) else { return false };
         refill.is_fast_rolling()
@@ -57,49 +59,51 @@ impl QuotaState {
             return;
         }
         let name = self.buckets[slot].name();
-        if !self.bypasses_each_second(&name) {
+        if !self.is_per_second_limit_bypassed(&name) {
             return;
         }
         for ahead in 1..=BYPASSED_WINDOWS {
-            if let Ok(next) = self.bucket_ahead(&name, self.now.plus(ahead * WINDOW_MS)) {
+            if let Ok(next) = self.bucket_ahead(&name, self.now.plus(ahead * SECOND_MS)) {
                 self.recall_groups(next, None, Urgency::Needed);
             }
         }
     }
 
-    /// Whether a rolling bucket is short, or already bypasses the groups.
+    /// Whether a holder has demand for a rolling bucket, or a node already bypasses its group for it.
     fn is_rolling_bucket_bypassed(&self, slot: u32) -> bool {
         self.bucket_leases(&self.buckets[slot])
-            .any(|(lease, _)| self.is_bypassing(lease) || self.wants_more(lease))
+            .any(|(lease, _)| self.is_held_by_bypassing_node(lease) || self.has_demand(lease))
     }
 
     /// Whether a limit per second was contended in one of its recent windows, or bypassed the groups in one.
-    fn bypasses_each_second(&self, name: &BucketName) -> bool {
+    fn is_per_second_limit_bypassed(&self, name: &BucketName) -> bool {
         let Ok(current) = self.current_window(name) else { return false };
-        let starts = (0..=BYPASSED_WINDOWS).map(|back| current.start.minus(back * WINDOW_MS));
-        starts.filter_map(|start| self.find(name, start)).any(|slot| {
+        let starts = (0..=BYPASSED_WINDOWS).map(|back| current.start.minus(back * SECOND_MS));
+        let mut recent_slots = starts.filter_map(|start| self.find(name, start));
+        recent_slots.any(|slot| {
             let mut leases = self.bucket_leases(&self.buckets[slot]);
-            leases.any(|(lease, _)| self.is_bypassing(lease)) || self.is_contended(slot)
+            leases.any(|(lease, _)| self.is_held_by_bypassing_node(lease)) || self.is_contended(slot)
         })
     }
 
-    /// Whether a window of one second is short in a way that shares cannot mend. They do serve a single group, as long
-    /// as the limit has a request for each of its busy nodes.
+    /// Whether a one-second window has demand that shares cannot serve. Shares are enough only if all demand comes from
+    /// one group, and the limit has at least one request for each busy node.
     fn is_contended(&self, slot: u32) -> bool {
-        let mut short = self.bucket_leases(&self.buckets[slot]).filter(|(lease, _)| self.wants_more(*lease));
-        let Some((_, first)) = short.next() else { return false };
-        let is_single_group = self.regions.is_group(first.session) && short.next().is_none();
+        let mut with_demand =
+            self.bucket_leases(&self.buckets[slot]).filter(|(lease, _)| self.has_demand(*lease));
+        let Some((_, first)) = with_demand.next() else { return false };
+        let is_single_group = self.regions.is_group(first.session) && with_demand.next().is_none();
         let busy_nodes = self.total_demand(slot).map_or(0, |demand| u64::from(demand.nodes));
         !is_single_group || busy_nodes > base_capacity(self.rule_of(slot))
     }
 
     /// Whether requests wait for a lease, or its holder has steady traffic and therefore keeps a share.
-    fn wants_more(&self, lease: u32) -> bool {
+    fn has_demand(&self, lease: u32) -> bool {
         self.need_of(lease) > 0 || self.shares.is_share(lease)
     }
 
-    /// Whether a lease belongs to a node that could have used a group.
-    fn is_bypassing(&self, lease: u32) -> bool {
+    /// Whether a lease belongs to a node whose region has a group.
+    fn is_held_by_bypassing_node(&self, lease: u32) -> bool {
         let session = self.leases[lease].session;
         let has_group = |region: &str| self.groups().values().any(|group| group.region == region);
         !self.regions.is_group(session) && self.region_of(session).is_some_and(has_group)

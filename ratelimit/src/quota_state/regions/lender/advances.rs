@@ -1,5 +1,5 @@
-//! Sizes and renews advances: the amounts that regional groups may spend without asking the leader's *global* quota
-//! state. This file is the leader's side. A group sends it *reports*, and receives numbered *notices*.
+//! Announces and renews advances: the amounts that regional groups may spend without asking the leader. This file is
+//! the leader's side. A group sends it *reports*, and receives numbered *notices*. `advance_size` computes the amounts.
 //!
 //! The leader must not grant to others what a group may still take, so it *withholds* an advance until the group
 //! *claims* it, by reporting that it took it. An advance changes in an order that never lets both spend the same
@@ -10,32 +10,28 @@
 //! smaller:  announce it in a notice ─▶ a report confirms the notice ─▶ withhold less
 //! ```
 //!
-//! - A budget's *terms* are the notice with its definition and the group's advance.
-//! - A *grant permit* is the deadline until which a group may use its advances.
-//! - A bucket whose override is below the budget's limit is *exempt*: groups take no advance of it.
-//! - To *mint* is to refill a rolling bucket. A *fast* bucket is one that fills within ten seconds.
+//! A budget's *terms* are the notice with its definition and the group's advance. A *grant permit* is the deadline
+//! until which a group may use its advances. A bucket whose override is below the budget's limit is *exempt* from
+//! advances.
 //!
 //! `id` is a group's session, and `slot` is the index of a bucket. `rules` holds the cluster's regional settings. It is
 //! `None` before data format 4, and commands must then have the effect that they have in older releases.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::Phase;
-use crate::budget::{BudgetId, Enforcement};
+use crate::budget::BudgetId;
 use crate::overrides::Definition;
-use crate::quota_state::bucket::{Bucket, base_capacity};
+use crate::quota_state::bucket::Bucket;
 use crate::quota_state::command::SessionId;
-use crate::quota_state::regions::DISCONNECTED_AFTER_MS;
 use crate::quota_state::regions::messages::{Advance, NoticeKind, Urgency};
 use crate::quota_state::{BudgetEntry, QuotaState};
-use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Refill;
 
-/// At most half of a budget is advanced to regions. The rest is granted on demand, without a recall.
-const ADVANCE_DIVISOR: u64 = 2;
+/// The value of `Group::regions` that makes the group's next report recompute its advances. The real count is never 0.
+const STALE_REGION_COUNT: usize = 0;
 
 /// One group's advance on one budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,8 +55,8 @@ impl AdvanceState {
 }
 
 impl QuotaState {
-    /// A bucket's advances that groups may have taken but have not claimed. A claim opens a lease, so a group with a
-    /// lease on the bucket has none. Neither has one whose grant permit ends before the window begins.
+    /// A bucket's advances that groups may have taken but have not claimed. A group that has a lease on the bucket has
+    /// already claimed its advance, and a group whose grant permit ends before the window begins cannot take one.
     pub(in crate::quota_state) fn unclaimed(&self, slot: u32) -> impl Iterator<Item = (SessionId, Amount)> {
         let bucket = &self.buckets[slot];
         self.groups().iter().filter_map(move |(id, group)| {
@@ -105,7 +101,6 @@ impl QuotaState {
         self.age_demand(id);
 
         // All advances depend on the number of regions, so all are recomputed if it differs from the stored one.
-        // `invalidate_advances` forces this by storing 0.
         let regions = self.region_count();
         let group = self.group_mut(id);
         if group.regions != regions {
@@ -122,13 +117,13 @@ impl QuotaState {
     fn renew_grant_permit(&mut self, id: SessionId) {
         let rules = self.rules.unwrap_or_default();
         let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
-        let before = match announced {
+        let old_until = match announced {
             Some((announced_until, _notice)) => announced_until,
             None => self.groups()[&id].until,
         };
         let until = self.now.plus(rules.grant_permit_ms());
-        let is_shortened = until < before;
-        let is_renewal_due = until.since(before) >= rules.renewal_ms();
+        let is_shortened = until < old_until;
+        let is_renewal_due = until.since(old_until) >= rules.renewal_ms();
         if !is_shortened && !is_renewal_due {
             return;
         }
@@ -138,7 +133,7 @@ impl QuotaState {
         let group = self.group_mut(id);
         group.until = group.until.max(until);
         // The advances now also apply to the windows that begin in the added time.
-        self.recall_for_advance(id, |bucket| (before..until).contains(&bucket.window.start));
+        self.recall_for_advance(id, |bucket| (old_until..until).contains(&bucket.window.start));
         self.group_mut(id).push_notice(NoticeKind::GrantPermit { until });
         let notice = self.groups()[&id].notice_count();
         if let Some(demand) = self.demand.get_mut(&id) {
@@ -152,8 +147,8 @@ impl QuotaState {
         advances.map(|state| state.withheld.amount).any(|amount| amount > 0)
     }
 
-    /// Refills the fast buckets up to now. Groups refill their own advances of such a bucket, so the rate that is left
-    /// for this quota state depends on the advances. Call this before an advance shrinks.
+    /// Refills ("mints") the rolling buckets that fill within ten seconds, up to now. Groups refill their own advances
+    /// of such a bucket, so the rate that is left for the leader depends on the advances. Call this before one shrinks.
     pub(super) fn mint_fast_buckets(&mut self) {
         let has_fast = |entry: &BudgetEntry| {
             let mut definitions = entry.overridden.values().chain([&entry.budget]);
@@ -192,15 +187,14 @@ impl QuotaState {
         self.cede_rates(self.now);
     }
 
-    /// Makes each group's next report recompute its advances. See [`Self::invalidate_advances_of`].
+    /// Makes each group's next report recompute its advances.
     pub(in crate::quota_state::regions) fn invalidate_advances(&mut self) {
-        self.regions.groups.values_mut().for_each(|group| group.regions = 0);
+        self.regions.groups.values_mut().for_each(|group| group.regions = STALE_REGION_COUNT);
     }
 
-    /// Makes one group's next report recompute its advances. `renew_group` does that when the stored number of regions
-    /// differs from the real one, which is never 0.
+    /// Makes one group's next report recompute its advances.
     pub(super) fn invalidate_advances_of(&mut self, id: SessionId) {
-        self.group_mut(id).regions = 0;
+        self.group_mut(id).regions = STALE_REGION_COUNT;
     }
 
     /// Recomputes a group's advances on `budgets`, and sends the terms that have changed.
@@ -225,16 +219,8 @@ impl QuotaState {
                 continue;
             }
 
-            let has_exemption_ended = self.announce_exemptions(id, budget);
+            let is_raised = self.record_advance(id, budget, advance);
             terms.push((budget, advance));
-            let group = self.group_mut(id);
-            let Some(advance) = advance else {
-                group.advances.remove(&budget);
-                continue;
-            };
-            let state = group.advances.entry(budget).or_default();
-            let is_raised = advance.amount > state.announced.amount || has_exemption_ended;
-            state.announce(advance);
             if has_buckets && is_raised {
                 raised.insert(budget);
             }
@@ -251,6 +237,21 @@ impl QuotaState {
         if self.group_mut(id).is_alone {
             self.cede_rates(self.now);
         }
+    }
+
+    /// Announces a budget's exemptions to a group, and records its new advance, which is `None` for a deleted budget.
+    /// Returns whether the group may now take more from some bucket than before.
+    fn record_advance(&mut self, id: SessionId, budget: BudgetId, advance: Option<Advance>) -> bool {
+        let has_exemption_ended = self.announce_exemptions(id, budget);
+        let group = self.group_mut(id);
+        let Some(advance) = advance else {
+            group.advances.remove(&budget);
+            return false;
+        };
+        let state = group.advances.entry(budget).or_default();
+        let is_larger = advance.amount > state.announced.amount;
+        state.announce(advance);
+        is_larger || has_exemption_ended
     }
 
     /// Sends a group a budget's definition and advance. Without an advance, the group deletes the budget.
@@ -283,117 +284,5 @@ impl QuotaState {
                 self.send_recall(id, slot, Urgency::None);
             }
         }
-    }
-
-    /// The advance that a group should have on a budget, or `None` if the budget is deleted.
-    ///
-    /// It is the region's reserve, plus an equal part of half of the unreserved capacity. For example, with a capacity
-    /// of 1,000, two regions and no reserves, each gets 250. That part is capped at what the group's recent spend
-    /// justifies, and the total at what the other groups' advances leave.
-    fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
-        let rule = &self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget;
-        let group = &self.groups()[&id];
-        // There is no advance on a budget that is retired or enforces a provider's capacity (these are not "listed"),
-        // or on a shadow budget, which is not enforced. Nor is there one on a budget per client session, whose buckets
-        // close after `idle_ms`. A group keeps a bucket open until it holds a full advance again, so an exhausted
-        // bucket would never close.
-        let takes_none =
-            !rule.is_listed() || rule.enforcement == Enforcement::Shadow || rule.idle_ms().is_some();
-        if takes_none || group.phase == Phase::Closing {
-            return Some(Advance::default());
-        }
-
-        let reserves = self.reserved(budget);
-        let own_reserve = reserves.and_then(|all| all.get(&group.region)).copied().unwrap_or(0);
-        let all_reserves: Amount = reserves.into_iter().flat_map(BTreeMap::values).sum();
-        let other_groups = self.groups().iter().filter(|(other, _)| **other != id);
-        let other_advances =
-            other_groups.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
-
-        // The group's part of `total`, which is either the capacity or the refill rate. `max` caps the equal part, and
-        // `field` reads the matching field of another group's advance.
-        let part = |total: Amount, max: Amount, field: fn(Advance) -> Amount| {
-            let left_by_others = other_advances.clone().map(field).fold(total, Amount::saturating_sub);
-            let unreserved = total.saturating_sub(all_reserves);
-            // If the limit is small, one unit for each region is better than none.
-            let has_unit_for_each = self.rules.is_some() && unreserved >= regions as u64;
-            let min = Amount::from(has_unit_for_each);
-            let equal_part = unreserved / (ADVANCE_DIVISOR * regions as u64);
-            left_by_others.min(own_reserve + equal_part.clamp(min, max))
-        };
-
-        // A disconnected group refills a rolling bucket at its part of the rate. A bucket that fills within seconds
-        // needs no such part, because its holders always refill it (see `shares`).
-        let refill = Refill::of(rule);
-        let is_refilled_by_holders = self.rules.is_some() && refill.is_fast_rolling();
-        let has_rate = matches!(refill, Refill::Rolling { .. }) && !is_refilled_by_holders;
-        Some(Advance {
-            amount: part(base_capacity(rule), self.demanded(id, budget), |one| one.amount),
-            rate: if has_rate { part(rule.limit, Amount::MAX, |one| one.rate) } else { 0 },
-        })
-    }
-
-    /// The number of regions that have a node or a live group. It is at least 1.
-    pub(in crate::quota_state::regions) fn region_count(&self) -> usize {
-        let live = self.groups().values().filter(|group| group.phase != Phase::Lost);
-        self.node_regions
-            .values()
-            .chain(live.map(|group| &group.region))
-            .collect::<BTreeSet<_>>()
-            .len()
-            .max(1)
-    }
-
-    /// Runs before each command. A group that has stopped reporting refills rolling buckets on its own, so this quota
-    /// state stops using that group's part of the refill rate, effective from when the group became disconnected.
-    pub(in crate::quota_state) fn detect_disconnected(&mut self) {
-        let now = self.now;
-        // The earliest time at which a group became disconnected or stopped being so. `None` if no group did.
-        let mut earliest_change = None;
-        for group in self.regions.groups.values_mut() {
-            let disconnected_at = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
-            // `is_alone` means that the group is disconnected and refills on its own. That stops when its grant permit
-            // ends.
-            let is_alone = disconnected_at < now && now < group.until;
-            if group.is_alone != is_alone {
-                group.is_alone = is_alone;
-                let changed_at = if is_alone { disconnected_at } else { now };
-                earliest_change = Some(earliest_change.unwrap_or(now).min(changed_at));
-            }
-        }
-        if let Some(changed_at) = earliest_change {
-            self.cede_rates(changed_at);
-        }
-    }
-
-    /// Updates the part of each rate that is ceded (left) to disconnected groups. Rolling buckets are refilled at the
-    /// old rate until `at`, and afterwards at the rate that remains.
-    pub(super) fn cede_rates(&mut self, at: Timestamp) {
-        let is_changed = |budget: &BudgetId| self.budgets[budget].ceded != self.ceded(*budget);
-        let changed: BTreeSet<BudgetId> = self.budgets.keys().copied().filter(is_changed).collect();
-        if changed.is_empty() {
-            return;
-        }
-        let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
-        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            self.mint_until(slot, at);
-        }
-        self.derive_ceded();
-    }
-
-    /// Recomputes the ceded rate of every budget from the groups.
-    pub(in crate::quota_state) fn derive_ceded(&mut self) {
-        let all: Vec<Amount> = self.budgets.keys().map(|budget| self.ceded(*budget)).collect();
-        for (entry, ceded) in self.budgets.values_mut().zip(all) {
-            entry.ceded = ceded;
-        }
-    }
-
-    /// The part of a budget's refill rate that is left to disconnected groups.
-    fn ceded(&self, budget: BudgetId) -> Amount {
-        let alone = self.groups().values().filter(|group| group.is_alone);
-        alone
-            .filter_map(|group| Some(group.advances.get(&budget)?.withheld.rate))
-            .fold(0, Amount::saturating_add)
     }
 }

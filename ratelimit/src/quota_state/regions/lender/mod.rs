@@ -1,6 +1,6 @@
 //! The global quota state's side of regional quota (see `regions` for the terms): creates, closes and abandons regional
-//! groups. `advances` decides what each group may spend without asking, `reports` applies the groups' reports, and
-//! `recalls` asks them to return amounts.
+//! groups. `advances` decides what each group may spend without asking, `reports` applies the groups' reports,
+//! `lending` serves their requests for more, and `recalls` asks them to return amounts.
 //!
 //! A group sends numbered *reports*, and receives numbered *notices*. Its *grant permit* is the deadline until which it
 //! may use its advances. It *claims* an advance by reporting that it took it. Until then, the advance is *withheld*
@@ -8,9 +8,13 @@
 //!
 //! A group is identified by a session, here called `id`. `slot` is the index of a bucket.
 
+mod advance_size;
 mod advances;
+mod availability;
+mod ceded_rates;
 mod demand;
 mod exemptions;
+mod lending;
 mod recalls;
 mod reports;
 
@@ -21,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use self::advances::AdvanceState;
 pub(in crate::quota_state) use self::demand::GroupDemand;
 pub(in crate::quota_state) use self::exemptions::Exemptions;
-use self::reports::GroupLease;
+use self::lending::GroupLease;
 use super::messages::RestoredForfeit;
 use super::messages::{Notice, NoticeKind, Notices};
 use super::{MAX_REGIONS, SKEW_MS};

@@ -1,0 +1,55 @@
+//! Estimates how much more of a bucket a regional group could get. The leader sends the estimate with every grant.
+//!
+//! A holder is *silent* if it has stopped responding, and otherwise *active*. A group's *idle* amount is what it holds
+//! and has not leased to a node. A lease's *outstanding* amount is what its holder has not spent or returned yet.
+//! `slot` is the index of a bucket, and `requester` and `lease_slot` are indexes of leases.
+
+use crate::quota_state::QuotaState;
+use crate::quota_state::lease::Recall;
+use crate::quota_state::regions::messages::Availability;
+use crate::unit::Amount;
+
+/// A region that is using a bucket is assumed to spend 1/25 of the bucket's capacity before a recall arrives.
+const RECALL_LAG_DIVISOR: u64 = 25;
+
+impl QuotaState {
+    /// How much more of its bucket the holder of the lease `requester` could get.
+    pub(super) fn availability_for(&self, requester: u32) -> Availability {
+        let slot = self.leases[requester].bucket;
+        let id = self.leases[requester].session;
+        let bucket = &self.buckets[slot];
+        let withheld = self.withheld(slot, id);
+        let capacity = bucket.capacity(self.rule_of(slot));
+        // `soon` is what a request or a recall would probably bring. `at_best` is what there would be if every active
+        // holder returned everything. `silent` is what the silent holders have.
+        let mut soon = self.free_for(slot, id) + withheld.advanced;
+        let mut at_best = self.free(slot) - withheld.silent - withheld.reserved_unspent;
+        let mut silent = withheld.silent;
+        for (lease_slot, lease) in
+            self.bucket_leases(bucket).filter(|(lease_slot, _)| *lease_slot != requester)
+        {
+            if !self.is_active(lease.session) {
+                silent += i128::from(lease.outstanding());
+                continue;
+            }
+            at_best += i128::from(lease.outstanding());
+            let expected_return = match self.group_lease(lease_slot) {
+                // A group that uses the bucket spends some more before a recall arrives, and returns half of the rest.
+                Some(lent) if lent.is_in_use => lent.idle.saturating_sub(capacity / RECALL_LAG_DIVISOR) / 2,
+                // Any other holder may return everything, unless it was recalled already.
+                Some(_) | None if lease.recall == Recall::No => lease.outstanding(),
+                Some(_) | None => 0,
+            };
+            soon += i128::from(expected_return);
+        }
+
+        let non_negative = |amount: i128| Amount::try_from(amount).unwrap_or(0);
+        Availability {
+            soon: non_negative(soon.min(at_best)),
+            at_best: non_negative(at_best),
+            silent: non_negative(silent),
+            returned: self.leases[requester].returned,
+            capacity,
+        }
+    }
+}

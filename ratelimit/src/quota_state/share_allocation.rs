@@ -1,0 +1,194 @@
+//! Decides how large each share of a bucket may be (see `shares`). It changes no state.
+//!
+//! The *pool* is the amount that all shares together can have. Requests that wait for an ordinary lease are served from
+//! it first, and `share_sizes` divides the rest among the *holders*, which are nodes or regional groups. The code runs
+//! both in the leader's *global* quota state and in that of a regional group, which divides its own share.
+//!
+//! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
+//! holder has not spent or returned yet. A holder is *active* while it responds.
+
+use std::collections::BTreeSet;
+
+use super::QuotaState;
+use super::bucket::base_capacity;
+use super::share_sizes::{Claim, divide_fairly, divide_margins_last};
+use super::shares::{Share, ShareDemand};
+use crate::time::Timestamp;
+use crate::unit::{Amount, Unit};
+use crate::window::{Refill, SECOND_MS, are_shares_scarce};
+
+/// A holder that competes for a bucket.
+#[derive(Clone, Copy)]
+struct Claimant {
+    demand: ShareDemand,
+    /// `None` if the holder has not asked for this window yet, but is expected to.
+    lease: Option<u32>,
+}
+
+impl QuotaState {
+    /// Divides a bucket among the holders of its shares, and returns each lease with its share.
+    pub(super) fn allocate(&self, slot: u32) -> Vec<(u32, Share)> {
+        let claimants = self.claimants(slot);
+        let need = self.total_need(slot);
+        // What is withheld from a holder depends on its region. One holder stands in for all of them.
+        let Some(any_lease) = claimants.iter().find_map(|claimant| claimant.lease) else { return Vec::new() };
+        let pool = self.pool(slot, any_lease);
+
+        let claim = |claimant: &Claimant| Claim {
+            demand: claimant.demand,
+            held: claimant.lease.map_or(0, |lease| self.leases[lease].outstanding()),
+        };
+        let claims: Vec<Claim> = claimants.iter().map(claim).collect();
+        let available = pool.saturating_sub(need);
+        let sizes = self.divide(slot, available, &claims);
+
+        // Half of what nobody wants is spread evenly. The other half stays free for ordinary leases and new shares.
+        let unwanted = available - sizes.iter().sum::<Amount>();
+        let extra = unwanted / (2 * claimants.len() as u64);
+
+        // A holder that has more than its share may keep it, unless the bucket is contended: the holders together have
+        // more than the pool, or the free amount does not cover what is still to be granted.
+        let mut still_to_grant = need;
+        let mut already_held = 0;
+        for (claim, size) in claims.iter().zip(&sizes) {
+            still_to_grant = still_to_grant.saturating_add(size.saturating_sub(claim.held));
+            already_held += claim.held;
+        }
+        let is_contended =
+            already_held > pool || still_to_grant > self.grantable(slot, self.leases[any_lease].session);
+
+        let mut shares = Vec::with_capacity(claimants.len());
+        for (claimant, fair_size) in claimants.iter().zip(sizes) {
+            let Some(lease) = claimant.lease else { continue };
+            // Only a group has both a share and waiting requests. What was set aside for them is added to its share.
+            let for_waiting = self.need_of(lease).min(pool);
+            let may_keep = if is_contended { 0 } else { self.leases[lease].outstanding() };
+            let size = (fair_size + extra + for_waiting).max(may_keep);
+            shares.push((lease, Share { size, is_limited: fair_size < claimant.demand.wanted }));
+        }
+        shares
+    }
+
+    /// The demand of all holders of a bucket's shares. `None` if it has no shares.
+    pub(super) fn total_demand(&self, slot: u32) -> Option<ShareDemand> {
+        let demands = self.claimants(slot).into_iter().map(|claimant| claimant.demand);
+        demands.reduce(|sum, one| ShareDemand {
+            wanted: sum.wanted.saturating_add(one.wanted),
+            min: sum.min.min(one.min),
+            nodes: sum.nodes.saturating_add(one.nodes),
+        })
+    }
+
+    /// The holders that compete for a bucket, smallest demand per node first.
+    ///
+    /// In windows of one second, this includes the previous window's holders that have not asked for this one yet.
+    /// Otherwise the first holder to ask would get their part, and would have to give it back.
+    fn claimants(&self, slot: u32) -> Vec<Claimant> {
+        let mut all: Vec<Claimant> =
+            self.holders_of(slot).map(|(demand, lease)| Claimant { demand, lease: Some(lease) }).collect();
+        let bucket = &self.buckets[slot];
+        if !all.is_empty()
+            && self.refill_of(slot) == Refill::EverySecond
+            && let Some(previous_slot) =
+                self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(SECOND_MS)))
+        {
+            let present: BTreeSet<_> = self.bucket_leases(bucket).map(|(_, record)| record.session).collect();
+            for (demand, lease) in self.holders_of(previous_slot) {
+                if !present.contains(&self.leases[lease].session) {
+                    all.push(Claimant { demand, lease: None });
+                }
+            }
+        }
+        all.sort_unstable_by_key(|&Claimant { demand, lease }| {
+            (demand.wanted / u64::from(demand.nodes), demand, lease)
+        });
+        all
+    }
+
+    /// The active holders of a bucket's shares, as (demand, lease).
+    fn holders_of(&self, slot: u32) -> impl Iterator<Item = (ShareDemand, u32)> {
+        let active =
+            self.bucket_leases(&self.buckets[slot]).filter(|(_, record)| self.is_active(record.session));
+        active.filter_map(|(lease, _)| Some((self.shares.demand_of(lease)?, lease)))
+    }
+
+    /// The part of `amount` that each claim to a bucket gets.
+    fn divide(&self, slot: u32, amount: Amount, claims: &[Claim]) -> Vec<Amount> {
+        if self.grants_margins_last_in(slot) {
+            return divide_margins_last(amount, claims);
+        }
+        let demands: Vec<ShareDemand> = claims.iter().map(|claim| claim.demand).collect();
+        divide_fairly(amount, &demands)
+    }
+
+    /// Whether the margins of a bucket's holders are handed out last, as they are for a global limit on requests.
+    ///
+    /// The exception is a scarce rolling bucket that groups share. Their nodes keep switching between shares and
+    /// ordinary leases, and a group without a margin would leave some of them waiting until they time out.
+    fn grants_margins_last_in(&self, slot: u32) -> bool {
+        let rule = self.rule_of(slot);
+        if !self.grants_margins_last || self.group_state().is_some() || rule.unit != Unit::Requests {
+            return false;
+        }
+        let is_scarce = are_shares_scarce(base_capacity(rule), 1, self.node_regions.len() as u64);
+        let is_exception = is_scarce && self.is_rolling(slot) && !self.groups().is_empty();
+        !is_exception
+    }
+
+    /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.
+    /// Reserves are seen from the region that holds `any_lease`.
+    fn pool(&self, slot: u32, any_lease: u32) -> Amount {
+        let bucket = &self.buckets[slot];
+        let is_deleted = self.budgets[&bucket.budget].deleted;
+        if is_deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() {
+            return 0;
+        }
+
+        let pool = match self.group_state() {
+            None => self.global_pool(slot, any_lease),
+            // A partitioned group has only what it holds, and the spend that it can refill by itself.
+            Some(group_state) if group_state.is_partitioned(self.now) => {
+                self.free(slot) + self.held_by_active(slot) + i128::from(self.unrefilled(slot))
+            }
+            Some(_) => i128::from(self.connected_group_pool(slot)),
+        };
+        // An operator's credit can lift a bucket above its capacity. Shares do not get that part, because a holder that
+        // refilled it would exceed the rate.
+        Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.rule_of(slot)))
+    }
+
+    /// The pool of a bucket in the global quota state. It may be negative.
+    fn global_pool(&self, slot: u32, any_lease: u32) -> i128 {
+        let free = self.free(slot);
+        let recallable = self.held_by_active(slot);
+        let withheld = self.withheld(slot, self.leases[any_lease].session);
+        let unresponsive_advances = withheld.silent;
+        if self.is_rolling(slot) && free >= 0 {
+            // In a rolling bucket that is not overdrawn, all spend will be refilled. The whole capacity counts, except
+            // for what unresponsive holders have.
+            let unresponsive_leases = i128::from(self.buckets[slot].outstanding) - recallable;
+            return i128::from(base_capacity(self.rule_of(slot)))
+                - (unresponsive_leases + unresponsive_advances);
+        }
+        // Otherwise only the unspent amount counts, without the reserves of other regions.
+        free + recallable - unresponsive_advances - withheld.reserved_unspent
+    }
+
+    /// The pool of a regional group that can reach the leader: the group's own share of the global bucket.
+    fn connected_group_pool(&self, slot: u32) -> Amount {
+        let share = self.shares.borrowed(slot).unwrap_or_default();
+        if share.is_limited {
+            return share.size; // The group has asked for more than it got, so this is all there is.
+        }
+        // The group can ask for more, so it counts on getting all that its nodes want and wait for.
+        let wanted = self.total_demand(slot).unwrap_or_default().wanted;
+        share.size.max(wanted.saturating_add(self.total_need(slot)))
+    }
+
+    /// The outstanding amount of a bucket's active holders. Only their leases can be recalled.
+    fn held_by_active(&self, slot: u32) -> i128 {
+        let active =
+            self.bucket_leases(&self.buckets[slot]).filter(|(_, record)| self.is_active(record.session));
+        active.map(|(_, record)| i128::from(record.outstanding())).sum()
+    }
+}

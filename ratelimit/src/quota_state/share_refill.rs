@@ -1,0 +1,64 @@
+//! Accounts for the part of a rolling bucket that its holders refill by themselves (see `shares`). The quota state must
+//! not refill that part as well, or the bucket would exceed its rate.
+//!
+//! For example, if shares hold 30 of a bucket's capacity of 100, their holders refill at 30% of the rate, and the quota
+//! state at 70%. The 30 are *delegated*.
+//!
+//! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
+//! holder has not spent or returned yet.
+
+use super::QuotaState;
+use super::bucket::RefilledElsewhere;
+use crate::unit::Amount;
+
+impl QuotaState {
+    /// Adds to a lease what its holder has refilled by itself.
+    pub(super) fn add_refilled(&mut self, lease: u32, amount: Amount) {
+        let slot = self.leases[lease].bucket;
+        if amount == 0 {
+            return;
+        }
+        // The refill is new to the bucket, so the bucket's total grows along with the lease.
+        // Only a rolling bucket has `minted`.
+        let Some(refills) = &mut self.buckets[slot].minted else { return };
+        refills.total = refills.total.saturating_add(amount);
+        self.add_grant(lease, amount);
+        self.report_refilled(slot, amount);
+    }
+
+    /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
+    pub(super) fn refilled_elsewhere(&self, slot: u32) -> RefilledElsewhere {
+        // A part of the rate is ceded (left) to disconnected groups, which refill on their own. That does not apply to
+        // an exempt bucket, of which no group takes an advance.
+        let ceded = self.budgets.get(&self.buckets[slot].budget).map_or(0, |entry| entry.ceded);
+        let ceded_rate = if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded };
+        RefilledElsewhere { ceded_rate, delegated_capacity: self.delegated(slot) }
+    }
+
+    /// The part of a rolling bucket's capacity that its holders refill: the shares and, if the bucket fills within
+    /// seconds, all leases and advances of regional groups.
+    fn delegated(&self, slot: u32) -> Amount {
+        let bucket = &self.buckets[slot];
+        let has_no_holders = self.shares.is_empty() && self.groups().is_empty();
+        let is_rolling = bucket.minted.is_some();
+        if !is_rolling || has_no_holders {
+            return 0;
+        }
+
+        let has_format_4 = self.rules.is_some();
+        let groups_refill = has_format_4 && self.refill_of(slot).is_fast_rolling();
+        let mut delegated: Amount = 0;
+        for (lease, record) in self.bucket_leases(bucket) {
+            if self.shares.is_share(lease) || (groups_refill && self.regions.is_group(record.session)) {
+                delegated = delegated.saturating_add(record.outstanding());
+            }
+        }
+        if groups_refill {
+            // A group may already be using an advance that it has not reported ("claimed") yet.
+            for (_, advance) in self.unclaimed(slot) {
+                delegated = delegated.saturating_add(advance);
+            }
+        }
+        delegated
+    }
+}
