@@ -1,5 +1,8 @@
-//! Compares how a cluster serves a limit on requests with one ideal counter, which gets the same arrivals and decides
-//! each of them at once.
+//! Measures how much of a small request limit a simulated cluster serves. A limit of a few requests is hard to divide
+//! among nodes, so a cluster may refuse requests that the limit allows.
+//!
+//! Each run is compared with an *ideal counter*: one central counter that gets the same arrivals and decides each of
+//! them at once. `compare` does one run. `print` runs every combination of cluster layout, window, limit and load.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +28,7 @@ const PERIODS: u64 = 150;
 const MAX_LENGTH_MS: u64 = 600_000;
 /// In a run with fewer requests, one of them is more than a percent of the result.
 const MIN_PRECISE_REQUESTS: u64 = 100;
-/// Such a run is repeated for this many times as long, if the cluster has served less than the ideal counter.
+/// If the cluster serves less than the ideal counter in an imprecise run, the run is repeated this many times as long.
 const LONG_RUN_FACTOR: u64 = 10;
 /// The traffic under a lifetime budget is spread over this time.
 const LIFETIME_MS: u64 = 60_000;
@@ -48,7 +51,7 @@ pub enum Layout {
     OneRegion,
     /// Nine nodes in three regions, which lease from the leader.
     ThreeRegions,
-    /// The same with regional groups.
+    /// Nine nodes in three regions, which lease from their regional groups.
     Groups,
 }
 
@@ -68,13 +71,13 @@ impl Layout {
     pub const ALL: [Self; 4] = [Self::OneNode, Self::OneRegion, Self::ThreeRegions, Self::Groups];
 
     fn plan(self, kind: Kind, limit: u64) -> Plan {
-        let regions = Plan { has_groups: self == Self::Groups, ..Plan::healthy(kind, limit) };
+        let three_regions = Plan { has_groups: self == Self::Groups, ..Plan::healthy(kind, limit) };
         let in_one_region =
-            |count| Plan { nodes: [count, 0, 0], latency_ms: 2, step_ms: 2, ..regions.clone() };
+            |count| Plan { nodes: [count, 0, 0], latency_ms: 2, step_ms: 2, ..three_regions.clone() };
         match self {
             Self::OneNode => in_one_region(1),
             Self::OneRegion => in_one_region(3),
-            Self::ThreeRegions | Self::Groups => regions,
+            Self::ThreeRegions | Self::Groups => three_regions,
         }
     }
 }
@@ -95,6 +98,7 @@ pub fn compare(layout: Layout, kind: Kind, limit: u64, load: Load) -> Comparison
     let mut plan = layout.plan(kind, limit);
     plan.length_ms =
         if kind == Kind::Lifetime { period_ms } else { (PERIODS * period_ms).min(MAX_LENGTH_MS) };
+    // The time between requests, if `load.percent` percent of `limit` arrive per period.
     let interval_us = period_ms * 1_000 * 100 / (load.percent * limit);
     plan.traffic = Traffic { is_random: load.is_random, interval_us, ..plan.traffic };
 
@@ -138,24 +142,35 @@ const fn period_ms(kind: Kind) -> u64 {
 
 /// The number of these arrivals that one counter would admit.
 fn serve_ideally(plan: &Plan, arrivals_ms: &[u64]) -> u64 {
-    let Kind::Rolling(period_ms) = plan.kind else {
-        let start = plan.config(Version::Current).start;
-        let window = plan.budget(plan.limit).window;
-        let mut by_window = BTreeMap::new();
-        for arrived_ms in arrivals_ms {
-            let span = window.span_at(start.plus(*arrived_ms));
-            *by_window.entry(span.map(|span| span.start)).or_insert(0) += 1;
-        }
-        return by_window.into_values().map(|arrivals: u64| arrivals.min(plan.limit)).sum();
-    };
+    if let Kind::Rolling(period_ms) = plan.kind {
+        serve_from_token_bucket(plan.limit, period_ms, arrivals_ms)
+    } else {
+        serve_per_window(plan, arrivals_ms)
+    }
+}
 
-    // A request takes `period_ms` from the bucket, and each millisecond refills `limit`.
-    let full = plan.limit * period_ms;
+/// The number of arrivals that are admitted if each window admits up to the limit.
+fn serve_per_window(plan: &Plan, arrivals_ms: &[u64]) -> u64 {
+    let start = plan.config(Version::Current).start;
+    let window = plan.budget(plan.limit).window;
+    let mut arrivals_by_window = BTreeMap::new();
+    for arrived_ms in arrivals_ms {
+        let span = window.span_at(start.plus(*arrived_ms));
+        *arrivals_by_window.entry(span.map(|span| span.start)).or_insert(0) += 1;
+    }
+    arrivals_by_window.into_values().map(|arrivals: u64| arrivals.min(plan.limit)).sum()
+}
+
+/// The number of arrivals that a token bucket admits, if it holds `limit` requests and refills them in `period_ms`.
+fn serve_from_token_bucket(limit: u64, period_ms: u64, arrivals_ms: &[u64]) -> u64 {
+    // To avoid fractions, the level is scaled by `period_ms`: a request costs `period_ms`, and each millisecond refills
+    // `limit`.
+    let full = limit * period_ms;
     let mut level = full;
     let mut previous_ms = 0;
     let mut served = 0;
     for &arrived_ms in arrivals_ms {
-        level = full.min(level + (arrived_ms - previous_ms) * plan.limit);
+        level = full.min(level + (arrived_ms - previous_ms) * limit);
         previous_ms = arrived_ms;
         if level >= period_ms {
             level -= period_ms;
@@ -165,7 +180,8 @@ fn serve_ideally(plan: &Plan, arrivals_ms: &[u64]) -> u64 {
     served
 }
 
-/// Prints a table. Each cell has the worst share and the longest median wait of all windows and loads.
+/// Prints a Markdown table with a row per limit and a column per layout. Each cell has the worst results of all windows
+/// and loads: the lowest percentage of the ideal counter's requests, and the longest median wait.
 ///
 /// # Panics
 /// If a run violates a property.
