@@ -5,8 +5,7 @@
 //! without being recalled. The grant therefore counts as spent at once, which has two effects:
 //!
 //! - A rolling bucket starts to refill at the grant. It would otherwise stay full until the node has reported the
-//!   spend,
-//!   and a limit of one request would lose that time with every request.
+//!   spend, and a limit of one request would lose that time with every request.
 //! - Another node is refused at once, instead of waiting for a recall that would return nothing.
 //!
 //! A request is thus counted at one instant between its arrival and its start. Two requests can start closer together

@@ -1,8 +1,7 @@
 //! Classifies budgets by how quickly their buckets refill, which determines how they are leased to nodes.
 //!
 //! - A *fast* bucket fills within ten seconds. An ordinary lease needs a round trip to the leader for each refill and
-//!   would
-//!   lose much of the rate, so busy nodes get shares instead (see `quota_state::shares`).
+//!   would lose much of the rate, so busy nodes get shares instead (see `quota_state::shares`).
 //! - A *slow* bucket needs more than a minute, so an amount that is lost with a node stays missing for long.
 //! - A bucket may also be too small to divide among the nodes (see `quota_state::exact`).
 

@@ -1,4 +1,5 @@
 //! Measures the recent demand for a local bucket that uses shares, and computes the share size that would serve it.
+//! The module `share_upkeep` asks the leader for that size.
 //!
 //! *Demand* is the total amount of the clients' requests, whether they were served, are waiting, or were refused for
 //! overload. A share of size `n` serves `n` units per *fill time*, which is the time that the bucket needs to refill
@@ -19,8 +20,8 @@ const MIN_AVERAGING_MS: u64 = 1_000;
 const MARGIN_PERCENT: u128 = 110;
 /// A share is sized to serve its waiting requests within this time, on top of new ones.
 const CATCH_UP_MS: u64 = 2_000;
-/// A size is rounded up if its fraction is at least this many hundredths. One request per fill time gives 1.10 with the
-/// margin, and that should still be a size of 1.
+/// A size is rounded up only from this many hundredths on: 1.14 becomes 1, and 1.15 becomes 2. One request per fill
+/// time gives 1.10 with the margin, and should still get a size of 1.
 const ROUND_UP_FROM_HUNDREDTHS: u128 = 15;
 /// The wanted size shrinks only after demand has been clearly lower for this long, because each move of a unit to
 /// another node loses some of its refill.
@@ -37,7 +38,7 @@ pub(super) struct DemandHistory {
     samples: VecDeque<(NodeTime, Amount)>,
     /// The share size to ask the leader for.
     wanted_size: Amount,
-    /// When the demand last called for about `wanted_size`.
+    /// When the demand was last not clearly lower than `wanted_size`. The delay before shrinking counts from here.
     justified_at: NodeTime,
 }
 
@@ -54,6 +55,7 @@ impl RecentDemand {
     /// For example, take a fill time of 1 s, a demand of 80 in 8 s and a backlog of 6. The demand is 10 per fill time,
     /// or 11 with the margin. Serving the backlog within 2 s takes another 3, so the size is 14.
     pub(super) fn share_size(self, backlog: Amount, fill_ms: u64) -> Amount {
+        // Converts "`amount` in `ms`" to hundredths of a unit per fill time.
         let hundredths_per_fill =
             |amount: Amount, ms: u64| u128::from(amount) * u128::from(fill_ms) * 100 / u128::from(ms);
         let averaging_ms = self.elapsed_ms.max(MIN_AVERAGING_MS);
@@ -100,11 +102,11 @@ impl DemandHistory {
     /// Moves the wanted size to `size`, which is what the demand calls for now. It rises at once, but falls only after
     /// demand has been clearly lower for `SHRINK_AFTER_MS`.
     pub(super) fn update_wanted_size(&mut self, size: Amount, now: NodeTime) {
-        let clearly_lower = self.wanted_size - self.wanted_size.div_ceil(SHRINK_DIVISOR);
+        let shrink_threshold = self.wanted_size - self.wanted_size.div_ceil(SHRINK_DIVISOR);
         if size > self.wanted_size || now.since(self.justified_at) >= SHRINK_AFTER_MS {
             self.wanted_size = size;
             self.justified_at = now;
-        } else if size > clearly_lower {
+        } else if size > shrink_threshold {
             self.justified_at = now;
         }
     }

@@ -158,7 +158,7 @@ impl LocalBucketState {
         }
     }
 
-    /// Returns to ordinary leases for a while, because the leader has rejected a request for a share.
+    /// Returns to ordinary leases for a while, because the leader has rejected a share or the budget was deleted.
     pub(super) fn pause_sharing(&mut self, now: NodeTime) {
         self.stop_sharing(now.plus(PAUSE_MS));
     }
