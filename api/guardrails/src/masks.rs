@@ -5,6 +5,8 @@
 //!
 //! A *finding* is a range of the text that a guardrail's rule matched, such as an e-mail address. Values are masked
 //! before a request goes to the model. If the response repeats a placeholder, the value is restored for the client.
+//! Values in a response can be masked too, to keep them from the client. Each value therefore has a [`Reach`], which
+//! says who may get it back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,17 +21,21 @@ use crate::scanner::Finding;
 const MAX_KEPT_BYTES: usize = 4 << 20;
 /// About what a kept value takes besides its text.
 const VALUE_BYTES: usize = 24;
-/// The max size of each of the sets `unrestorable` and `sent`.
+/// The max size of each of the sets `unrestorable` and `written_by_client`.
 const MAX_REMEMBERED_HASHES: usize = 100_000;
 
-/// Who may get a masked value back. Each variant includes the ones before it.
+/// How far a masked value may travel once it is restored. The order is `Nobody < Tools < Client`.
+///
+/// A recipient is named by the same type, as the reach that a value needs to get there. So a recipient gets a value if
+/// `value.reach >= recipient`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
-    /// Nobody.
+    /// The value is never restored.
     Nobody,
-    /// The tools behind the gateway. The value was masked in a response, to keep it from the client.
+    /// The value is restored only for the tools behind the gateway. It was masked in a response, to keep it from the
+    /// client.
     Tools,
-    /// The client too, which has sent it.
+    /// The value is restored for the tools and for the client. It came from the client's own request.
     Client,
 }
 
@@ -51,13 +57,13 @@ pub struct Masks {
     /// The distinct labels of `values`.
     labels: BTreeSet<String>,
     /// The total size of `values`.
-    bytes: usize,
+    kept_bytes: usize,
     /// The values that [`Masks::take_new`] has not returned yet.
     new: Vec<Hash>,
     /// The placeholders of values that nobody gets back.
     unrestorable: BTreeSet<Hash>,
-    /// The placeholders that were already in the client's own text.
-    sent: BTreeSet<Hash>,
+    /// The placeholders that the client's request already contained, as opposed to those that masking put there.
+    written_by_client: BTreeSet<Hash>,
 }
 
 impl Masks {
@@ -68,10 +74,10 @@ impl Masks {
             key: hmac::Key::new(hmac::HMAC_SHA256, key.as_ref()),
             values: BTreeMap::new(),
             labels: BTreeSet::new(),
-            bytes: 0,
+            kept_bytes: 0,
             new: Vec::new(),
             unrestorable: BTreeSet::new(),
-            sent: BTreeSet::new(),
+            written_by_client: BTreeSet::new(),
         }
     }
 
@@ -79,25 +85,28 @@ impl Masks {
     pub fn mask(&mut self, text: &str, mut findings: Vec<(Finding, Reach)>) -> Vec<Replacement> {
         merge_overlaps(&mut findings);
 
-        let replace = |(Finding { label, range, replacement, .. }, reach)| {
-            // An external guardrail service chose its own replacement. Such a value is never restored.
-            if let Some(text) = replacement {
-                return Replacement { range, text };
+        findings.into_iter().map(|(finding, reach)| self.mask_finding(text, finding, reach)).collect()
+    }
+
+    /// Returns the replacement for one finding, and keeps its value if anyone may get it back.
+    fn mask_finding(&mut self, text: &str, finding: Finding, reach: Reach) -> Replacement {
+        let Finding { label, range, replacement, .. } = finding;
+        // An external guardrail service chose its own replacement. Such a value is never restored.
+        if let Some(replacement) = replacement {
+            return Replacement { range, text: replacement };
+        }
+        let value = &text[range.clone()];
+        let hash = self.hash(value);
+        if reach == Reach::Nobody {
+            insert_bounded(&mut self.unrestorable, hash);
+        } else {
+            let masked = MaskedValue { label: label.to_string(), text: value.to_owned(), reach };
+            let is_new = self.add(hash, masked);
+            if is_new {
+                self.new.push(hash);
             }
-            let value = &text[range.clone()];
-            let hash = self.hash(value);
-            if reach == Reach::Nobody {
-                insert_bounded(&mut self.unrestorable, hash);
-            } else {
-                let masked = MaskedValue { label: label.to_string(), text: value.to_owned(), reach };
-                let is_new = self.add(hash, masked);
-                if is_new {
-                    self.new.push(hash);
-                }
-            }
-            Replacement { range, text: placeholder(&label, hash) }
-        };
-        findings.into_iter().map(replace).collect()
+        }
+        Replacement { range, text: placeholder(&label, hash) }
     }
 
     fn hash(&self, value: &str) -> Hash {
@@ -108,10 +117,10 @@ impl Masks {
     /// Keeps a value so that it can be restored. Returns false if it is known, or if too much is kept already.
     pub fn add(&mut self, hash: Hash, value: MaskedValue) -> bool {
         let is_known = self.values.get(&hash).is_some_and(|known| known.reach >= value.reach);
-        if is_known || self.bytes >= MAX_KEPT_BYTES {
+        if is_known || self.kept_bytes >= MAX_KEPT_BYTES {
             return false;
         }
-        self.bytes += VALUE_BYTES + value.text.len();
+        self.kept_bytes += VALUE_BYTES + value.text.len();
         if !self.labels.contains(&value.label) {
             self.labels.insert(value.label.clone());
         }
@@ -129,19 +138,24 @@ impl Masks {
         std::mem::take(&mut self.new).into_iter().map(|hash| (hash, &self.values[&hash]))
     }
 
-    /// Notes the placeholders in a client's own text. They stand for themselves when a model repeats them.
+    /// Records the placeholders in a text that the client has sent. If the model repeats one, the client only gets its
+    /// own text back, so [`Masks::lacks`] does not report the value as missing.
     pub fn note_sent(&mut self, text: &str) {
+        // In a placeholder, the hash follows an underscore.
         for at in memchr::memchr_iter(b'_', text.as_bytes()) {
             if let Some(hash) = Hash::at(text, at + 1) {
-                insert_bounded(&mut self.sent, hash);
+                insert_bounded(&mut self.written_by_client, hash);
             }
         }
     }
 
-    /// Whether `recipient` would get a placeholder with this hash only because its value is unknown.
+    /// Whether the value of a placeholder is missing, so that `recipient` would get the placeholder by accident. This
+    /// happens if the value was masked in another call, for example.
     pub fn lacks(&self, hash: Hash, recipient: Reach) -> bool {
-        let is_own = recipient == Reach::Client && self.sent.contains(&hash);
-        !(is_own || self.values.contains_key(&hash) || self.unrestorable.contains(&hash))
+        let has_value = self.values.contains_key(&hash);
+        let stays_masked_on_purpose = self.unrestorable.contains(&hash);
+        let is_recipients_own_text = recipient == Reach::Client && self.written_by_client.contains(&hash);
+        !(has_value || stays_masked_on_purpose || is_recipients_own_text)
     }
 
     /// Whether nothing can be restored.
@@ -161,16 +175,23 @@ impl Masks {
         placeholders::find(text).filter_map(restore).collect()
     }
 
-    /// Undoes [`Masks::restore`] in a body or a stream, where a value may be JSON-escaped once or twice. If the search
-    /// cannot be built, the result is empty, so that no value is revealed.
+    /// Undoes [`Masks::restore`]: returns `body` with every kept value replaced by its placeholder again.
     pub fn hide(&self, body: &[u8]) -> Vec<u8> {
-        let forms = self.values.iter().flat_map(|(hash, MaskedValue { label, text, .. })| {
-            [text.clone(), escaped(text), escaped(&escaped(text))]
-                .map(|form| (form, placeholder(label, *hash)))
-        });
-        let (forms, placeholders): (Vec<_>, Vec<_>) = forms.unzip();
-        let automaton = AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(forms);
-        automaton.map(|automaton| automaton.replace_all_bytes(body, &placeholders)).unwrap_or_default()
+        // `placeholders[i]` replaces `spellings[i]`.
+        let mut spellings = Vec::with_capacity(3 * self.values.len());
+        let mut placeholders = Vec::with_capacity(3 * self.values.len());
+        for (hash, MaskedValue { label, text, .. }) in &self.values {
+            // A value is escaped once in a JSON string, and twice in JSON within a string, such as a tool's arguments.
+            for spelling in [text.clone(), escaped(text), escaped(&escaped(text))] {
+                spellings.push(spelling);
+                placeholders.push(placeholder(label, *hash));
+            }
+        }
+        match AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(spellings) {
+            Ok(searcher) => searcher.replace_all_bytes(body, &placeholders),
+            // Without the search, only an empty body is sure to reveal no value.
+            Err(_) => Vec::new(),
+        }
     }
 
     /// If `text` may end with an incomplete placeholder, returns the offset at which that starts.

@@ -240,7 +240,7 @@ fn violations_when_grown(
 fn the_requests_reach_every_encoder() {
     let edits = BodyEdits::default();
     let mut refused = Vec::new();
-    for (endpoint, request) in &MODEL_REQUESTS[..5] {
+    for (endpoint, request) in &MODEL_REQUESTS[..requests::TRANSLATABLE_COUNT] {
         let body = Bytes::from(*request);
         let peeked = peek_any(*endpoint, request.as_bytes()).unwrap();
         for target in targets(&edits) {

@@ -1,11 +1,19 @@
-//! Grows a JSON request for the linearity tests, in the ways that could take more than linear time or memory.
+//! Inflates a small JSON request for the tests in `linear_test`, which check that reading a request takes linear time
+//! and memory.
 //!
-//! A [`Place`] says where the request grows, and a [`Shape`] says how. In repeated text, each `@` is replaced by the
-//! number of the copy, so that names and IDs stay unique.
+//! [`places`] lists where a request can grow, and a [`Shape`] says how. [`grow`] edits the request's text instead of a
+//! parsed value, so that it can produce duplicate members. In repeated text, each `@` becomes the number of the copy:
+//! repeating the element in `["c@"]` gives `["c00000","c00001",…,"c@"]`.
 
 use std::ops::Range;
 
 use crate::scan;
+
+/// Strings are cheap to read, so they grow this many times more than other shapes. They must outweigh the fixed memory
+/// that a test allows for the rest of the request.
+const LONG_STRING_FACTOR: usize = 8;
+/// The repetitions of `{"content":[` in [`Shape::Deep`]. Each adds two levels, and a body may have 100.
+const DEEP_REPETITIONS: usize = 44;
 
 /// A way to grow a value, or the object or array that it is in.
 #[derive(Clone, Copy, Debug)]
@@ -18,12 +26,14 @@ pub(super) enum Shape {
     Wide(&'static str),
     /// Siblings are added that are nested almost to the depth limit.
     Deep,
-    /// A member's name is padded with underscores, which Google ignores.
+    /// A member's name is padded with underscores, which Google ignores. An element has no name, so it is repeated.
     LongName,
 }
 
+/// An image within text, which translation may turn into a part of its own.
 pub(super) const MARKDOWN_IMAGE: &str = "![image](data:image/png;base64,A)";
 
+/// The shapes from which a random test picks. `Repeated` is listed three times, so that it is picked more often.
 #[rustfmt::skip]
 pub(super) const SHAPES: [Shape; 12] = [
     Shape::Long("AAAA"), Shape::Long(r#"a line \"of\" code\n"#), Shape::Long("\u{7f}"), Shape::Long(MARKDOWN_IMAGE),
@@ -31,75 +41,109 @@ pub(super) const SHAPES: [Shape; 12] = [
     Shape::Wide("0"), Shape::Wide(r#""""#), Shape::Wide(r#"{"":0}"#), Shape::Deep, Shape::LongName,
 ];
 
-/// A member or an element.
+/// The position of an object's member or an array's element in a request.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     /// As in `/messages/0/role`.
     pub(super) path: String,
-    /// The offset of a member's name, or of an element's value.
+    /// The offset of the opening quote of a member's name, or of the start of an element.
     start: usize,
+    /// The offsets of the value, including the quotes of a string.
     value: Range<usize>,
 }
 
-/// All members and elements of `request`.
-pub(super) fn places(request: &str) -> Vec<Place> {
-    fn collect(request: &[u8], parent: &[u8], path: &str, found: &mut Vec<Place>) {
-        let members =
-            scan::members(parent).map(|one| (scan::text(one.key).unwrap().into(), one.json, one.value));
-        let elements = scan::elements(parent).enumerate().map(|(index, one)| (index.to_string(), one, one));
-        for (name, json, value) in members.chain(elements) {
-            let path = format!("{path}/{name}");
-            let start = scan::range(request, json).start;
-            collect(request, value, &path, found);
-            found.push(Place { path, start, value: scan::range(request, value) });
-        }
+/// Replaces `range` of a request with `text`.
+struct Edit {
+    range: Range<usize>,
+    text: String,
+}
+
+impl Edit {
+    fn insert(at: usize, text: String) -> Self {
+        Self { range: at..at, text }
     }
+}
+
+/// All members and elements of `request`, at every depth.
+pub(super) fn places(request: &str) -> Vec<Place> {
     let mut found = Vec::new();
-    collect(request.as_bytes(), request.as_bytes(), "", &mut found);
+    collect_places(request.as_bytes(), request.as_bytes(), "", &mut found);
     found
 }
 
-/// Adds about `bytes` for each change. A change inside a replaced value is left out.
+/// Adds the places inside `parent`, a slice of `request`, to `found`. Each place follows those that it contains.
+fn collect_places(request: &[u8], parent: &[u8], parent_path: &str, found: &mut Vec<Place>) {
+    // Only an object has members, and only an array has elements, so at most one loop runs.
+    for member in scan::members(parent) {
+        let path = format!("{parent_path}/{}", scan::text(member.key).unwrap());
+        collect_places(request, member.value, &path, found);
+        let start = scan::range(request, member.json).start;
+        found.push(Place { path, start, value: scan::range(request, member.value) });
+    }
+    for (index, element) in scan::elements(parent).enumerate() {
+        let path = format!("{parent_path}/{index}");
+        collect_places(request, element, &path, found);
+        let value = scan::range(request, element);
+        found.push(Place { path, start: value.start, value });
+    }
+}
+
+/// Returns `request` with each change applied. A change adds about `bytes`, or a multiple for [`Shape::Long`].
 pub(super) fn grow(request: &str, changes: &[(Place, Shape)], bytes: usize) -> String {
     let mut edits: Vec<_> =
         changes.iter().map(|(place, shape)| edit(request, place, *shape, bytes)).collect();
-    edits.sort_by_key(|(range, _)| (range.start, range.end));
+    edits.sort_by_key(|edit| (edit.range.start, edit.range.end));
+
     let mut grown = String::new();
-    let mut done = 0;
-    for (range, text) in edits {
-        if range.start >= done {
-            grown.extend([&request[done..range.start], &text]);
-            done = range.end;
+    let mut copied_up_to = 0;
+    for Edit { range, text } in edits {
+        let is_inside_replaced_value = range.start < copied_up_to;
+        if is_inside_replaced_value {
+            continue;
         }
+        grown.push_str(&request[copied_up_to..range.start]);
+        grown.push_str(&text);
+        copied_up_to = range.end;
     }
-    grown + &request[done..]
+    grown + &request[copied_up_to..]
 }
 
-/// The range of `request` to replace, and its replacement. An empty range inserts.
-fn edit(
-    request: &str,
-    Place { start, value, .. }: &Place,
-    shape: Shape,
-    bytes: usize,
-) -> (Range<usize>, String) {
-    let is_member = *start < value.start;
-    let insert_copies = |item: &str| {
-        let copies =
-            (0..bytes / (item.len() + 1)).map(|number| item.replace('@', &format!("{number:05}")) + ",");
-        (*start..*start, copies.collect())
+/// The edit that grows `place` in the given shape.
+fn edit(request: &str, place: &Place, shape: Shape, bytes: usize) -> Edit {
+    let is_member = place.start < place.value.start;
+    let insert_siblings = |value: &str| {
+        let name = if is_member { r#""@":"# } else { "" };
+        Edit::insert(place.start, numbered_copies(&[name, value].concat(), bytes))
     };
-    let insert_siblings =
-        |json: &str| insert_copies(&[if is_member { r#""@":"# } else { "" }, json].concat());
-    // Strings are cheap to read, and must be long enough to outweigh the allowance for the rest of the request.
-    let long = |text: &str| text.repeat(8 * bytes / text.len());
     match shape {
-        Shape::Long(text) if request[value.start..].starts_with('"') => {
-            (value.end - 1..value.end - 1, long(text))
+        Shape::Long(text) => {
+            let long_text = text.repeat(LONG_STRING_FACTOR * bytes / text.len());
+            let is_string = request[place.value.start..].starts_with('"');
+            if is_string {
+                let closing_quote = place.value.end - 1;
+                Edit::insert(closing_quote, long_text)
+            } else {
+                Edit { range: place.value.clone(), text: format!("\"{long_text}\"") }
+            }
         }
-        Shape::Long(text) => (value.clone(), format!("\"{}\"", long(text))),
-        Shape::LongName if is_member => (start + 1..start + 1, "_".repeat(bytes)),
-        Shape::Repeated | Shape::LongName => insert_copies(&request[*start..value.end]),
-        Shape::Wide(json) => insert_siblings(json),
-        Shape::Deep => insert_siblings(&[r#"{"content":["#.repeat(44), "]}".repeat(44)].concat()),
+        Shape::LongName if is_member => {
+            let after_opening_quote = place.start + 1;
+            Edit::insert(after_opening_quote, "_".repeat(bytes))
+        }
+        Shape::Repeated | Shape::LongName => {
+            let item = &request[place.start..place.value.end];
+            Edit::insert(place.start, numbered_copies(item, bytes))
+        }
+        Shape::Wide(value) => insert_siblings(value),
+        Shape::Deep => {
+            let nested = [r#"{"content":["#.repeat(DEEP_REPETITIONS), "]}".repeat(DEEP_REPETITIONS)].concat();
+            insert_siblings(&nested)
+        }
     }
+}
+
+/// About `bytes` of copies of a member or element. Each has its number instead of `@`, and ends with a comma.
+fn numbered_copies(item: &str, bytes: usize) -> String {
+    let count = bytes / (item.len() + ",".len());
+    (0..count).map(|number| item.replace('@', &format!("{number:05}")) + ",").collect()
 }

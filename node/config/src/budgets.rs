@@ -1,8 +1,8 @@
 //! Reconciles the quota state's budgets with the configured ones. Only the leader does this. After a change it looks
 //! only at the changed budgets, and it reads the quota state in chunks, because a read delays Raft.
 //!
-//! A budget that is no longer configured is first *retired*: it matches no request, but keeps its spend. It is deleted
-//! once its spend no longer matters, or when its place is needed.
+//! A budget is *obsolete* if it is no longer configured. It is first *retired*: it matches no request, but keeps its
+//! spend. It is deleted once its spend no longer matters, or when its place is needed.
 //!
 //! A *pass* compares the configured budgets with the quota state, and proposes the differences. The cluster's *data
 //! format* is a version number that rises once all nodes support it. It determines which kinds of budgets may be
@@ -87,7 +87,7 @@ struct Reconciler {
     /// revision, so applying an older configuration would undo changes.
     min_revision: u64,
     /// The last pass, if it succeeded.
-    last: Option<Pass>,
+    last_pass: Option<Pass>,
     /// The budgets that the last pass retired. The next pass checks them again, because they may be ready for deletion.
     retired: Vec<String>,
 }
@@ -106,6 +106,9 @@ enum Scope {
     /// Only the budgets that have changed, or were just retired. `resynced_at` is the time of the last full pass.
     Changed { names: BTreeSet<String>, resynced_at: Instant },
 }
+
+/// A proposal may not have been applied. The cause has been logged, and the next pass checks all budgets.
+struct WriteFailed;
 
 /// Updates the quota state's budgets after each configuration change, while this node is the leader.
 pub async fn reconcile(config: Config, member: Arc<Member>) {
@@ -142,52 +145,48 @@ impl Reconciler {
         }
         let (min_revision, supported) =
             member.node.replica().with_state(|state| (state.resources().revision(), Supported::of(state)));
-        Some(Self { term, supported, min_revision, last: None, retired: Vec::new() })
+        Some(Self { term, supported, min_revision, last_pass: None, retired: Vec::new() })
     }
 
-    /// Runs one pass: removes the obsolete budgets, then defines the new and changed ones.
+    /// Runs one pass: retires or deletes the obsolete budgets, then creates or updates the configured ones.
     async fn update(&mut self, ActiveConfig { snapshot, view, .. }: &ActiveConfig, member: &Member) {
         // An outdated or partly unreadable configuration may lack budgets, which would then be removed by mistake.
         if view.revision < self.min_revision || !view.unreadable.is_empty() {
             return;
         }
-        let wanted = &snapshot.quota.budgets;
+        let configured = &snapshot.quota.budgets;
         let (count, max) = member
             .node
             .replica()
             .with_state(|state| (state.quota().budget_count(), state.quota().max_budgets()));
 
-        let Some(scope) = self.next_scope(wanted, count, max) else { return };
+        let Some(scope) = self.next_scope(configured, count, max) else { return };
+        let resynced_at = scope.resynced_at();
+        let to_update = scope.configured_budgets(configured);
+        let obsolete = scope.into_obsolete_names(configured, member);
 
-        // `wanted` has all configured budgets. `desired` has those that this pass checks, and `obsolete` the names that
-        // it checks and that are no longer configured.
-        let (mut desired, mut obsolete, resynced_at): (Vec<_>, Vec<String>, _) = match scope {
-            Scope::All { started_at } => (wanted.all().collect(), names_in_quota_state(member), started_at),
-            Scope::Changed { names, resynced_at } => {
-                let desired = names.iter().filter_map(|name| wanted.get(name)).collect();
-                (desired, names.into_iter().collect(), resynced_at)
-            }
+        // The number of obsolete budgets that must go so that all configured ones fit within the max number of budgets.
+        let surplus = (configured.all().len() + obsolete.len()).saturating_sub(max);
+        let mut result = self.retire_or_delete(&obsolete, surplus, member).await;
+        if result.is_ok() {
+            result = self.create_or_update(&to_update, member).await;
+        }
+        self.last_pass = match result {
+            Ok(()) => Some(Pass { budgets: configured.clone(), resynced_at }),
+            Err(WriteFailed) => None,
         };
-        obsolete.retain(|name| wanted.get(name).is_none());
-        // Budgets are listed by ID, and get their IDs in order of creation. So create them in the order of the files.
-        desired.sort_by(|one, other| one.cmp_position(other));
-
-        // The number of obsolete budgets that must go so that all wanted ones fit within the max number of budgets.
-        let surplus = (wanted.all().len() + obsolete.len()).saturating_sub(max);
-        let is_done = self.remove(&obsolete, surplus, member).await.is_some()
-            && self.define(&desired, member).await.is_some();
-        self.last = is_done.then(|| Pass { budgets: wanted.clone(), resynced_at });
     }
 
     /// Chooses the budgets that the next pass checks, or returns `None` if no pass is needed. The quota state has
     /// `count` budgets, and allows `max`.
-    fn next_scope(&mut self, wanted: &BudgetTable, count: usize, max: usize) -> Option<Scope> {
+    fn next_scope(&mut self, configured: &BudgetTable, count: usize, max: usize) -> Option<Scope> {
         let all = Scope::All { started_at: Instant::now() };
-        let Some(last) = &self.last else { return Some(all) };
+        let Some(last) = &self.last_pass else { return Some(all) };
         if last.resynced_at.elapsed() >= RESYNC_INTERVAL {
             return Some(all);
         }
-        let mut names: BTreeSet<String> = wanted.changed_since(&last.budgets).map(str::to_owned).collect();
+        let mut names: BTreeSet<String> =
+            configured.changed_since(&last.budgets).map(str::to_owned).collect();
         if names.is_empty() {
             return None;
         }
@@ -199,10 +198,14 @@ impl Reconciler {
         Some(Scope::Changed { names, resynced_at: last.resynced_at })
     }
 
-    /// Takes each budget one step further: retires it or, if it is already retired, deletes it once its spend no longer
-    /// matters. The first `surplus` do not wait for that, to stay within the max number of budgets. Returns `None` if a
-    /// write failed.
-    async fn remove(&mut self, names: &[String], mut surplus: usize, member: &Member) -> Option<()> {
+    /// Retires each obsolete budget or, if it is already retired, deletes it once its spend no longer matters. The
+    /// first `surplus` budgets do not wait for that, to stay within the max number of budgets.
+    async fn retire_or_delete(
+        &mut self,
+        names: &[String],
+        mut surplus: usize,
+        member: &Member,
+    ) -> Result<(), WriteFailed> {
         for chunk in names.chunks(CHUNK_BUDGETS) {
             let commands: Vec<Command> = member.node.replica().with_state(|state| {
                 chunk.iter().filter_map(|name| state.quota().reconcile_obsolete(name, &mut surplus)).collect()
@@ -212,18 +215,22 @@ impl Reconciler {
             self.retired.extend(retired.filter_map(budget_name).map(str::to_owned));
             self.write(commands, member).await?;
         }
-        Some(())
+        Ok(())
     }
 
-    /// Creates or updates budgets. Returns `None` if a write failed.
-    async fn define(&self, budgets: &[&Arc<CompiledBudget>], member: &Member) -> Option<()> {
+    /// Proposes the commands that make the quota state's copies of `budgets` match the configuration.
+    async fn create_or_update(
+        &self,
+        budgets: &[&Arc<CompiledBudget>],
+        member: &Member,
+    ) -> Result<(), WriteFailed> {
         let mut calendars =
             Calendars::new(member.node.replica().with_state(|state| clock::stamp().max(state.quota().now())));
         for chunk in budgets.chunks(CHUNK_BUDGETS) {
             // Skip budgets with an unknown time zone: `compile` has already reported them.
             let definitions: Vec<_> = chunk
                 .iter()
-                .filter_map(|compiled| Some((calendars.complete(&compiled.budget)?, compiled)))
+                .filter_map(|compiled| Some((calendars.with_boundaries(&compiled.budget)?, compiled)))
                 .collect();
             let commands = member.node.replica().with_state(|state| {
                 let quota_state = state.quota();
@@ -247,26 +254,57 @@ impl Reconciler {
             });
             self.write(commands, member).await?;
         }
-        Some(())
+        Ok(())
     }
 
-    /// Proposes commands as the leader. Returns `None` if they may not have been applied.
-    async fn write(&self, commands: Vec<Command>, member: &Member) -> Option<()> {
+    /// Proposes commands as the leader.
+    async fn write(&self, commands: Vec<Command>, member: &Member) -> Result<(), WriteFailed> {
         if commands.is_empty() {
             // Without a write, a pass over many chunks would never yield to other tasks.
             tokio::task::yield_now().await;
-            return Some(());
+            return Ok(());
         }
         let proposal = Proposal::Quota { at: clock::stamp(), commands: commands.clone() };
         match member.node.forward().write_as_leader(proposal, self.term, RPC_TIMEOUT).await {
             Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
                 log_outcomes(&commands, &outcomes);
-                return Some(());
+                return Ok(());
             }
             Ok(written) => tracing::error!("the cluster rejected the budget update: {:?}", written.applied),
             Err(error) => tracing::info!("budget update failed, will retry: {error}"),
         }
-        None
+        Err(WriteFailed)
+    }
+}
+
+impl Scope {
+    /// When the last full pass started, counting this one.
+    const fn resynced_at(&self) -> Instant {
+        match self {
+            Self::All { started_at } => *started_at,
+            Self::Changed { resynced_at, .. } => *resynced_at,
+        }
+    }
+
+    /// The configured budgets in this scope.
+    fn configured_budgets<'c>(&self, configured: &'c BudgetTable) -> Vec<&'c Arc<CompiledBudget>> {
+        let mut budgets: Vec<_> = match self {
+            Self::All { .. } => configured.all().collect(),
+            Self::Changed { names, .. } => names.iter().filter_map(|name| configured.get(name)).collect(),
+        };
+        // Budgets are listed by ID, and get their IDs in order of creation. So create them in the order of the files.
+        budgets.sort_by(|one, other| one.cmp_position(other));
+        budgets
+    }
+
+    /// The names in this scope that are no longer configured.
+    fn into_obsolete_names(self, configured: &BudgetTable, member: &Member) -> Vec<String> {
+        let mut names = match self {
+            Self::All { .. } => names_in_quota_state(member),
+            Self::Changed { names, .. } => names.into_iter().collect(),
+        };
+        names.retain(|name| configured.get(name).is_none());
+        names
     }
 }
 
@@ -283,7 +321,7 @@ impl Calendars {
     }
 
     /// Returns the budget with its boundaries, unless its time zone is unknown.
-    fn complete(&mut self, budget: &Budget) -> Option<Budget> {
+    fn with_boundaries(&mut self, budget: &Budget) -> Option<Budget> {
         let mut budget = budget.clone();
         if let Window::Fixed(Fixed { every, zone, boundaries }) = &mut budget.window {
             let count = every.stored_boundaries();
@@ -342,7 +380,7 @@ fn are_reconciled(names: &[String], active: &ActiveConfig, member: &Member) -> b
                 Some((_, budget)) if !budget.is_retired() => Some(budget.limit),
                 Some(_) | None => None,
             };
-            actual == active.snapshot.quota.budgets.get(name).map(|wanted| wanted.budget.limit)
+            actual == active.snapshot.quota.budgets.get(name).map(|configured| configured.budget.limit)
         })
     })
 }
@@ -406,7 +444,7 @@ mod tests {
     fn commands(wanted: &[CompiledBudget], quota_state: &QuotaState, now: Timestamp) -> Vec<Command> {
         let mut calendars = Calendars::new(now);
         quota_state.reconcile(
-            wanted.iter().filter_map(|compiled| calendars.complete(&compiled.budget)).collect(),
+            wanted.iter().filter_map(|compiled| calendars.with_boundaries(&compiled.budget)).collect(),
             now,
         )
     }

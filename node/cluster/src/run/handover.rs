@@ -2,7 +2,8 @@
 //! group.
 //!
 //! This code only waits. The groups' leaders change the voters when gossip shows that the node is draining; see
-//! [`crate::members`]. The node waits only while there is a *successor*: another node that could take its vote.
+//! [`crate::members`]. The node waits only while a handover is possible or under way, which it judges from the
+//! *eligible* members: the other members that may vote, whether or not they already do.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +21,8 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Node {
-    /// How long a stopping node waits for gossip to show a member. That normally takes a second from the member's start.
+    /// How long a stopping node waits for gossip to show a member. That normally takes a second from the member's
+    /// start.
     pub const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
     /// Waits while this node has a vote that another node can take.
@@ -34,14 +36,14 @@ impl Node {
         }
     }
 
-    /// The other members that could vote, in one region or anywhere. For `DISCOVERY_TIMEOUT` after the handover has
-    /// `started`, this includes the members that gossip does not show yet.
-    fn successors(&self, region: Option<&str>, started: Instant) -> BTreeSet<u64> {
+    /// The other members that may vote, in one region or anywhere. For `DISCOVERY_TIMEOUT` after the handover has
+    /// `started`, the members that gossip does not show yet are assumed to be eligible too.
+    fn eligible_members(&self, region: Option<&str>, started: Instant) -> BTreeSet<u64> {
         // The unseen members are read first, so that none is missed when gossip shows it between the two reads.
         let is_discovering = started.elapsed() < Self::DISCOVERY_TIMEOUT;
-        let mut successors = if is_discovering { self.unseen_members(region) } else { BTreeSet::new() };
-        successors.extend(self.possible_voters(region));
-        successors
+        let mut eligible = if is_discovering { self.unseen_members(region) } else { BTreeSet::new() };
+        eligible.extend(self.possible_voters(region));
+        eligible
     }
 
     /// The other members that should be running, but that gossip does not show, in one region or anywhere. They may
@@ -77,6 +79,7 @@ impl Node {
         possible
     }
 
+    /// Whether this node votes in the global group, has a quorum, and can be replaced.
     fn can_hand_over_global_vote(&self, started: Instant) -> bool {
         // During a change, these are the voters of both the old and the new set.
         let voters: BTreeSet<u64> = self.metrics().membership_config.voter_ids().collect();
@@ -87,9 +90,10 @@ impl Node {
         let wants_one_voter =
             self.replica().with_state(|state| state.cluster().is_some_and(|cluster| cluster.voters == 1));
         let region = if wants_one_voter { Some(self.member.region.as_str()) } else { None };
-        self.has_successor(&voters, &self.successors(region, started))
+        self.can_be_replaced(&voters, &self.eligible_members(region, started))
     }
 
+    /// Whether this node votes in an open regional group, and a member of its region can replace it.
     fn can_hand_over_regional_vote(&self, started: Instant) -> bool {
         let voters = self.replica().with_state(|state| {
             let mut open = state.quota().groups().values().filter(|group| group.phase == Phase::Open);
@@ -101,14 +105,19 @@ impl Node {
         if self.quorum_problem().is_some() {
             return false;
         }
-        self.has_successor(&voters, &self.successors(Some(&self.member.region), started))
+        self.can_be_replaced(&voters, &self.eligible_members(Some(&self.member.region), started))
     }
 
-    /// Whether one of the `possible` voters can replace this node, or is doing so.
-    fn has_successor(&self, voters: &BTreeSet<u64>, possible: &BTreeSet<u64>) -> bool {
-        let has_spare = !possible.is_subset(voters);
-        // An even number of voters means that the successor has been added, and this node is not removed yet.
-        let others_stay = voters.iter().all(|voter| *voter == self.id() || possible.contains(voter));
-        has_spare || (voters.len().is_multiple_of(2) && others_stay)
+    /// Whether an `eligible` member can take this node's place among the `voters`, or is already doing so.
+    fn can_be_replaced(&self, voters: &BTreeSet<u64>, eligible: &BTreeSet<u64>) -> bool {
+        let has_eligible_non_voter = !eligible.is_subset(voters);
+
+        // A group has an odd number of voters, except during a change. If D replaces this node A, the voters go from
+        // {A, B, C} through {A, B, C, D} to {B, C, D}. In the middle step D already votes, so the test above misses it.
+        // An even count identifies that step, provided that none of the other voters is leaving too.
+        let is_mid_change = voters.len().is_multiple_of(2);
+        let other_voters_stay = voters.iter().all(|voter| *voter == self.id() || eligible.contains(voter));
+
+        has_eligible_non_voter || (is_mid_change && other_voters_stay)
     }
 }

@@ -1,7 +1,16 @@
-//! The output that a reservation allows, and the *cap* that the gateway sends upstream to keep a response within it.
+//! Keeps a response's output within its reservation.
 //!
-//! A cap is a max output length, such as `max_tokens`. A reservation without one can *grow* while the response streams
-//! (see `grow`).
+//! Four numbers are involved, all in output tokens:
+//!
+//! | Number | Stored in | Meaning |
+//! | --- | --- | --- |
+//! | reserved output | `active.length` | What was reserved at admission |
+//! | cap | `active.cap` | The limit that the gateway sends upstream, such as `max_tokens`. It is optional |
+//! | max cap | `max_cap` | The highest cap that fits the provider's rate limit |
+//! | model's max | `active.account.facts` | The most that the model can write in one response |
+//!
+//! If a budget limits the output, `active.growing` counts it against the reservation. With a cap, the upstream stops in
+//! time. Without one, the reservation *grows* while the response streams (see `grow`).
 
 use std::sync::Arc;
 
@@ -11,24 +20,27 @@ use super::Admission;
 use crate::call::upstream_request::RequestOptions;
 
 impl Admission {
-    /// Makes the reserved length the response's cap. `budget` is the index of the budget that cannot pay for more.
-    pub(crate) fn record_cap(&mut self, budget: usize) {
+    /// Caps the response at the reserved output, because a budget cannot pay for more, and records the index of that
+    /// budget. Does nothing if no budget limits the output.
+    pub(crate) fn cap_at_reserved_output(&mut self, exhausted_budget: usize) {
         if let Some(active) = self.active.as_deref_mut()
             && let Some(growing) = &mut active.growing
         {
             active.cap = Some(active.length);
-            growing.exhausted_budget.get_or_insert(budget);
+            growing.exhausted_budget.get_or_insert(exhausted_budget);
         }
     }
 
-    /// Whether the model cannot write more than is reserved.
+    /// Whether the reserved output is at least the model's max, so that no response can exceed it.
     pub(crate) fn covers_longest_response(&self) -> bool {
         self.active.as_ref().is_some_and(|active| active.length >= active.account.facts.max_output())
     }
 
-    /// The reserved output tokens, if a budget limits the output.
-    pub(crate) fn max_output(&self) -> Option<u64> {
-        self.active.as_ref().filter(|active| active.growing.is_some()).map(|active| active.length)
+    /// The reserved output, or `None` if no budget limits the output.
+    pub(crate) fn reserved_output(&self) -> Option<u64> {
+        let active = self.active.as_ref()?;
+        let is_limited_by_budget = active.growing.is_some();
+        is_limited_by_budget.then_some(active.length)
     }
 
     /// The options that keep the upstream's response within the reservation.
@@ -50,9 +62,10 @@ impl Admission {
         self.active.as_ref().map(|active| Arc::clone(&active.account.rules))
     }
 
-    /// Lowers the gateway's cap, if it sends one, to what fits the provider's rate limit.
-    pub(crate) fn limit_cap(&mut self, max: u64) {
-        self.max_cap = self.max_cap.min(max);
+    /// Lowers the max cap to `fitting_cap`, which fits the provider's rate limit. If the gateway sends a cap, lowers
+    /// that too.
+    pub(crate) fn limit_cap(&mut self, fitting_cap: u64) {
+        self.max_cap = self.max_cap.min(fitting_cap);
         let Some(cap) = self.active.as_mut().and_then(|active| active.cap.as_mut()) else { return };
         *cap = self.max_cap.min(*cap);
         // A turn is the request's place within the provider's rate limit, so it must know the new cap too.

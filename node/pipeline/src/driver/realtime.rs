@@ -340,7 +340,7 @@ impl RealtimeLink {
         let Admitted { state, mut admission } = turn.admit(context).await?;
         admission.delivery = self.delivery;
         if let Some(budget) = scarce {
-            admission.record_cap(budget);
+            admission.cap_at_reserved_output(budget);
         }
         context.begin_attempt(&state.plan.rule, index, &state.call.peek.model);
         Ok(RealtimeTurn { settlement: SettlementGuard::new(admission, None, context.take()) })
@@ -425,7 +425,7 @@ impl RealtimeTurn {
         context.status = StatusCode::OK;
         let admission = self.settlement.admission.as_mut()?;
         admission.start_attempt();
-        let reserved = admission.max_output()?;
+        let reserved = admission.reserved_output()?;
         // The reserved length can be sent if the API accepts it, or if the client has set a limit itself.
         if size.output_tokens.is_some() || reserved <= MAX_CAP {
             return Some(reserved);

@@ -32,22 +32,27 @@ const QUEUED_CHUNKS: usize = 2;
 
 /// A file that has started to arrive.
 pub struct Upload {
-    /// The part of a multipart form that has been read: at least its headers up to the file's content, and more if
-    /// Guardrails have read it. `None` if the body is not a form.
-    head: Option<Head>,
-    /// What Guardrails have read of a body that is not a form.
-    start: Bytes,
+    already_read: AlreadyRead,
     /// Counts what Guardrails have read toward the node's memory limit.
     _memory: Option<Permit>,
     rest: Rest,
 }
 
+/// The start of the client's body, which has been read but not yet sent.
+enum AlreadyRead {
+    /// A multipart form up to the file's content, and further if Guardrails have read it.
+    Form(Head),
+    /// Any other body. It is empty unless Guardrails have read it.
+    Raw(Bytes),
+}
+
 /// The part of the client's body that has not been read yet.
 struct Rest {
     body: ClientBody,
-    received: usize,
+    /// The size of all chunks that have been read.
+    received_bytes: usize,
     /// The max size of a file that Guardrails can read.
-    max_held: usize,
+    max_checked_bytes: usize,
     idle_timeout: Duration,
 }
 
@@ -63,74 +68,81 @@ impl Upload {
         let mut reader = HeadReader::new(content_type.unwrap_or_default()).map_err(Refusal::Malformed)?;
         while let Some(chunk) = rest.next().await? {
             if let Some(head) = reader.push(&chunk).map_err(Refusal::Malformed)? {
-                return Ok(Self { head: Some(head), start: Bytes::new(), _memory: None, rest });
+                return Ok(Self { already_read: AlreadyRead::Form(head), _memory: None, rest });
             }
         }
-        Err(Refusal::Malformed(Malformed::at("file", "the form has no file")))
+        Err(no_file())
     }
 
     /// Takes a body that is forwarded as it is.
     pub fn unchanged(gateway: &Gateway, body: ClientBody) -> Self {
-        Self { head: None, start: Bytes::new(), _memory: None, rest: Rest::new(gateway, body) }
+        Self { already_read: AlreadyRead::Raw(Bytes::new()), _memory: None, rest: Rest::new(gateway, body) }
     }
 
-    /// Reads the file if Guardrails want to, so that nothing of it is sent before they have decided.
+    /// Runs the call's Guardrails on the file. If any of their rules applies to requests, the file is buffered, so that
+    /// nothing is sent before they have decided.
     pub async fn check(
         mut self,
         headers: &HeaderMap,
-        grant: &mut Authorized,
+        Authorized(state): &mut Authorized,
         context: &mut RequestContext,
     ) -> Result<Checked<Self>, Refusal> {
-        let Some(guard) = grant.0.request_guard(context)? else { return Ok(Checked::new(self)) };
+        let Some(guard) = state.request_guard(context)? else { return Ok(Checked::new(self)) };
         let content_type =
             headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let is_form = self.head.is_some();
+        let is_form = matches!(self.already_read, AlreadyRead::Form(_));
 
-        let limit = self.rest.max_held;
-        // An empty permit, which grows with each chunk.
-        let mut memory = grant.call().memory.more(0)?;
-        // The empty prefix leaves the file's name as the client sent it. `send` adds the real prefix.
-        let mut bytes = self.head.take().map(|head| head.with_name_prefix("")).unwrap_or_default();
-        while bytes.len() <= limit
+        // Buffer the body until it ends or exceeds the limit. The buffer gets its own permit from the node's memory
+        // pool, which starts at 0 bytes and grows with each chunk.
+        let limit = self.rest.max_checked_bytes;
+        let mut memory = state.call.memory.more(0)?;
+        let mut buffer = match self.already_read {
+            // The empty prefix leaves the file's name as the client sent it. `send` adds the real prefix.
+            AlreadyRead::Form(head) => head.with_name_prefix(""),
+            AlreadyRead::Raw(_) => Vec::new(),
+        };
+        while buffer.len() <= limit
             && let Some(chunk) = self.rest.next().await?
         {
             memory.grow(chunk.len())?;
-            bytes.extend_from_slice(&chunk);
+            buffer.extend_from_slice(&chunk);
         }
 
-        // A file that is too large to be checked may pass only if it is binary, and the rules allow unreadable content.
-        let masked = if bytes.len() <= limit {
+        let is_whole_body = buffer.len() <= limit;
+        let checked: Bytes = if is_whole_body {
             let format = if is_form { Format::Form(content_type) } else { Format::File };
-            grant.0.inspect(&bytes, format, context).await?
+            let masked = state.inspect(&buffer, format, context).await?;
+            masked.unwrap_or_else(|| buffer.into())
         } else {
-            let file = if is_form { files::file_in_form(&bytes) } else { &bytes };
+            // The file is too large to check. It may pass only if it is binary, and the rules allow unreadable content.
+            let file = if is_form { files::file_in_form(&buffer) } else { &buffer };
             let kind = files::binary_kind(file).ok_or(Refusal::TooLarge { limit })?;
-            let result = guard.unreadable(Phase::Request, kind);
+            let verdict = guard.unreadable(Phase::Request, kind);
             context.guardrails.extend(&guard.take_results());
-            result?;
-            None
+            verdict?;
+            buffer.into()
         };
 
-        let bytes = masked.unwrap_or_else(|| bytes.into());
-        if !is_form {
-            return Ok(Checked::new(Self { start: bytes, _memory: Some(memory), ..self }));
-        }
-        // The form may have been masked, so it is parsed again.
-        let head = HeadReader::new(content_type)
-            .and_then(|mut reader| reader.push(&bytes))
-            .map_err(Refusal::Malformed)?;
-        let head = head.ok_or_else(|| Refusal::Malformed(Malformed::at("file", "the form has no file")))?;
-        Ok(Checked::new(Self { head: Some(head), _memory: Some(memory), ..self }))
+        let already_read = if is_form {
+            // Guardrails may have masked parts of the form, so it is parsed again.
+            AlreadyRead::Form(parse_form(content_type, &checked)?)
+        } else {
+            AlreadyRead::Raw(checked)
+        };
+        Ok(Checked::new(Self { already_read, _memory: Some(memory), rest: self.rest }))
     }
 
     /// The form's `model` field.
     pub fn model(&self) -> Option<&str> {
-        self.head.as_ref()?.model.as_deref()
+        match &self.already_read {
+            AlreadyRead::Form(head) => head.model.as_deref(),
+            AlreadyRead::Raw(_) => None,
+        }
     }
 
     /// Gives the form's file a content type if it has none.
     pub fn add_content_type(&mut self) {
-        if let Some(head) = &mut self.head {
+        if let AlreadyRead::Form(head) = &mut self.already_read {
             head.add_content_type();
         }
     }
@@ -143,13 +155,16 @@ impl Checked<Upload> {
     where
         F: Future<Output = Result<T, Refusal>>,
     {
-        let Upload { head, start, _memory, mut rest } = self.into_inner();
-        let already_read = head.map_or(start, |head| head.with_name_prefix(prefix).into());
-        let length = rest.body.size_hint().exact().map(|unread| unread + already_read.len() as u64);
+        let Upload { already_read, _memory, mut rest } = self.into_inner();
+        let first_chunk: Bytes = match already_read {
+            AlreadyRead::Form(head) => head.with_name_prefix(prefix).into(),
+            AlreadyRead::Raw(bytes) => bytes,
+        };
+        let length = rest.body.size_hint().exact().map(|unread| unread + first_chunk.len() as u64);
 
         let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
         let copy = async {
-            let mut next = Some(already_read);
+            let mut next = Some(first_chunk);
             while let Some(chunk) = next {
                 if sender.send(Some(chunk)).await.is_err() {
                     break; // The provider has stopped reading, and its response tells why.
@@ -171,17 +186,32 @@ impl Checked<Upload> {
 
 impl Rest {
     fn new(gateway: &Gateway, body: ClientBody) -> Self {
-        let Limits { body_bytes: max_held, client_timeout: idle_timeout, .. } = gateway.limits;
-        Self { body, received: 0, max_held, idle_timeout }
+        let Limits { body_bytes: max_checked_bytes, client_timeout: idle_timeout, .. } = gateway.limits;
+        Self { body, received_bytes: 0, max_checked_bytes, idle_timeout }
     }
 
     /// Reads the next chunk, within the idle timeout and the size limit.
     async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
-        let frame = tokio::time::timeout(self.idle_timeout, self.body.frame()).await;
-        let frame = frame.map_err(|_| Refusal::BodyTimeout { timeout: self.idle_timeout })?.transpose();
-        let frame = frame.map_err(|error| Refusal::UnreadableBody { reason: error.to_string() })?;
-        let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
-        self.received += chunk.as_ref().map_or(0, Bytes::len);
-        if self.received > MAX_BYTES { Err(Refusal::TooLarge { limit: MAX_BYTES }) } else { Ok(chunk) }
+        let Ok(next) = tokio::time::timeout(self.idle_timeout, self.body.frame()).await else {
+            return Err(Refusal::BodyTimeout { timeout: self.idle_timeout });
+        };
+        let chunk = match next {
+            // A frame without data, such as trailers, counts as an empty chunk.
+            Some(Ok(frame)) => Some(frame.into_data().unwrap_or_default()),
+            Some(Err(error)) => return Err(Refusal::UnreadableBody { reason: error.to_string() }),
+            None => None,
+        };
+        self.received_bytes += chunk.as_ref().map_or(0, Bytes::len);
+        if self.received_bytes > MAX_BYTES { Err(Refusal::TooLarge { limit: MAX_BYTES }) } else { Ok(chunk) }
     }
+}
+
+/// Parses a buffered form, which must reach at least the start of the file's content.
+fn parse_form(content_type: &str, form: &Bytes) -> Result<Head, Refusal> {
+    let mut reader = HeadReader::new(content_type).map_err(Refusal::Malformed)?;
+    reader.push(form).map_err(Refusal::Malformed)?.ok_or_else(no_file)
+}
+
+fn no_file() -> Refusal {
+    Refusal::Malformed(Malformed::at("file", "the form has no file"))
 }
