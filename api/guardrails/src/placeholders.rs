@@ -2,12 +2,19 @@
 //!
 //! Models also repeat a placeholder without brackets, in another case, or escaped for Markdown or a URL. So the search
 //! is for the *hash*, which alone identifies the value. The *label* before it, here `EMAIL`, says the value's kind.
+//!
+//! [`find`] returns the candidates in a text. [`find_damaged`] detects a placeholder that the model has miscopied, and
+//! `unfinished` tells a stream how much to hold back because the next fragment may complete a placeholder.
 
 use std::ops::Range;
 
 const HASH_DIGITS: usize = 12;
 /// The max length of what precedes the hash. It allows for a label of 32 characters with escapes.
 const MAX_START_BYTES: usize = 48;
+/// The max length of a placeholder. The longest closing bracket is `%5D`.
+const MAX_PLACEHOLDER_BYTES: usize = MAX_START_BYTES + HASH_DIGITS + "%5D".len();
+/// The max number of digits that a miscopied hash may have lost or gained.
+const MAX_DAMAGED_DIGITS: usize = 4;
 /// The opening and the closing bracket: escaped for Markdown, as they are, and escaped for a URL.
 const BRACKETS: [(&str, &str); 4] = [("\\[", "\\]"), ("[", "]"), ("%5B", "%5D"), ("%5b", "%5d")];
 
@@ -15,13 +22,14 @@ const BRACKETS: [(&str, &str); 4] = [("\\[", "\\]"), ("[", "]"), ("%5B", "%5D"),
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hash(pub(crate) [u8; HASH_DIGITS / 2]);
 
-/// What may be a placeholder.
+/// A run of 12 hex digits in a text, with its surroundings. It may be a placeholder, or just an ID.
 #[derive(Debug)]
 pub struct Placeholder<'t> {
     /// Its hash.
     pub hash: Hash,
-    /// The label as it is written, with the separator that ends it. Without brackets, it may start with other words.
-    label: &'t str,
+    /// The label and the separator as they are written, such as `EMAIL_`. Without brackets, it is the whole word before
+    /// the hash, such as `my_email_`.
+    prefix: &'t str,
     hash_range: Range<usize>,
     /// The position with the brackets, if it has both.
     bracketed: Option<Range<usize>>,
@@ -46,7 +54,12 @@ impl Hash {
 impl Placeholder<'_> {
     /// The label in capitals, without escapes and without the separator.
     pub fn label(&self) -> String {
-        self.label.trim_end_matches(is_separator).replace('\\', "").to_ascii_uppercase()
+        self.written_label().replace('\\', "").to_ascii_uppercase()
+    }
+
+    /// The prefix without the separator.
+    fn written_label(&self) -> &str {
+        self.prefix.trim_end_matches(is_separator)
     }
 
     /// The offset of its hash.
@@ -56,11 +69,11 @@ impl Placeholder<'_> {
 
     /// Whether it has the form of a placeholder, and not just that of an ID such as `card_3fa9c0d1e27b`.
     pub fn is_certain(&self) -> bool {
-        let word = self.label.trim_end_matches(is_separator);
+        let word = self.written_label();
         let ends_with_capitals = word.bytes().rev().take_while(u8::is_ascii_uppercase).count() >= 2;
         // Only decimal digits are more likely a number, as in `PHONE_123456789012`.
         let has_letter = self.hash.0.iter().any(|byte| byte >> 4 > 9 || byte & 0xf > 9);
-        self.label.ends_with('_') && (self.bracketed.is_some() || (ends_with_capitals && has_letter))
+        self.prefix.ends_with('_') && (self.bracketed.is_some() || (ends_with_capitals && has_letter))
     }
 
     /// The part of the text to replace with the value. `label` is the label that the value was masked with. Without
@@ -69,35 +82,41 @@ impl Placeholder<'_> {
         if let Some(bracketed) = &self.bracketed {
             return bracketed.clone();
         }
-        let word = self.label.trim_end_matches(is_separator);
-        let spellings = [label.to_owned(), label.replace('_', "\\_")];
-        let ends_word = |spelling: &&String| {
-            word.len() >= spelling.len() && word[word.len() - spelling.len()..].eq_ignore_ascii_case(spelling)
-        };
-        let separator_bytes = self.label.len() - word.len();
-        let label_bytes =
-            spellings.iter().find(ends_word).map_or(0, |spelling| spelling.len() + separator_bytes);
-        self.hash_range.start - label_bytes..self.hash_range.end
+        let word = self.written_label();
+        let separator_bytes = self.prefix.len() - word.len();
+        let markdown_label = label.replace('_', "\\_");
+        for spelling in [label, markdown_label.as_str()] {
+            let Some(label_start) = word.len().checked_sub(spelling.len()) else { continue };
+            if word[label_start..].eq_ignore_ascii_case(spelling) {
+                return self.hash_range.start - separator_bytes - spelling.len()..self.hash_range.end;
+            }
+        }
+        self.hash_range.clone()
     }
 }
 
-/// Finds each run of exactly 12 hex digits, with its label and brackets.
+/// Finds each run of exactly 12 hex digits that starts a word, with its label and brackets.
 pub fn find(text: &str) -> impl Iterator<Item = Placeholder<'_>> {
-    let bytes = text.as_bytes();
-    // Any run of 12 digits includes one of every twelfth byte, so only those are probed. From a probed byte, the run's
-    // start is found by reading backward.
-    (HASH_DIGITS - 1..bytes.len()).step_by(HASH_DIGITS).filter_map(move |at| {
-        let behind =
-            bytes[..=at].iter().rev().take(HASH_DIGITS + 1).take_while(|byte| byte.is_ascii_hexdigit());
-        let start = at + 1 - behind.count();
-        let is_word_start = !bytes[..start].last().is_some_and(u8::is_ascii_alphanumeric);
-        let includes_probe = start <= at && at < start + HASH_DIGITS;
-        if !is_word_start || !includes_probe {
-            return None;
-        }
+    // Any 12 consecutive bytes include exactly one of the offsets 11, 23, 35 and so on, so only those are probed.
+    let probes = (HASH_DIGITS - 1..text.len()).step_by(HASH_DIGITS);
+    probes.filter_map(move |probe| {
+        let start = hash_start(text.as_bytes(), probe)?;
         let hash = Hash::at(text, start)?;
         Some(around(text, start..start + HASH_DIGITS, hash))
     })
+}
+
+/// If the byte at `probe` can be part of a hash, returns the offset at which that hash would start.
+fn hash_start(bytes: &[u8], probe: usize) -> Option<usize> {
+    // Count the digits that end at the probe. One more than a hash has is enough to rule it out.
+    let backward = bytes[..=probe].iter().rev().take(HASH_DIGITS + 1);
+    let digits = backward.take_while(|byte| byte.is_ascii_hexdigit()).count();
+    if digits == 0 || digits > HASH_DIGITS {
+        return None;
+    }
+    let start = probe + 1 - digits;
+    let is_inside_word = bytes[..start].last().is_some_and(u8::is_ascii_alphanumeric);
+    if is_inside_word { None } else { Some(start) }
 }
 
 /// The offset of the first placeholder with this label whose hash has lost or gained a few digits.
@@ -106,7 +125,7 @@ pub fn find_damaged(text: &str, label: &str) -> Option<usize> {
     text.match_indices(&start).map(|(at, _)| at).find(|at| {
         let rest = &text.as_bytes()[at + start.len()..];
         let digits = rest.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
-        (1..=4).contains(&digits.abs_diff(HASH_DIGITS)) && rest.get(digits) == Some(&b']')
+        (1..=MAX_DAMAGED_DIGITS).contains(&digits.abs_diff(HASH_DIGITS)) && rest.get(digits) == Some(&b']')
     })
 }
 
@@ -116,15 +135,15 @@ fn around(text: &str, hash_range: Range<usize>, hash: Hash) -> Placeholder<'_> {
         &text[text.ceil_char_boundary(hash_range.start.saturating_sub(MAX_START_BYTES))..hash_range.start];
     for (opening, closing) in BRACKETS {
         if text[hash_range.end..].starts_with(closing)
-            && let Some((_, label)) = before.rsplit_once(opening)
-            && is_bracketed_label(label)
+            && let Some((_, prefix)) = before.rsplit_once(opening)
+            && is_bracketed_label(prefix)
         {
-            let bracketed = hash_range.start - label.len() - opening.len()..hash_range.end + closing.len();
-            return Placeholder { hash, label, hash_range, bracketed: Some(bracketed) };
+            let bracketed = hash_range.start - prefix.len() - opening.len()..hash_range.end + closing.len();
+            return Placeholder { hash, prefix, hash_range, bracketed: Some(bracketed) };
         }
     }
     let start = before.trim_end_matches(is_separator).trim_end_matches(is_in_label).len();
-    Placeholder { hash, label: &before[start..], hash_range, bracketed: None }
+    Placeholder { hash, prefix: &before[start..], hash_range, bracketed: None }
 }
 
 /// Whether `text` is one word and a separator. More would be a list or a sentence in brackets.
@@ -133,24 +152,37 @@ fn is_bracketed_label(text: &str) -> bool {
 }
 
 /// If the end of `text` may be an incomplete placeholder with one of `labels`, returns the offset at which that starts.
-pub(crate) fn unfinished<'l>(text: &str, mut labels: impl Iterator<Item = &'l str>) -> Option<usize> {
-    // The tail is as long as the longest placeholder, whose closing bracket takes up to three bytes (`%5D`).
-    let tail = &text[text.ceil_char_boundary(text.len().saturating_sub(MAX_START_BYTES + HASH_DIGITS + 3))..];
-    let is_in_word = |c: char| is_in_label(c) || "[%-".contains(c);
-    let mut start = tail.trim_end_matches(is_in_word).len();
-    // A label in brackets may end with a space.
-    let before_separator = tail[..start].trim_end_matches(is_separator);
-    if let Some(before_bracket) = before_separator.trim_end_matches(is_in_label).strip_suffix('[') {
-        start = before_bracket.trim_end_matches('\\').len();
+pub(crate) fn unfinished<'l>(text: &str, labels: impl Iterator<Item = &'l str>) -> Option<usize> {
+    let tail = &text[text.ceil_char_boundary(text.len().saturating_sub(MAX_PLACEHOLDER_BYTES))..];
+    let word = last_word(tail);
+    if word.is_empty() || is_ordinary_word(word, labels) {
+        return None;
     }
+    Some(text.len() - word.len())
+}
 
-    let word = &tail[start..];
-    // An ordinary word can be the start of neither a hash nor a label, so a stream need not hold it back.
-    let is_ordinary = word.bytes().all(|byte| byte.is_ascii_alphabetic())
-        && word.contains(char::is_lowercase)
-        && !word.bytes().all(|byte| byte.is_ascii_hexdigit())
-        && !labels.any(|label| label.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word)));
-    (!word.is_empty() && !is_ordinary).then_some(text.len() - word.len())
+/// The end of `text` that consists of a placeholder's characters, such as `[EMAIL_3f` in `Write to [EMAIL_3f`.
+fn last_word(text: &str) -> &str {
+    let before_word = text.trim_end_matches(|c: char| is_in_label(c) || "[%-".contains(c));
+    // In brackets, a space may separate the label from the hash, as in `[EMAIL 3f`. The word then starts at the
+    // bracket.
+    let before_label = before_word.trim_end_matches(is_separator).trim_end_matches(is_in_label);
+    let start = match before_label.strip_suffix('[') {
+        Some(before_bracket) => before_bracket.trim_end_matches('\\').len(),
+        None => before_word.len(),
+    };
+    &text[start..]
+}
+
+/// Whether `word` is plain prose that starts neither a hash nor one of `labels`, so that a stream need not hold it
+/// back.
+fn is_ordinary_word<'l>(word: &str, mut labels: impl Iterator<Item = &'l str>) -> bool {
+    let is_prose = word.bytes().all(|byte| byte.is_ascii_alphabetic()) && word.contains(char::is_lowercase);
+    let may_start_hash = word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !is_prose || may_start_hash {
+        return false;
+    }
+    !labels.any(|label| label.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word)))
 }
 
 const fn is_in_label(character: char) -> bool {

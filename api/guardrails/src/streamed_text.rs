@@ -1,12 +1,17 @@
-//! One text of a stream: collects its fragments, tells which part is final, and rewrites the fragments of that part.
+//! Masks one text of a streamed response, such as a message or a tool's arguments, which arrives in fragments.
 //!
-//! Stored offsets count bytes from the start of the whole text. Offsets in arguments and results count from the start
-//! of the *pending* text, which is the part that is not final yet. Tool arguments are JSON, and are scanned with their
-//! escapes decoded. A *raw* offset refers to the text as it was sent, before that decoding.
+//! A sensitive value may span fragments, so a fragment is held back until its replacements are known. A *finding* is a
+//! range that a guardrail's rule matched, such as an e-mail address, and a *placeholder* is the text that masks it.
 //!
-//! A *finding* is a range of the text that a guardrail's rule matched, such as an e-mail address. A *placeholder* is
-//! the text that masks a finding. Text is *decided* once more fragments cannot change its findings, and *final* once
-//! its replacements are chosen.
+//! ```text
+//! |        final         |                       pending                        |
+//! |                      |         decided          |         undecided         |
+//! | replacements chosen  | its findings are certain | more text may change them |
+//! 0                pending_start
+//! ```
+//!
+//! Offsets in fields count from the start of the whole text. Offsets in arguments and results count from
+//! `pending_start`. JSON is scanned with its escapes decoded, and a *raw* offset refers to the text before decoding.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,25 +30,29 @@ use crate::unescaper::Unescaper;
 /// The caller adds each fragment with `push`, asks `next_final` what can be released, passes the replacements for that
 /// part to `replace`, and gets each fragment back, rewritten, from `take`.
 pub struct StreamedText {
+    /// One for each scanner, which matches a set of rules.
     scans: Vec<Scan>,
     /// The text that is not final yet.
     pending: String,
     /// The offset of `pending` in the whole text.
-    start: usize,
+    pending_start: usize,
     /// The findings in `pending`.
     findings: Vec<Finding>,
+    /// Finds further occurrences of the values that are masked.
     repeats: repeats::Streamed,
-    /// Set for tool arguments, and for other text that starts like a JSON object.
+    /// Decodes JSON escapes. Set for tool arguments, and for other text that starts like a JSON object.
     json: Option<Unescaper>,
+    /// Whether the last fragment has arrived.
     is_complete: bool,
     /// The replacements in the final part that later fragments still need, at raw offsets.
     edits: VecDeque<Replacement>,
     /// The raw size of the fragments that `take` has returned.
-    taken: usize,
+    taken_bytes: usize,
 }
 
 /// One scanner's progress through the text.
 struct Scan {
+    /// Buffers text, and releases it with its findings once it is decided.
     holdback: Holdback,
     /// The index of this scanner's first rule among the rules of all scanners. Each scanner counts its own from 0.
     first_rule: usize,
@@ -62,19 +71,19 @@ impl StreamedText {
         Self {
             scans: scans.collect(),
             pending: String::new(),
-            start: 0,
+            pending_start: 0,
             findings: Vec::new(),
             repeats: repeats::Streamed::default(),
             json: (kind == TextKind::Arguments).then(Unescaper::default),
             is_complete: false,
             edits: VecDeque::new(),
-            taken: 0,
+            taken_bytes: 0,
         }
     }
 
     /// Adds a fragment.
     pub fn push(&mut self, fragment: &str) {
-        let is_first = self.start == 0 && self.pending.is_empty();
+        let is_first = self.pending_start == 0 && self.pending.is_empty();
         if is_first && fragment.trim_start().starts_with('{') {
             self.json.get_or_insert_with(Unescaper::for_presumed_json);
         }
@@ -105,34 +114,37 @@ impl StreamedText {
         self.json.as_ref().map_or_else(|| text.to_owned(), |json| json.escape_strings(text))
     }
 
-    /// Keeps only the findings that `counts` accepts. Then adds the other occurrences of the values that `is_masked`
-    /// selects.
-    pub fn review(&mut self, counts: impl Fn(&Finding) -> bool, is_masked: impl Fn(&Finding) -> bool) {
-        self.findings.retain(counts);
+    /// Drops the findings for which `applies` is false. Then, for each finding that `is_masked`, adds a finding
+    /// wherever its value occurs again, so that a repetition does not reveal it.
+    pub fn review(&mut self, applies: impl Fn(&Finding) -> bool, is_masked: impl Fn(&Finding) -> bool) {
+        self.findings.retain(applies);
         for finding in self.findings.iter().filter(|finding| is_masked(finding)) {
-            let range = finding.range.start - self.start..finding.range.end - self.start;
-            self.repeats.follow(&self.pending, &Finding { range, ..finding.clone() });
+            let finding = self.relative_to_pending(finding);
+            self.repeats.follow(&self.pending, &finding);
         }
         let repeated = self.repeats.find(&self.pending, self.is_complete);
-        self.findings.extend(repeated.into_iter().map(|finding| finding.moved_by(self.start)));
+        self.findings.extend(repeated.into_iter().map(|finding| finding.moved_by(self.pending_start)));
         crate::scanner::sort(&mut self.findings);
     }
 
-    /// The pending text that the scanners have decided, and its findings.
+    /// The pending text that all scanners have decided, and the findings that start in it.
     pub fn decided(&self) -> (&str, Vec<Finding>) {
-        let decided = self.scans.iter().map(|scan| scan.decided - self.start).min();
-        let text = &self.pending[..decided.unwrap_or(self.pending.len())];
-        let within = |finding: &Finding| {
-            let range = finding.range.start - self.start..finding.range.end - self.start;
-            (range.start < text.len()).then(|| Finding { range, ..finding.clone() })
-        };
-        (text, self.findings.iter().filter_map(within).collect())
+        let decided_bytes = self.scans.iter().map(|scan| scan.decided - self.pending_start).min();
+        let text = &self.pending[..decided_bytes.unwrap_or(self.pending.len())];
+        let findings =
+            self.findings.iter().filter(|finding| finding.range.start - self.pending_start < text.len());
+        (text, findings.map(|finding| self.relative_to_pending(finding)).collect())
+    }
+
+    /// A copy of a stored finding, with offsets that count from the start of the pending text.
+    fn relative_to_pending(&self, finding: &Finding) -> Finding {
+        let range = finding.range.start - self.pending_start..finding.range.end - self.pending_start;
+        Finding { range, ..finding.clone() }
     }
 
     /// Adds a finding that did not come from the scanners. Its offsets count from the start of the pending text.
     pub fn add(&mut self, finding: Finding) {
-        let range = self.start + finding.range.start..self.start + finding.range.end;
-        self.findings.push(Finding { range, ..finding });
+        self.findings.push(finding.moved_by(self.pending_start));
     }
 
     /// Returns the next part that can become final, and its findings: up to `max_bytes` of the decided text, without
@@ -142,23 +154,27 @@ impl StreamedText {
         let (decided, mut findings) = self.decided();
         let mut end = max_bytes;
         if !self.is_complete {
-            let unfinished = [
-                masks.and_then(|masks| masks.unfinished(&self.pending)),
-                self.repeats.unfinished(&self.pending),
-            ];
-            end = unfinished.into_iter().flatten().fold(end, usize::min);
+            // The next fragment may complete a placeholder, or a repetition of a masked value.
+            if let Some(start) = masks.and_then(|masks| masks.unfinished(&self.pending)) {
+                end = end.min(start);
+            }
+            if let Some(start) = self.repeats.unfinished(&self.pending) {
+                end = end.min(start);
+            }
         }
+        // This also limits the end to the decided text.
         end = decided.floor_char_boundary(end);
 
-        // The end moves back until it splits no finding and no placeholder.
-        let placeholders = masks.into_iter().flat_map(|masks| masks.restore(&self.pending, Reach::Client));
-        let placeholders = placeholders.map(|replacement| replacement.range);
-        let mut ranges: Vec<_> =
-            findings.iter().map(|finding| finding.range.clone()).chain(placeholders).collect();
-        ranges.sort_by_key(|range| range.start);
-        for range in ranges.iter().rev() {
-            if range.end > end {
-                end = end.min(range.start);
+        let mut indivisible: Vec<_> = findings.iter().map(|finding| finding.range.clone()).collect();
+        if let Some(masks) = masks {
+            let placeholders = masks.restore(&self.pending, Reach::Client);
+            indivisible.extend(placeholders.into_iter().map(|placeholder| placeholder.range));
+        }
+        // Move the end back until it splits no range. Ranges may overlap, so they are checked from last to first.
+        indivisible.sort_by_key(|range| range.start);
+        for range in indivisible.iter().rev() {
+            if range.start < end && end < range.end {
+                end = range.start;
             }
         }
 
@@ -173,7 +189,7 @@ impl StreamedText {
             if let Some(json) = &self.json {
                 self.edits.extend(json.encode(range, &text, &self.pending));
             } else {
-                let range = self.start + range.start..self.start + range.end;
+                let range = self.pending_start + range.start..self.pending_start + range.end;
                 self.edits.push_back(Replacement { range, text });
             }
         }
@@ -182,18 +198,18 @@ impl StreamedText {
         if let Some(json) = &mut self.json {
             json.discard(bytes);
         }
-        self.start += bytes;
-        self.findings.retain(|finding| finding.range.start >= self.start);
+        self.pending_start += bytes;
+        self.findings.retain(|finding| finding.range.start >= self.pending_start);
     }
 
     /// Returns `fragment` with its replacements applied, or `None` if some of it is not final yet. The caller keeps the
     /// fragments that it pushed, and passes them here in the same order. A replacement that spans fragments goes into
     /// the first of them.
     pub fn take(&mut self, fragment: &str) -> Option<String> {
-        let start = self.taken;
-        let end = self.taken + fragment.len();
+        let start = self.taken_bytes;
+        let end = self.taken_bytes + fragment.len();
         // The raw offset at which the pending text starts. Everything before it is final.
-        let final_end = self.json.as_ref().map_or(self.start, |json| json.raw_offset(0));
+        let final_end = self.json.as_ref().map_or(self.pending_start, |json| json.raw_offset(0));
         if end > final_end {
             return None;
         }
@@ -204,8 +220,10 @@ impl StreamedText {
         while let Some(Replacement { range, text }) = self.edits.front_mut()
             && range.start < end
         {
-            result.push_str(&fragment[copied..range.start.max(start) - start]);
-            // An edit that continues in later fragments only removes text there.
+            // An edit that began in an earlier fragment applies from offset 0 of this one.
+            let edit_start = range.start.saturating_sub(start);
+            result.push_str(&fragment[copied..edit_start]);
+            // Taking the text leaves it empty, so an edit that continues in later fragments only removes text there.
             result.push_str(&std::mem::take(text));
             copied = range.end.min(end) - start;
             if range.end > end {
@@ -213,7 +231,7 @@ impl StreamedText {
             }
             self.edits.pop_front();
         }
-        self.taken = end;
+        self.taken_bytes = end;
         Some(result + &fragment[copied..])
     }
 

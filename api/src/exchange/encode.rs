@@ -18,38 +18,63 @@ use crate::peek::Peek;
 use crate::providers;
 use crate::wire::Wire;
 
-/// Encodes the body in the upstream's format, with the data needed for the response. Returns `None` if the formats
-/// cannot be translated.
+/// A body in the upstream's format, with what is needed to translate the response.
+pub(super) struct Encoded {
+    pub(super) body: Bytes,
+    pub(super) retained: Retained,
+    /// How the client wants the vectors of an embeddings response. Other requests have the default.
+    pub(super) encoding: Encoding,
+}
+
+/// Translates `body` from the `client`'s format to the upstream's format, `wire`. Returns `None` if there is no
+/// translator for these formats, and an error if this particular request cannot be translated.
 pub(super) fn encode_body(
     client: Wire,
     wire: Wire,
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
-) -> Option<Result<(Bytes, Retained, Encoding), Untranslatable>> {
-    if let Some(codec) = dialects::embeddings_codec(wire) {
-        let google = providers::gcp_vertex_ai::api(target.project, target.prefix);
-        let embeddings_target = embeddings::Target { model: target.model, google };
-        return Some(embeddings::openai::decode_request(body).and_then(|request| {
-            let request =
-                if wire == Wire::GoogleEmbeddings { request } else { request.without_google_fields()? };
-            let body = (codec.encode_request)(&request, &embeddings_target)?;
-            let encoding = if peek.keeps_vectors { Encoding::Unscaled } else { request.encoding };
-            let retained = Retained { dropped: request.dropped, ..Retained::default() };
-            Ok((Bytes::from(body), retained, encoding))
-        }));
+) -> Option<Result<Encoded, Untranslatable>> {
+    if let Some(result) = translate_embeddings(wire, body, peek, target) {
+        return Some(result);
     }
-    // Only token counting requests have an envelope.
-    if counting::envelope(client).is_some() {
-        let request = counting::translate_request(client, wire, body, peek, target)?;
-        return Some(request.map(|(body, retained)| (body, retained, Encoding::default())));
-    }
-    let translated = translate(client, wire, body, peek, target)?;
-    Some(translated.map(|(body, retained)| (body, retained, Encoding::default())))
+    // An envelope is the wrapper that a token counting request puts around a chat request.
+    let counts_tokens = counting::envelope(client).is_some();
+    let result = if counts_tokens {
+        counting::translate_request(client, wire, body, peek, target)?
+    } else {
+        translate(client, wire, body, peek, target)?
+    };
+    Some(result.map(|(body, retained)| Encoded { body, retained, encoding: Encoding::default() }))
+}
+
+/// Translates a request in OpenAI's embeddings format. Returns `None` if `wire` has no embeddings codec.
+fn translate_embeddings(
+    wire: Wire,
+    body: &Bytes,
+    peek: &Peek,
+    target: &Target<'_>,
+) -> Option<Result<Encoded, Untranslatable>> {
+    let codec = dialects::embeddings_codec(wire)?;
+    let google = providers::gcp_vertex_ai::api(target.project, target.prefix);
+    let embeddings_target = embeddings::Target { model: target.model, google };
+    Some(embeddings::openai::decode_request(body).and_then(|mut request| {
+        if wire != Wire::GoogleEmbeddings {
+            request = request.without_google_fields()?;
+        }
+        let body = Bytes::from((codec.encode_request)(&request, &embeddings_target)?);
+        let encoding = if peek.keeps_vectors { Encoding::Unscaled } else { request.encoding };
+        let retained = Retained { dropped: request.dropped, ..Retained::default() };
+        Ok(Encoded { body, retained, encoding })
+    }))
 }
 
 /// Translates a chat request, and returns the data needed for the response. Returns `None` if either format has no
 /// codec.
+///
+/// A request to Bedrock's Converse API is translated twice. Before a backend is chosen, `adapter` converts it for one
+/// of the gateway's own endpoints, with `client` set to Converse. It is later translated for the upstream like any
+/// other request, with `peek.is_adapted` set.
 pub(super) fn translate(
     client: Wire,
     wire: Wire,
@@ -59,24 +84,23 @@ pub(super) fn translate(
 ) -> Option<Result<(Bytes, Retained), Untranslatable>> {
     let from = dialects::codec(client)?;
     let to = dialects::codec(wire)?;
-    // A Converse request is first converted for one of the gateway's own endpoints (see `adapter`), before a backend is
-    // chosen. The gateway will decode the result again, so the fields are chosen to keep all thinking and signatures.
-    let fields = if client == Wire::Converse {
-        ChatFields::for_gateway(target.chat_fields())
-    } else {
-        target.chat_fields()
-    };
+    // The gateway decodes its own intermediate body again, so that must keep all thinking and signatures.
+    let is_intermediate = client == Wire::Converse;
+    let fields =
+        if is_intermediate { ChatFields::for_gateway(target.chat_fields()) } else { target.chat_fields() };
     Some((from.decode_request)(body).and_then(|request| {
         // Some dialects have the model and the stream flag in the path instead of the body.
         let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
-        // Note the optional settings now, to report those that are missing from the encoded body.
+        // Hints are optional settings. Note them now, to report those that are missing from the encoded body.
         let requested_hints = dropped_hints::requested(&request);
+
+        // Adjust the request to the upstream's model. An intermediate body has no such model yet, so no rules apply.
         let rules = target.rules();
-        // The model of a Converse request is not chosen yet.
-        if client != Wire::Converse {
+        if !is_intermediate {
             apply_rules(&mut request, wire, &rules, target.rejected_hints())?;
         }
-        // `is_adapted` means that the client originally sent Converse, whose clients expect no automatic caching.
+        // Whether prompt cache markers are added depends on the API that the client used. Converse's clients expect
+        // none.
         let original_client = if peek.is_adapted { Wire::Converse } else { client };
         cache_markers::place(&mut request, original_client, wire, body, target);
         adapt(&mut request, wire, &rules, target.model)?;
@@ -84,6 +108,8 @@ pub(super) fn translate(
             // Anthropic's first event reports the input tokens, so an estimate is kept in case the upstream's does not.
             request.retained.input_tokens = rough_input_tokens(&request);
         }
+
+        // Encode the request. Extensions are provider-specific fields, which are added to the encoded body.
         let extensions = extensions::supported(&request.extensions, wire, &mut request.retained.dropped)?;
         let encode_target = EncodeTarget {
             model: target.model,
@@ -91,8 +117,7 @@ pub(super) fn translate(
             output_cap: target.output_cap,
             model_max_output: target.model_max_output,
             fields,
-            // A guess at the encoded size, to avoid reallocation: 6% more, 64 bytes per turn, and 512 for settings.
-            capacity: body.len() + body.len() / 16 + 64 * request.turns.len() + 512,
+            capacity: estimated_size(body.len(), request.turns.len()),
         };
         let encoded = (to.encode_request)(&request, &encode_target)?;
         drop(request.turns); // Frees memory before `extensions::apply` copies the encoded body.
@@ -100,6 +125,12 @@ pub(super) fn translate(
         dropped_hints::record_missing(&requested_hints, &body, &mut request.retained.dropped);
         Ok((body, request.retained))
     }))
+}
+
+/// A guess at the encoded size, to avoid reallocation: 6% more than the client's body, 64 bytes for each turn of the
+/// conversation, and 512 for settings.
+const fn estimated_size(client_bytes: usize, turns: usize) -> usize {
+    client_bytes + client_bytes / 16 + 64 * turns + 512
 }
 
 /// Removes what the model does not accept: the `rejected` optional fields, excess stop sequences, and web search.

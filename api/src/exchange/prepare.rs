@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::encode::encode_body;
+use super::encode::{Encoded, encode_body};
 use super::output_cap::{cap_output, default_cap_field, is_for_agent};
 use super::wire_choice::upstream_wire;
 use super::{Additions, ResponseContext, billing_line, fit, foreign};
@@ -144,81 +144,47 @@ pub fn prepare(
     let client = Wire::of(endpoint);
     let wire = upstream_wire(endpoint, body, peek, target)
         .ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
-    let translated = wire != client;
+    let is_translated = wire != client;
     // If the gateway chose the model or the API, the client cannot know what is accepted, so its request is fitted.
-    let is_fitted = translated || peek.is_adapted || !fit::names_model(peek, target.model);
+    let is_fitted = is_translated || peek.is_adapted || !fit::names_model(peek, target.model);
     let target = &if is_fitted { target.within_model_max(peek) } else { *target };
+
     let gathers = target.gathers && !peek.stream && can_gather(wire);
-    // From here on, `peek` describes the upstream request, which is a stream if the response is gathered.
     let upstream_peek =
         if gathers { Cow::Owned(Peek { stream: true, ..peek.clone() }) } else { Cow::Borrowed(peek) };
-    let wants_usage = peek.wants_usage;
-    let peek = &*upstream_peek;
-    let fields = target.chat_fields();
-
-    // Messages and Converse need an output cap, which a client of another API may not have set.
-    let needs_cap = (translated || peek.is_adapted) && matches!(wire, Wire::Messages | Wire::Converse);
-    let default_cap = (needs_cap && peek.output_cap.is_none())
-        .then(|| default_max_tokens(&rules, target.model_max_output, target.output_cap));
-
-    // Either an encoder writes a new body, or the client's body is edited. An adapted body may have chat fields that
-    // only the gateway knows, so it is encoded again even for a chat upstream. Gemini's token count is always rebuilt,
-    // because Google's two APIs wrap it differently. `retained` and `encoding` are kept for writing the response.
-    let is_encoded = translated || (peek.is_adapted && wire == Wire::ChatCompletions);
-    let (mut draft, mut retained, encoding) = if is_encoded || wire == Wire::CountContents {
-        let encoded = encode_body(client, wire, body, peek, target);
-        let (body, retained, encoding) =
-            encoded.ok_or_else(|| unsupported_endpoint(endpoint, target.schema))??;
-        (Draft::read(body), retained, encoding)
-    } else {
-        let mut draft = passthrough_draft(wire, body, peek, target)?;
-        if let Some(cap) = default_cap {
-            cap_output(&mut draft, wire, fields, cap);
-        }
-        if gathers && wire != Wire::GenerateContent {
-            draft.set("stream", Bytes::from_static(b"true")); // Gemini selects streaming by the path.
-        }
-        (draft, Retained::default(), Encoding::default())
+    let conversion = Conversion {
+        endpoint,
+        wire,
+        body,
+        peek: &upstream_peek,
+        target,
+        fields: target.chat_fields(),
+        is_translated,
+        is_fitted,
+        gathers,
     };
+    let default_cap = conversion.default_cap();
+    let UpstreamBody { mut draft, mut retained, encoding } = conversion.upstream_body(default_cap)?;
     retained.dropped.merge(&peek.dropped);
 
-    let forwarded_headers = if translated { None } else { Some(client_headers) };
-    let address = Address { client: forwarded_headers, ..target.address(wire, peek) };
+    let forwarded_headers = if is_translated { None } else { Some(client_headers) };
+    let address = Address { client: forwarded_headers, ..target.address(wire, &upstream_peek) };
     // This applies the provider's deviations from the wire format.
     (provider.body)(&mut draft, &address);
     // Token counting requests accept no generation settings, so the edits do not apply to them.
     if !endpoint.only_counts() {
         draft.mutate(target.edits);
     }
-
-    // `added` lists the fields that come from the gateway, so that a retry can leave out one that is rejected.
-    let mut added = if is_encoded {
-        Additions { cache_markers: retained.has_added_markers, ..added_by_translation(wire, peek, fields) }
-    } else if is_fitted {
-        fit_passthrough(&mut draft, &mut retained, wire, target)
-    } else {
-        Additions { cache_markers: retained.has_added_markers, ..Additions::NONE }
-    };
-    if is_fitted {
-        added.hints = Hints::ALL.without(target.rejected_hints());
-    }
-    // Gemini rejects earlier tool calls that have no thought signature, so they get a placeholder.
-    if !is_encoded && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
-        added.signatures = openai_chat::add_placeholders(&mut draft, body, &rules);
-    }
-    // A translated body already has the fields for usage and the cap, unless it was edited afterwards.
-    if !translated || draft.is_changed() {
-        added = added.union(write_metering_fields(&mut draft, wire, peek, target));
-    }
+    let added = conversion.add_gateway_fields(&mut draft, &mut retained);
 
     // The gateway applies stop sequences by translating the response.
-    let translates_response = translated || !retained.stop_sequences.is_empty();
-    let response_context = ResponseContext::new(client, wire, wants_usage)
+    let translates_response = is_translated || !retained.stop_sequences.is_empty();
+    let response_context = ResponseContext::new(client, wire, peek.wants_usage)
         .with_retained(retained)
         .with_encoding(encoding)
         .with_gathering(gathers)
         .with_model(target.model)
-        .with_framing(peek)
+        .with_framing(&upstream_peek)
         .with_estimate(MediaRequest::from_json(endpoint, body).map(|contents| contents.estimate()));
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
@@ -230,6 +196,95 @@ pub fn prepare(
         added,
         output_cap: default_cap.or(target.output_cap),
     })
+}
+
+/// The inputs for building the upstream's JSON body.
+struct Conversion<'a> {
+    endpoint: Endpoint,
+    /// The upstream's format.
+    wire: Wire,
+    /// The client's body.
+    body: &'a Bytes,
+    /// The client's `Peek`, but with `stream` set if the response is gathered.
+    peek: &'a Peek,
+    target: &'a Target<'a>,
+    fields: ChatFields,
+    is_translated: bool,
+    is_fitted: bool,
+    gathers: bool,
+}
+
+/// A body that can still be edited. The other fields are as in [`Encoded`].
+struct UpstreamBody {
+    draft: Draft,
+    retained: Retained,
+    encoding: Encoding,
+}
+
+impl Conversion<'_> {
+    /// Whether an encoder writes a new body. An adapted body may have chat fields that only the gateway knows, so it
+    /// is encoded again even for a chat upstream.
+    fn is_encoded(&self) -> bool {
+        self.is_translated || (self.peek.is_adapted && self.wire == Wire::ChatCompletions)
+    }
+
+    /// The output cap for Messages and Converse, which require one, if a client of another API has set none.
+    fn default_cap(&self) -> Option<u64> {
+        let Self { wire, peek, target, .. } = *self;
+        let needs_cap =
+            (self.is_translated || peek.is_adapted) && matches!(wire, Wire::Messages | Wire::Converse);
+        (needs_cap && peek.output_cap.is_none())
+            .then(|| default_max_tokens(&target.rules(), target.model_max_output, target.output_cap))
+    }
+
+    /// The body in the upstream's format: either a newly encoded one, or the client's with a few changes.
+    fn upstream_body(&self, default_cap: Option<u64>) -> Result<UpstreamBody, Untranslatable> {
+        let Self { endpoint, wire, body, peek, target, .. } = *self;
+        // Gemini's token count is always rebuilt, because Google's two APIs wrap it differently.
+        if self.is_encoded() || wire == Wire::CountContents {
+            let Some(result) = encode_body(Wire::of(endpoint), wire, body, peek, target) else {
+                return Err(unsupported_endpoint(endpoint, target.schema));
+            };
+            let Encoded { body, retained, encoding } = result?;
+            return Ok(UpstreamBody { draft: Draft::read(body), retained, encoding });
+        }
+        let mut draft = passthrough_draft(wire, body, peek, target)?;
+        if let Some(cap) = default_cap {
+            cap_output(&mut draft, wire, self.fields, cap);
+        }
+        if self.gathers && wire != Wire::GenerateContent {
+            draft.set("stream", Bytes::from_static(b"true")); // Gemini selects streaming by the path.
+        }
+        Ok(UpstreamBody { draft, retained: Retained::default(), encoding: Encoding::default() })
+    }
+
+    /// Writes what the model, metering and budgets need. Returns all fields that come from the gateway, so that a
+    /// retry can leave out one that is rejected.
+    fn add_gateway_fields(&self, draft: &mut Draft, retained: &mut Retained) -> Additions {
+        let Self { wire, body, peek, target, fields, .. } = *self;
+        let mut added = if self.is_encoded() {
+            Additions {
+                cache_markers: retained.has_added_markers,
+                ..added_by_translation(wire, peek, fields)
+            }
+        } else if self.is_fitted {
+            fit_passthrough(draft, retained, wire, target)
+        } else {
+            Additions { cache_markers: retained.has_added_markers, ..Additions::NONE }
+        };
+        if self.is_fitted {
+            added.hints = Hints::ALL.without(target.rejected_hints());
+        }
+        // Gemini rejects earlier tool calls that have no thought signature, so they get a placeholder.
+        if !self.is_encoded() && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
+            added.signatures = openai_chat::add_placeholders(draft, body, &target.rules());
+        }
+        // A translated body already has the fields for usage and the cap, unless it was edited afterwards.
+        if !self.is_translated || draft.is_changed() {
+            added = added.union(write_metering_fields(draft, wire, peek, target));
+        }
+        added
+    }
 }
 
 /// Corrects the settings of an untranslated body for the model. Returns the fields that this added.

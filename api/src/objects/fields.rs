@@ -3,6 +3,9 @@
 //! Providers store objects such as files and responses. The node uses this module to convert between a provider's IDs
 //! and those that clients see, in both requests and responses.
 //!
+//! The search is one pass over the tokens, with a stack of the open objects and arrays. A string's [`Role`] follows
+//! from its member's name and the name of the enclosing member.
+//!
 //! The field names are from the types of the `openai`, `anthropic` and `google-genai` packages. Subtrees that hold a
 //! user's own data are skipped, because a tool argument that is named `file_id` is not a provider's file.
 
@@ -117,7 +120,8 @@ fn search(text: &[u8], author: Author) -> Result<Vec<Field<'_>>, Malformed> {
     while let Some(&byte) = text.get(at) {
         let Some(end) = search.read_token(byte, at) else { break };
         at = end;
-        if author == Author::Client && matches!(byte, b'"' | b'{' | b'[') {
+        let may_have_grown = matches!(byte, b'"' | b'{' | b'[');
+        if author == Author::Client && may_have_grown {
             check_limits(text, search.levels.len(), search.fields.len() + search.encrypted.len())?;
         }
     }
@@ -136,8 +140,15 @@ struct Search<'a> {
     /// The name of the member that is being read.
     key: Cow<'a, str>,
     fields: Vec<Field<'a>>,
-    /// An item's `type` may follow its `encrypted_content`, which therefore waits here with its depth.
-    encrypted: Vec<(usize, Field<'a>)>,
+    /// The `encrypted_content` of the open objects, from the outermost to the innermost.
+    encrypted: Vec<PendingEncrypted<'a>>,
+}
+
+/// An `encrypted_content` whose role is not known yet. That depends on its object's `type`, which may come later.
+struct PendingEncrypted<'a> {
+    /// The number of open levels, including its object.
+    depth: usize,
+    field: Field<'a>,
 }
 
 impl Search<'_> {
@@ -173,28 +184,41 @@ impl Search<'_> {
         !is_top_level_input && self.levels.last().is_some_and(|parent| is_user_data(parent, &self.key))
     }
 
-    /// Reads a member's name or a string value.
+    /// Reads the quoted string at `range`.
     fn read_string(&mut self, range: Range<usize>) {
-        let string = &self.text[range.clone()];
         let is_name = self.text.get(scan::skip_space(self.text, range.end)) == Some(&b':');
         if is_name {
-            // The user chooses the names in `variables`, so they mean nothing here. Their values can be files, and are
-            // still searched. An empty key matches no rule.
-            let is_variable = self.levels.last().is_some_and(|level| level.key == "variables");
-            let is_irrelevant = is_variable || string.len() > MAX_KEY_BYTES;
-            self.key = if is_irrelevant { Cow::Borrowed("") } else { unescape(string).unwrap_or_default() };
-            return;
+            self.read_name(range);
+        } else if self.key == "type" {
+            self.read_type(range);
+        } else {
+            self.read_value(range);
         }
-        if self.key == "type" {
-            if let Some(level) = self.levels.last_mut()
-                && !level.has_type
-            {
-                level.has_type = true;
-                level.encrypted_role = encrypted_role(string);
-            }
-            return;
-        }
+    }
 
+    /// Makes a member's name the current key. An irrelevant name becomes the empty key, which matches no rule.
+    fn read_name(&mut self, range: Range<usize>) {
+        let string = &self.text[range];
+        // The user chooses the names in `variables`, so they mean nothing here. Their values can be files, and are
+        // still searched.
+        let is_variable = self.levels.last().is_some_and(|level| level.key == "variables");
+        let is_irrelevant = is_variable || string.len() > MAX_KEY_BYTES;
+        self.key = if is_irrelevant { Cow::Borrowed("") } else { unescape(string).unwrap_or_default() };
+    }
+
+    /// Notes the first `type` of the current object.
+    fn read_type(&mut self, range: Range<usize>) {
+        if let Some(level) = self.levels.last_mut()
+            && !level.has_type
+        {
+            level.has_type = true;
+            level.encrypted_role = encrypted_role(&self.text[range]);
+        }
+    }
+
+    /// Records a string value, if it identifies or names a stored object.
+    fn read_value(&mut self, range: Range<usize>) {
+        let string = &self.text[range.clone()];
         let Some(role) = role(string, &self.key, &self.levels, self.author) else { return };
         let Some(value) = unescape(string) else { return };
         if !is_stored(&self.key, &value, self.author) {
@@ -203,7 +227,7 @@ impl Search<'_> {
         let field = Field { key: self.key.clone(), role, value, range };
         // The role of `encrypted_content` is provisional until `close_level` knows the object's `type`.
         if role == Role::Reasoning {
-            self.encrypted.push((self.levels.len(), field));
+            self.encrypted.push(PendingEncrypted { depth: self.levels.len(), field });
         } else {
             self.fields.push(field);
         }
@@ -214,7 +238,9 @@ impl Search<'_> {
         let depth = self.levels.len();
         let level = self.levels.pop();
         let role = level.as_ref().and_then(|level| level.encrypted_role);
-        while let Some((_, field)) = self.encrypted.pop_if(|(field_depth, _)| *field_depth == depth) {
+        while let Some(PendingEncrypted { field, .. }) =
+            self.encrypted.pop_if(|pending| pending.depth == depth)
+        {
             if let Some(role) = role {
                 self.fields.push(Field { role, ..field });
             }
@@ -274,12 +300,13 @@ pub fn replace<'a>(text: &[u8], changes: impl Iterator<Item = (&'a Field<'a>, St
 /// and arrays.
 fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Option<Role> {
     let level = levels.last()?;
-    // Whether the string is directly in the object that the text describes. That is the root, the object that an event
-    // wraps, as in `{"response": {…}}`, or an element of a list, as in `{"data": [{…}]}`.
+    // Whether the string is directly in the object that the text describes.
     let is_in_described_object = match levels {
-        [_] => true,
-        [_, event] => matches!(&*event.key, "response" | "message" | "file" | "interaction"),
-        [_, list, _] => list.is_array && matches!(&*list.key, "data" | "files" | "cachedContents"),
+        [_root] => true,
+        // The object that an event wraps, as in `{"response": {…}}`.
+        [_root, event] => matches!(&*event.key, "response" | "message" | "file" | "interaction"),
+        // An element of a list, as in `{"data": [{…}]}`.
+        [_root, list, _element] => list.is_array && matches!(&*list.key, "data" | "files" | "cachedContents"),
         _ => false,
     };
     // The pair is the name of the enclosing object or array, and the member's own name.

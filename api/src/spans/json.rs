@@ -1,5 +1,9 @@
 //! Walks a JSON body, shows each text to a [`Visitor`] such as a guardrail, and applies the visitor's replacements.
 //!
+//! The visitor gets each text as a [`Span`], whose [`Kind`] says if it is prose, a keyword, or content that cannot be
+//! read, such as an image. It returns replacements with offsets in the decoded text. The walker converts them to
+//! offsets in the body, and applies them at the end, so that all other bytes stay as they are.
+//!
 //! Every string is a text, unless its member is one of [`OPAQUE`]. A field that a provider adds is therefore read
 //! without a change here, and no dialect has code of its own. A [`Place`] tracks where in the body a value is:
 //!
@@ -34,7 +38,7 @@ const LOGPROBS: [&str; 2] = ["logprobs", "logprobsResult"];
 /// Members that name content which the provider fetches or has stored.
 const REFERENCES: [&str; 7] =
     ["file_id", "file_url", "fileUri", "file_uri", "image_url", "s3Location", "cachedContent"];
-/// The lists of a conversation.
+/// The top-level members that list the messages of a conversation.
 const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
 
 /// A recursive-descent parser that shows each text to the visitor, and collects the visitor's replacements.
@@ -113,10 +117,16 @@ impl<'w, 'v> Walker<'w, 'v> {
         Some(splice(json, &replacements).into())
     }
 
+    /// Consumes a value without visiting it, and returns its position.
     fn skip(&mut self) -> Result<Range<usize>, OtherFormat> {
         let start = self.at;
         self.at = scan::value_end(self.json.as_bytes(), start).ok_or(OtherFormat)?;
         Ok(start..self.at)
+    }
+
+    /// The offset of the last byte of the value that was just consumed.
+    const fn last_consumed(&self) -> usize {
+        self.at - 1
     }
 
     fn skip_whitespace(&mut self) {
@@ -129,6 +139,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         self.json.as_bytes().get(self.at).copied()
     }
 
+    /// Consumes the next byte if it is `expected`, and returns whether it was.
     fn consume(&mut self, expected: u8) -> bool {
         let is_next = self.peek() == Some(expected);
         if is_next {
@@ -146,10 +157,10 @@ impl<'w, 'v> Walker<'w, 'v> {
         if place.depth > MAX_DEPTH {
             return Err(OtherFormat);
         }
-        let is_logprobs = !place.is_free_form && LOGPROBS.contains(&place.name);
+        let is_logprobs = || !place.is_free_form && LOGPROBS.contains(&place.name);
         match first {
-            Some(b'{') if is_logprobs => self.skip_logprobs("null"),
-            Some(b'[') if is_logprobs => self.skip_logprobs("[]"),
+            Some(b'{') if is_logprobs() => self.skip_logprobs("null"),
+            Some(b'[') if is_logprobs() => self.skip_logprobs("[]"),
             Some(b'{') => {
                 let inner = place.object(&self.json.as_bytes()[self.at..]);
                 self.items(b'}', |walker, _| walker.member(inner))
@@ -204,8 +215,7 @@ impl<'w, 'v> Walker<'w, 'v> {
     /// Tells the visitor of content that the provider fetches or has stored, and that the visitor cannot see.
     fn report_reference(&mut self, place: Place<'_>) {
         let kind = if place.is_in_image { Kind::Image } else { Kind::Unreadable };
-        let origin = Origin { offset: place.origin.offset.or(Some(self.at)), ..place.origin };
-        (self.visit)(Span::new(kind, "", origin));
+        (self.visit)(Span::new(kind, "", located(place.origin, self.at)));
     }
 
     /// Consumes an array or object that ends with `close`. `item` gets each item's index, and must consume the item.
@@ -258,6 +268,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         let start = self.at;
         let replacements_before = self.replacements.len();
         let logprobs_before = self.logprobs.len();
+        // The visitor answers this empty span with a replacement if it wants a notice instead of the result.
         let notice = (self.visit)(Span::new(Kind::ToolResult, "", place.origin)).pop();
         self.value(place)?;
 
@@ -312,7 +323,7 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Shows the value that was just consumed to the visitor, and returns the replacements that may be applied.
     fn show(&mut self, kind: Kind, text: &str, origin: Origin) -> Vec<Replacement> {
-        let origin = Origin { offset: origin.offset.or(Some(self.at - 1)), ..origin };
+        let origin = located(origin, self.last_consumed());
         let replacements = (self.visit)(Span::new(kind, text, origin));
         if origin.is_signed { Vec::new() } else { replacements }
     }
@@ -320,8 +331,9 @@ impl<'w, 'v> Walker<'w, 'v> {
     /// Visits the spans of a file in base64, which ends at offset `end` of its string. If any is replaced, returns the
     /// replacement for the base64.
     fn visit_inline_file(&mut self, file: InlineFile, end: usize, place: Place<'_>) -> Option<Replacement> {
+        // `is_file` means that the string is certainly a file, and `may_be_text` that it could also be plain text.
         let InlineFile { start, bytes, is_file, may_be_text } = file;
-        let mut origin = Origin { offset: place.origin.offset.or(Some(self.at - 1)), ..place.origin };
+        let mut origin = located(place.origin, self.last_consumed());
         if is_file && origin.role != Role::ToolResult && !place.is_foreign {
             origin.role = Role::File;
         }
@@ -330,6 +342,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         let is_encrypted_reasoning = origin.is_signed && may_be_text;
         let reports_binary = is_file && !is_encrypted_reasoning;
         let mut visit = |span: Span<'_>| match span.kind {
+            // If the string only looks like base64, its decoded text is shown as a keyword instead of prose.
             Kind::Prose if !is_file => (self.visit)(Span { kind: Kind::Keyword, origin, ..span }),
             Kind::Prose | Kind::Keyword => (self.visit)(Span { origin, ..span }),
             Kind::Document | Kind::Image | Kind::Unreadable if reports_binary => {
@@ -359,20 +372,24 @@ impl<'w, 'v> Walker<'w, 'v> {
             }
         }
 
-        // JSON within a string is walked if it is free-form or has escapes. Other JSON reads the same as plain text. A
-        // Kubernetes Secret stays in one piece, because its values can be recognized only in the whole object.
-        let needs_walk =
-            || place.is_free_form || (text.contains('\\') && !text.contains(r#""kind": "Secret""#));
-        let starts_like_json = text.trim_start().starts_with(['{', '[']);
-        let is_json = || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
-        if starts_like_json
-            && needs_walk()
-            && is_json()
-            && let Ok(walker) = Walker::run(text, place.nested(self.at - 1), &[], self.visit)
+        if starts_like_json(text)
+            && needs_nested_walk(text, place)
+            && is_valid_json(text)
+            && let Ok(walker) = Walker::run(text, place.nested(self.last_consumed()), &[], self.visit)
         {
             return walker.replacements;
         }
 
+        let replacements = self.visit_plain_text(text, place);
+        // If the string was read both as a file and as text, a change to the file takes precedence.
+        match new_file {
+            Some(file) => vec![file],
+            None => replacements,
+        }
+    }
+
+    /// Shows a string to the visitor as one span. Returns the replacements in `text`.
+    fn visit_plain_text(&mut self, text: &str, place: Place<'_>) -> Vec<Replacement> {
         let mut origin = place.origin;
         let is_parameter = place.is_parameter(text);
         if is_parameter {
@@ -380,14 +397,10 @@ impl<'w, 'v> Walker<'w, 'v> {
         }
         let kind = if is_parameter || place.is_keyword() { Kind::Keyword } else { Kind::Prose };
         let mut replacements = self.show(kind, text, origin);
-        if !replacements.is_empty() && starts_like_json && is_json() {
+        if !replacements.is_empty() && starts_like_json(text) && is_valid_json(text) {
             keep_json_valid(text, &mut replacements);
         }
-        // If the string was read both as a file and as text, a change to the file takes precedence.
-        match new_file {
-            Some(file) => vec![file],
-            None => replacements,
-        }
+        replacements
     }
 
     /// Adds replacements whose offsets refer to the decoded text of a string. The string's content starts at `start`.
@@ -409,6 +422,26 @@ impl<'w, 'v> Walker<'w, 'v> {
         });
         self.replacements.extend(moved);
     }
+}
+
+/// Gives `origin` an offset in the body. Within JSON in a string, it already has that string's offset, and keeps it.
+fn located(origin: Origin, offset: usize) -> Origin {
+    Origin { offset: origin.offset.or(Some(offset)), ..origin }
+}
+
+/// Whether a string that holds JSON is walked, instead of being shown as one text. Without escapes, JSON that is not
+/// free-form reads the same either way. A Kubernetes Secret stays in one piece, because its values can be recognized
+/// only in the whole object.
+fn needs_nested_walk(text: &str, place: Place<'_>) -> bool {
+    place.is_free_form || (text.contains('\\') && !text.contains(r#""kind": "Secret""#))
+}
+
+fn starts_like_json(text: &str) -> bool {
+    text.trim_start().starts_with(['{', '['])
+}
+
+fn is_valid_json(text: &str) -> bool {
+    serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
 }
 
 /// Adjusts replacements in `json`, which was visited as plain text, so that it stays valid JSON. A replacement inside a

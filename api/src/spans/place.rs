@@ -4,6 +4,9 @@
 //! [`Role`], such as user input or a tool's result, and says whether a string is a keyword, a file in base64, or
 //! thinking that the provider has signed and that must not change.
 //!
+//! For `{"messages": [{"role": "user", "content": "Hi"}]}`, the walker calls `object` at the root,
+//! `member("messages")`, `inner` for the list, `object` for the message, which finds the role, and `member("content")`.
+//!
 //! One set of rules covers all dialects, because no member name means different things in two of them.
 
 use std::borrow::Cow;
@@ -39,10 +42,10 @@ const MAX_SETTING_BYTES: usize = 40;
 /// Members whose content the provider has signed.
 const SIGNED: [&str; 3] = ["thinking", "reasoningText", "reasoning_details"];
 /// Lists in which an object may be signed thinking.
-const ITEMS: [&str; 4] = ["input", "output", "item", "parts"];
-/// Members whose objects state their role or their type.
+const THINKING_LISTS: [&str; 4] = ["input", "output", "item", "parts"];
+/// Members whose objects have a `role` or a `type` from which a [`Role`] follows.
 #[rustfmt::skip]
-const TYPED: [&str; 13] = [
+const ROLE_HOLDERS: [&str; 13] = [
     "messages", "message", "contents", "content", "content_block", "input", "output", "outputs", "item", "items", "step", "steps",
     "data",
 ];
@@ -52,7 +55,7 @@ pub(super) const FREE_FORM: [&str; 14] = [
     "args", "arguments", "json", "structuredContent", "metadata", "parameters", "parametersJsonSchema", "schema",
     "input_schema", "inputSchema", "outputSchema", "responseSchema", "responseJsonSchema", "variables",
 ];
-/// Members that have the URL of something that the provider fetches or calls, by themselves or as their `url`.
+/// Members that hold a URL which the provider fetches or calls. The URL is their value, or the `url` in their object.
 #[rustfmt::skip]
 const ADDRESSES: [&str; 10] =
     ["image_url", "video_url", "audio_url", "file_url", "fileUri", "file_uri", "server_url", "source", "s3Location", "mcp_servers"];
@@ -70,6 +73,7 @@ pub(super) struct Place<'n> {
     parent: &'n str,
     /// The number of arrays and objects around the value.
     pub(super) depth: usize,
+    /// What the visitor is told about a text here: its role, its message, and whether it is signed.
     pub(super) origin: Origin,
     /// Whether the value is inside one of the [`FREE_FORM`] members.
     pub(super) is_free_form: bool,
@@ -79,20 +83,23 @@ pub(super) struct Place<'n> {
     pub(super) is_in_file: bool,
     /// Whether the value is inside an object that stands for an image.
     pub(super) is_in_image: bool,
-    /// Whether the value is inside an object of one of the [`ITEMS`] lists.
-    is_in_item: bool,
+    /// Whether the value is inside an object of one of the [`THINKING_LISTS`] lists.
+    is_in_thinking_list: bool,
     /// If the enclosing object is a tool's result, the name of its member that holds the result, such as `content`.
     result_member: Option<&'static str>,
 }
 
-/// The JSON shape that an API requires of a tool's result. A notice that replaces the result must have this shape.
+/// The JSON shape that an API requires of a tool's result. A guardrail may replace a whole result with a *notice*, a
+/// text for the model, which must then have this shape.
 #[derive(Clone, Copy)]
 pub(super) enum ResultShape {
+    /// A plain string.
     Text,
     /// The `response` of Gemini.
     Object,
     /// The `content` of Bedrock's Converse API.
     Blocks,
+    /// The `result` of MCP's `tools/call`.
     Mcp,
 }
 
@@ -122,7 +129,8 @@ impl<'n> Place<'n> {
         Self { is_free_form: true, origin: Origin::of(Role::File), ..Self::default() }
     }
 
-    /// The root of the JSON in a string at this place. `offset` is within that string.
+    /// The root of the JSON in a string at this place. Its texts are all reported at `offset`, a position of that
+    /// string in the body.
     pub(super) fn nested(self, offset: usize) -> Self {
         let origin = Origin { offset: self.origin.offset.or(Some(offset)), ..self.origin };
         Self { is_free_form: true, origin, ..self }
@@ -139,10 +147,10 @@ impl<'n> Place<'n> {
         let mut inner =
             Self { is_in_file: is_shallow && inline_file::is_file_object(self.name, json), ..self.inner() };
         if !self.is_free_form {
-            inner.find_thinking(json);
+            inner.mark_if_thinking(json);
         }
         if !self.is_free_form && !self.is_foreign && is_shallow {
-            inner.find_role(json);
+            inner.adopt_stated_role(json);
         }
         inner
     }
@@ -203,7 +211,7 @@ impl<'n> Place<'n> {
         !self.is_free_form && KEYWORDS.contains(&self.name)
     }
 
-    /// Whether the provider needs a string at this place unchanged.
+    /// Whether the provider needs a string at this place unchanged: a tool's credential, a setting, or a URL to fetch.
     pub(super) fn is_parameter(self, text: &str) -> bool {
         if self.is_free_form || self.is_foreign {
             return false;
@@ -218,15 +226,15 @@ impl<'n> Place<'n> {
     }
 
     /// Marks the place as signed if its object is thinking.
-    fn find_thinking(&mut self, json: &[u8]) {
+    fn mark_if_thinking(&mut self, json: &[u8]) {
         // A thinking part of a chat message has its text in `text`, which is not in `SIGNED`.
         if self.name == "content" && self.depth <= MAX_PART_DEPTH && !self.origin.is_signed {
             let kind = scan::members(json).find(|member| member.is("type"));
             self.origin.is_signed = kind.is_some_and(|kind| kind.value == br#""thinking""#);
         }
-        // Otherwise, only the outermost object in one of the `ITEMS` lists can be thinking.
-        if !self.is_in_item && ITEMS.contains(&self.name) {
-            self.is_in_item = true;
+        // Otherwise, only the outermost object in one of the `THINKING_LISTS` lists can be thinking.
+        if !self.is_in_thinking_list && THINKING_LISTS.contains(&self.name) {
+            self.is_in_thinking_list = true;
             self.origin.is_signed |= scan::members(json).any(|member| {
                 (member.is("type") && member.value == br#""reasoning""#)
                     || (member.is("thought") && member.value == b"true")
@@ -236,29 +244,15 @@ impl<'n> Place<'n> {
 
     /// Takes the role that the object at the start of `json` states in its `role` or `type`, and notes if it is an
     /// image.
-    fn find_role(&mut self, json: &[u8]) {
+    fn adopt_stated_role(&mut self, json: &[u8]) {
+        // Gemini's reference to a file has no `type`. Only its media type shows that it is an image.
         if matches!(self.name, "fileData" | "file_data") {
             self.is_in_image |= scan::members(json).any(|member| member.value.starts_with(br#""image/"#));
             return;
         }
         let Some(word) = self.role_or_type(json) else { return };
         self.is_in_image |= word.contains("image");
-        let (role, result_member) = match &*word {
-            "system" | "developer" => (Role::System, None),
-            "user" | "user_input" => (Role::User, None),
-            "assistant" | "model" | "model_output" | "reasoning" | "compaction" => (Role::Assistant, None),
-            "document" | "file" | "input_file" => (Role::File, None),
-            "tool" | "function" | "tool_result" | "mcp_tool_result" => (Role::ToolResult, Some("content")),
-            "function_call_output"
-            | "custom_tool_call_output"
-            | "local_shell_call_output"
-            | "apply_patch_call_output" => (Role::ToolResult, Some("output")),
-            "function_result" => (Role::ToolResult, Some("result")),
-            // The results of the provider's own tools have their own structure, so a notice cannot replace them.
-            word if word.ends_with("_result") || word.ends_with("_call_output") => (Role::ToolResult, None),
-            word if word.contains("_call") || word.ends_with("tool_use") => (Role::ToolCall, None),
-            _ => return,
-        };
+        let Some(StatedRole { role, result_member }) = StatedRole::parse(&word) else { return };
         // Everything inside a tool's result keeps that role.
         if self.origin.role != Role::ToolResult {
             self.origin.role = role;
@@ -275,7 +269,7 @@ impl<'n> Place<'n> {
         // scanned to its end.
         let max_members = if is_root && starts_with_type() {
             1
-        } else if TYPED.contains(&self.name) {
+        } else if ROLE_HOLDERS.contains(&self.name) {
             usize::MAX
         } else {
             return None;
@@ -294,8 +288,10 @@ impl<'n> Place<'n> {
             return role;
         }
         match (role, name) {
+            // Inside a tool's definition, only credentials get another role.
             (Role::ToolDefinition, _) if CREDENTIALS.contains(&name) => Role::Parameter,
             (Role::ToolDefinition | Role::Parameter, _) => role,
+            // Tool calls and their results can be inside a message of any role.
             (_, "tool_calls" | "function_call" | "functionCall" | "toolUse") | (Role::Other, "arguments") => {
                 Role::ToolCall
             }
@@ -308,6 +304,8 @@ impl<'n> Place<'n> {
                 Role::ToolResult
             }
             (_, "tools") | (Role::Other, "functions" | "mcp_servers" | "toolConfig") => Role::ToolDefinition,
+            // The main members of a request or a response set the first role. A message's own `role` overrides it
+            // later.
             (Role::Other, "system" | "instructions" | "systemInstruction" | "system_instruction") => {
                 Role::System
             }
@@ -319,6 +317,37 @@ impl<'n> Place<'n> {
             (Role::Other, "choices" | "candidates" | "output" | "outputs") => Role::Assistant,
             _ => role,
         }
+    }
+}
+
+/// What an object's `role` or `type` says about the texts in it.
+struct StatedRole {
+    role: Role,
+    /// For a tool's result that a notice can replace, the member that holds the result.
+    result_member: Option<&'static str>,
+}
+
+impl StatedRole {
+    /// Interprets the value of a `role` or a `type`. Returns `None` if it implies no role.
+    fn parse(word: &str) -> Option<Self> {
+        let plain = |role| Self { role, result_member: None };
+        let result_in = |member| Self { role: Role::ToolResult, result_member: Some(member) };
+        Some(match word {
+            "system" | "developer" => plain(Role::System),
+            "user" | "user_input" => plain(Role::User),
+            "assistant" | "model" | "model_output" | "reasoning" | "compaction" => plain(Role::Assistant),
+            "document" | "file" | "input_file" => plain(Role::File),
+            "tool" | "function" | "tool_result" | "mcp_tool_result" => result_in("content"),
+            "function_call_output"
+            | "custom_tool_call_output"
+            | "local_shell_call_output"
+            | "apply_patch_call_output" => result_in("output"),
+            "function_result" => result_in("result"),
+            // The results of the provider's own tools have their own structure, so a notice cannot replace them.
+            _ if word.ends_with("_result") || word.ends_with("_call_output") => plain(Role::ToolResult),
+            _ if word.contains("_call") || word.ends_with("tool_use") => plain(Role::ToolCall),
+            _ => return None,
+        })
     }
 }
 

@@ -1,8 +1,10 @@
 //! Reads the ledger's side of a comparison with an invoice: usage and cost by day, model and team.
 //!
-//! Models are grouped by *family*, the name without a date or a version. The *value* of usage is its recorded cost, or
-//! an estimate if it had no real price. It is the weight by which a charge is divided. An *identity* names the
-//! credential with which a request was sent to the provider.
+//! Reconciliation compares these totals with the provider's charges, and divides each charge among the teams in
+//! proportion to the *value* of their usage. The value is the recorded cost, or an estimate if there was no real price.
+//!
+//! Models are grouped by *family*, the name without a date or a version. An *identity* names the credential with which
+//! a request was sent to the provider.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,7 +12,7 @@ use std::sync::Arc;
 
 use tollgate_crds::{Backend, BackendScope, CLIENT_IDENTITY, OwnPrices, Price, Snapshot};
 use tollgate_ledger::archiver::Archiver;
-use tollgate_ledger::query::{Field, Period, Query};
+use tollgate_ledger::query::{Field, Line, Period, Query};
 use tollgate_ratelimit::price::PerMillion;
 use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use tollgate_ratelimit::{Row, Usage};
@@ -19,10 +21,10 @@ use super::invoice::{Day, PerType, date_of, scale, today};
 use super::report::TeamUsage;
 use crate::names::family;
 
-/// The price that is assumed for a model without any, where it has to share a charge with others.
+/// The price that values the tokens of a model without any price: $5 per million.
 const GUESSED_PRICE: PerMillion = 5_000_000_000;
 
-/// The columns that the query groups by.
+/// The columns that the query groups by, in the order in which `LineKey::parse` reads them.
 const COLUMNS: [Column; 7] = [
     Column::Team,
     Column::Backend,
@@ -38,6 +40,7 @@ const COLUMNS: [Column; 7] = [
 pub(super) struct Recorded {
     /// By day and model family.
     pub(super) usage: BTreeMap<(Day, String), Metered>,
+    /// Each team's total over all days and models.
     pub(super) teams: BTreeMap<String, TeamUsage>,
     /// The identities of the credentials that have been used. `None` stands for an unknown one.
     pub(super) identities: BTreeSet<Option<String>>,
@@ -47,7 +50,9 @@ pub(super) struct Recorded {
 /// One day of one model.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Metered {
+    /// The recorded cost.
     pub(super) nano_usd: i64,
+    /// The requests that a bill would list. Like `tokens`, this excludes provisioned throughput.
     pub(super) requests: u64,
     pub(super) tokens: PerType<u64>,
     /// The part of `requests` whose usage the provider's response did not report, or whose outcome is unknown.
@@ -106,75 +111,100 @@ impl Recorded {
             snapshot.backends.iter().map(|one| (one.name.to_string(), &**one)).collect();
         let mut recorded = Self::default();
         for line in &found.lines {
-            let mut values = line.values();
-            // These follow `COLUMNS`. The three model names are the one that the client requested, the one that was
-            // sent to the backend, and the one that the provider billed. `source` says where the price came from.
-            let [team, backend, account, requested, sent, billed, source] =
-                COLUMNS.map(|_| values.next().unwrap_or_default());
-
-            // An account is `vendor` or `vendor:identity`.
-            let (mut vendor, identity) = match account.split_once(':') {
-                Some((vendor, identity)) => (vendor, Some(identity)),
-                None => (account, None),
-            };
-            let known = backends.get(backend);
+            let key = LineKey::parse(line);
+            let configured = backends.get(key.backend).copied();
             // A row without an account takes the vendor of its backend, if that is still configured.
-            if vendor.is_empty() {
-                vendor = known.and_then(|backend| backend.vendor()).unwrap_or_default();
-            }
+            let vendor = if key.vendor.is_empty() {
+                configured.and_then(Backend::vendor).unwrap_or_default()
+            } else {
+                key.vendor
+            };
             // Requests that used the client's own credential are not billed to this account.
-            if !scope.covers_name(backend, vendor) || identity == Some(CLIENT_IDENTITY) {
+            if !scope.covers_name(key.backend, vendor) || key.identity == Some(CLIENT_IDENTITY) {
                 continue;
             }
 
-            // Rows from older versions have no sent or billed model, so each falls back to the name before it.
-            let sent = if sent.is_empty() { requested } else { sent };
-            let billed = if billed.is_empty() { sent } else { billed };
-
-            let row = line.counters.row();
-            // The query groups by day, so the line's start hour gives its day.
-            let (first_hour, _) = line.hours;
-            let day = first_hour / 24;
-            let names = Source {
-                backend: backend.to_owned(),
-                sent_model: sent.to_owned(),
-                billed_model: billed.to_owned(),
-            };
-            let usage = TeamUsage {
-                nano_usd: row.cost_nano_usd,
-                tokens: row.usage.total,
-                unpriced_requests: line.counters.unpriced_requests(),
-            };
-            // Provisioned throughput is paid in advance, so its requests and tokens are not on the invoice.
-            let is_prepaid = source == PriceSource::Provisioned.name();
-            let lacks_price = usage.unpriced_requests > 0 || source == PriceSource::Fallback.name();
-            let value = if lacks_price || is_prepaid {
-                estimate_value(names.price(snapshot, today()).as_deref(), &row)
-            } else {
-                row.cost_nano_usd
-            };
-
-            let metered = recorded.usage.entry((day, family(billed))).or_default();
-            metered.nano_usd = metered.nano_usd.saturating_add_unsigned(row.cost_nano_usd);
-            metered.lacks_prices |= lacks_price;
-            metered.sources.insert(names);
-            metered.teams.entry(team.to_owned()).or_default().usage.add(usage);
-            if is_prepaid {
-                let of_team = metered.teams.entry(team.to_owned()).or_default();
-                of_team.prepaid_value = of_team.prepaid_value.saturating_add(value);
-            } else {
-                metered.add_billed(team, &row, value);
-            }
-            recorded.teams.entry(team.to_owned()).or_default().add(usage);
-            recorded.backends.insert(backend.to_owned());
-
+            recorded.add_line(&key, line, snapshot);
             // A row without an identity is attributed to the credentials that its backend has now.
-            recorded.identities.extend(match (identity, known) {
+            recorded.identities.extend(match (key.identity, configured) {
                 (None, Some(backend)) => backend.identities(),
-                _ => vec![identity.map(str::to_owned)],
+                _ => vec![key.identity.map(str::to_owned)],
             });
         }
         Ok(recorded)
+    }
+
+    /// Adds one line of the query's result to the totals of its day, model and team.
+    fn add_line(&mut self, key: &LineKey<'_>, line: &Line, snapshot: &Snapshot) {
+        let row = line.counters.row();
+        let source = Source {
+            backend: key.backend.to_owned(),
+            sent_model: key.sent_model.to_owned(),
+            billed_model: key.billed_model.to_owned(),
+        };
+        let usage = TeamUsage {
+            nano_usd: row.cost_nano_usd,
+            tokens: row.usage.total,
+            unpriced_requests: line.counters.unpriced_requests(),
+        };
+        // Provisioned throughput is paid in advance, so its requests and tokens are not on the invoice.
+        let is_prepaid = key.price_source == PriceSource::Provisioned.name();
+        let lacks_price = usage.unpriced_requests > 0 || key.price_source == PriceSource::Fallback.name();
+        let value = if lacks_price || is_prepaid {
+            estimate_value(source.price(snapshot, today()).as_deref(), &row)
+        } else {
+            row.cost_nano_usd
+        };
+
+        let metered = self.usage.entry((key.day, family(key.billed_model))).or_default();
+        metered.nano_usd = metered.nano_usd.saturating_add_unsigned(row.cost_nano_usd);
+        metered.lacks_prices |= lacks_price;
+        metered.sources.insert(source);
+        let of_team = metered.teams.entry(key.team.to_owned()).or_default();
+        of_team.usage.add(usage);
+        if is_prepaid {
+            of_team.prepaid_value = of_team.prepaid_value.saturating_add(value);
+        } else {
+            metered.add_billed(key.team, &row, value);
+        }
+        self.teams.entry(key.team.to_owned()).or_default().add(usage);
+        self.backends.insert(key.backend.to_owned());
+    }
+}
+
+/// The values by which a line of the query's result is grouped.
+struct LineKey<'a> {
+    day: Day,
+    team: &'a str,
+    backend: &'a str,
+    /// Empty if the row has no account.
+    vendor: &'a str,
+    identity: Option<&'a str>,
+    /// The model name that was sent to the backend.
+    sent_model: &'a str,
+    /// The model name that the provider billed.
+    billed_model: &'a str,
+    /// The name of a [`PriceSource`], which says where the price came from.
+    price_source: &'a str,
+}
+
+impl<'a> LineKey<'a> {
+    fn parse(line: &'a Line) -> Self {
+        let mut values = line.values();
+        let [team, backend, account, requested_model, sent_model, billed_model, price_source] =
+            COLUMNS.map(|_| values.next().unwrap_or_default());
+
+        // An account is `vendor` or `vendor:identity`.
+        let (vendor, identity) = match account.split_once(':') {
+            Some((vendor, identity)) => (vendor, Some(identity)),
+            None => (account, None),
+        };
+        // Rows from older versions have no sent or billed model, so each falls back to the name before it.
+        let sent_model = if sent_model.is_empty() { requested_model } else { sent_model };
+        let billed_model = if billed_model.is_empty() { sent_model } else { billed_model };
+        // The query groups by day, so the line's start hour gives its day.
+        let (first_hour, _) = line.hours;
+        Self { day: first_hour / 24, team, backend, vendor, identity, sent_model, billed_model, price_source }
     }
 }
 
