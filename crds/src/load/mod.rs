@@ -38,6 +38,7 @@ use std::sync::OnceLock;
 use serde_json::Value;
 
 use crate::problem::{MATCHES_NOTHING, Problem, Severity, SourceLocation, excerpt};
+use crate::providers::Provider;
 use crate::resources::{HttpHeaderMatch, Metadata, Resource, kinds};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{MatchSyntax, ResourceName};
@@ -72,11 +73,14 @@ pub struct Loaded {
 /// What is known about a resource besides its typed content.
 #[derive(Clone, Debug)]
 struct Details {
+    /// The whole object, with variables substituted.
     json: Value,
     metadata: Metadata,
     /// For each rule of a route, the names in its `models` shorthand.
     models: Vec<Vec<String>>,
+    /// The shorthand fields of an AIServiceBackend.
     inline: InlineBackend,
+    /// The source line of each field, for problems.
     lines: Lines,
 }
 
@@ -121,8 +125,9 @@ pub struct Document<'a> {
     file: &'a str,
     /// The document's text.
     pub text: &'a str,
+    /// The line of the file on which it starts.
     line: usize,
-    /// Starts at 1.
+    /// Its position among the documents of the file, from 1.
     number: usize,
 }
 
@@ -158,8 +163,8 @@ impl Document<'_> {
 fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let (mut loaded, problems) = read_with_details(source, variables);
     for object in &mut loaded {
-        // Drop the details to save memory. A list item keeps them, because parsing its generated text again would give
-        // the wrong line numbers.
+        // There can be very many Consumers and Budgets, so this saves memory. An item of a `kind: List` keeps its
+        // details, because its text is generated, and parsing that again would give the wrong line numbers.
         if matches!(object.resource, Resource::Consumer(_) | Resource::Budget(_))
             && object.source.item.is_none()
         {
@@ -171,32 +176,13 @@ fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loade
 
 /// Parses one document, substitutes its variables and validates it. A list gives several resources.
 fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
-    // The source records each variable that it uses, so that it can be loaded again with the same values.
-    let used = RefCell::new(BTreeMap::new());
-    let recording_lookup = |name: &str| {
-        let value = variables?(name)?;
-        used.borrow_mut().insert(name.to_owned(), value.clone());
-        Some(value)
-    };
-    let read = yaml::read(&source.text, source.line, variables.is_some().then_some(&recording_lookup));
-    // A syntax error leaves no tree. An unresolved variable leaves a tree and an error.
-    let (mut tree, mut errors) = read.unwrap_or_else(|error| (None, vec![error]));
+    let Expanded { tree, errors, warnings, preset, used_variables } = expand(&source, variables);
+    source.variables = used_variables;
 
-    let mut warnings = Vec::new();
-    let mut preset = None;
-    // Having variables marks the text as an operator's file, which may also use the short forms.
-    if variables.is_some()
-        && let Some(tree) = &mut tree
-    {
-        warnings = secret_variables::substitute(tree, &recording_lookup);
-        preset = provider::preset(tree);
-        errors.extend(provider::expand(tree, &recording_lookup));
-    }
-    source.variables = variables.is_some().then(|| used.into_inner());
-
-    // A resource with an unresolved variable loads only as a placeholder. `item` is set if the text is one item of a
-    // `kind: List`, and `sound` says that the list had no such error either.
-    let is_complete = errors.is_empty() && source.item.is_none_or(|item| item.sound);
+    // A resource with an unresolved variable loads only as a placeholder. If the text is one item of a `kind: List`,
+    // an unresolved variable anywhere in that list counts too.
+    let is_list_complete = source.item.is_none_or(|item| item.sound);
+    let is_complete = errors.is_empty() && is_list_complete;
     let problem = |error: yaml::DocumentError| Problem {
         resource: source.label.clone(),
         field: error.field,
@@ -226,6 +212,42 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
         details.inline.provider = preset;
     }
     (loaded, problems)
+}
+
+/// A document after parsing, the substitution of variables, and the expansion of a backend's `provider` shorthand.
+struct Expanded {
+    /// `None` if the document is empty or has a syntax error. An unresolved variable leaves a tree and an error.
+    tree: Option<yaml::Tree>,
+    errors: Vec<yaml::DocumentError>,
+    warnings: Vec<yaml::DocumentError>,
+    /// The built-in settings of the provider, if the document is an AIServiceBackend that names one.
+    preset: Option<&'static Provider>,
+    /// The values that were substituted, with which the source can be loaded again. `None` if substitution is disabled.
+    used_variables: Option<BTreeMap<String, String>>,
+}
+
+fn expand(source: &ResourceSource, variables: Variables<'_>) -> Expanded {
+    // Only an operator's file is read with variables, and only such a file may use shorthands.
+    let is_operators_file = variables.is_some();
+    let used = RefCell::new(BTreeMap::new());
+    let recording_lookup = |name: &str| {
+        let lookup = variables?;
+        let value = lookup(name)?;
+        used.borrow_mut().insert(name.to_owned(), value.clone());
+        Some(value)
+    };
+    let read = yaml::read(&source.text, source.line, is_operators_file.then_some(&recording_lookup));
+    let (mut tree, mut errors) = read.unwrap_or_else(|syntax_error| (None, vec![syntax_error]));
+
+    let mut warnings = Vec::new();
+    let mut preset = None;
+    if is_operators_file && let Some(tree) = &mut tree {
+        warnings = secret_variables::substitute(tree, &recording_lookup);
+        preset = provider::preset(tree);
+        errors.extend(provider::expand(tree, &recording_lookup));
+    }
+    let used_variables = is_operators_file.then(|| used.into_inner());
+    Expanded { tree, errors, warnings, preset, used_variables }
 }
 
 impl Loaded {

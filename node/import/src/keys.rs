@@ -1,13 +1,13 @@
-//! Converts virtual keys into Consumers, and the limits of keys and their owners into Budgets.
+//! Imports LiteLLM's database: its API keys (*virtual keys*) become Consumers, and all limits become Budgets.
 //!
-//! A key must pass the checks of its team, user and organization too (`proxy/auth/auth_checks.py`, `common_checks`).
+//! In LiteLLM, a key must also pass the checks of its *owners*: its team, user and organization
+//! (`proxy/auth/auth_checks.py`, `common_checks`). So each row yields Budgets for its limits, and a [`Grant`] for
+//! everything else that it allows, such as models. The owners are converted first. Each key's Consumer then gets the
+//! intersection of its own grant and those of its owners.
 //!
-//! A *virtual key* is an API key that LiteLLM has issued. Each row of the database yields Budgets for its limits and a
-//! [`Grant`] for everything else that it allows. A key's Consumer gets the intersection of all grants that apply to it.
-//!
-//! A row may also link to a row of LiteLLM's budget table, its *linked budget*, which has further limits. `Fields`
-//! holds the unread columns of a row: reading one removes it, and `finish` reports the rest as not imported. A `Scope`
-//! says which requests a Budget matches. A row's *label* is its readable name.
+//! A row's `budget_id` may name a row of LiteLLM's budget table, its *linked budget*, which has further limits.
+//! [`Fields`] holds the unread columns of a row: reading one removes it, and `finish` reports the rest as not imported.
+//! A [`Scope`] says which requests a Budget matches. `Table::label` gives a row's readable name.
 
 use std::collections::BTreeMap;
 
@@ -41,13 +41,20 @@ struct Owners<'a> {
     team_organization: Option<&'a str>,
 }
 
+/// Identifies the row that a grant comes from.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RowKey {
+    table: &'static str,
+    id: String,
+}
+
 /// Converts the rows of one export.
 struct Converter<'i, 'a> {
     import: &'i mut Import<'a>,
     database: &'i Database,
     models: &'i Models,
-    /// The grants of teams, users, organizations and memberships, by table and ID.
-    grants: BTreeMap<(&'static str, String), Grant>,
+    /// The grants of teams, users, organizations and memberships.
+    grants: BTreeMap<RowKey, Grant>,
     /// The `spec` of each Team, by the ID of its row.
     team_specs: BTreeMap<String, Value>,
     /// Whether any end user has a Budget. If so, every Consumer is allowed to name end users in its requests.
@@ -95,6 +102,7 @@ impl<'a> Converter<'_, 'a> {
     /// Writes the Budgets of all organizations, teams and users, and remembers their grants.
     fn write_owners(&mut self, policy: &KeyPolicy) -> Result<(), DatabaseError> {
         let Database { teams, users, organizations, .. } = self.database;
+        // `dimension` is the field of a Budget's `match` that selects such an owner.
         for (table, rows, dimension) in [
             ("organizations", organizations, "organization"),
             ("teams", teams, "team"),
@@ -108,14 +116,8 @@ impl<'a> Converter<'_, 'a> {
                 for link in ["organization_id", "team_id", "team_member_budget_id", "model_id"] {
                     fields.take(link);
                 }
-                // By default, a user's spending limit covers only their keys without a team.
                 if table == "users" && !policy.applies_user_budget_to_teams {
-                    let mut personal =
-                        Scope { spent: fields.number("spend").unwrap_or(0.0), ..scope.clone() };
-                    personal.spec["match"]["labels"] = json!({PERSONAL_LABEL: PERSONAL_VALUE});
-                    if let Some(usd) = fields.number("max_budget") {
-                        limits::write_cost(self.import, &personal, usd, &mut fields);
-                    }
+                    self.write_personal_spending_limit(&mut fields, &scope);
                 }
                 // This role can read the admin API, but cannot call models (`proxy/auth/route_checks.py`).
                 let is_viewer = fields.peek("user_role").is_some_and(|role| role == "proxy_admin_viewer");
@@ -125,19 +127,30 @@ impl<'a> Converter<'_, 'a> {
                 }
                 let mut grant = self.write_row(fields, scope, &[])?;
                 grant.is_blocked |= is_viewer;
-                self.grants.insert((table, id.clone()), grant);
+                self.grants.insert(RowKey { table, id: id.clone() }, grant);
             }
         }
         Ok(())
+    }
+
+    /// Writes a user's spending limit so that it covers only their keys without a team, as is LiteLLM's default. This
+    /// consumes the columns, so `write_row` does not write the limit again.
+    fn write_personal_spending_limit(&mut self, user: &mut Fields<'a>, scope: &Scope) {
+        let mut personal = Scope { spent: user.number("spend").unwrap_or(0.0), ..scope.clone() };
+        personal.spec["match"]["labels"] = json!({PERSONAL_LABEL: PERSONAL_VALUE});
+        if let Some(usd) = user.number("max_budget") {
+            limits::write_cost(self.import, &personal, usd, user);
+        }
     }
 
     /// Writes a Team for each team, from the grants that `write_owners` has remembered.
     fn write_teams(&mut self) {
         let Database { teams, team_aliases, .. } = self.database;
         for (id, row) in &teams.rows {
+            // A team's `model_id` names its row of model aliases.
             let of_team = row.get("model_id").and_then(|id| team_aliases.get(&id.to_string()));
             let aliases = Aliases::new(of_team.unwrap_or(&Value::Null), &Value::Null);
-            let grant = &self.grants[&("teams", id.clone())];
+            let grant = &self.grants[&RowKey { table: "teams", id: id.clone() }];
             if let Some(spec) = teams::write(self.import, &teams.label(id), grant, &aliases) {
                 self.team_specs.insert(id.clone(), spec);
             }
@@ -148,11 +161,11 @@ impl<'a> Converter<'_, 'a> {
     fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, DatabaseError> {
         let Database { teams, users, memberships, .. } = self.database;
         let id = format!("{team}/{user}");
-        if let Some(grant) = self.grants.get(&("memberships", id.clone())) {
+        if let Some(grant) = self.grants.get(&RowKey { table: "memberships", id: id.clone() }) {
             return Ok(grant.clone());
         }
         let mut row = memberships.rows.get(&id).cloned().unwrap_or_default();
-        let ignored = self.apply_member_default(team, &mut row);
+        let ignored_columns = self.apply_member_default(team, &mut row);
 
         let team = teams.label(team);
         let user = users.label(user);
@@ -160,9 +173,9 @@ impl<'a> Converter<'_, 'a> {
         let grant = self.write_row(
             fields,
             Scope::new(format!("member-{team}-{user}"), &json!({"team": team, "user": user})),
-            ignored,
+            ignored_columns,
         )?;
-        self.grants.insert(("memberships", id), grant.clone());
+        self.grants.insert(RowKey { table: "memberships", id }, grant.clone());
         Ok(grant)
     }
 
@@ -204,7 +217,7 @@ impl<'a> Converter<'_, 'a> {
     /// Writes the Budgets of end users, the people on whose behalf a key is used. A blocked one gets a limit of 0
     /// requests.
     fn write_end_users(&mut self) -> Result<(), DatabaseError> {
-        let before = self.import.manifests.of_kind("Budget").count();
+        let budgets_before = self.import.manifests.of_kind("Budget").count();
         for (id, row) in self.database.end_users.rows.iter().filter(|(id, _)| !id.is_empty()) {
             let fields = self.fields("end_users", id, row);
             let path = fields.path.clone();
@@ -225,7 +238,7 @@ impl<'a> Converter<'_, 'a> {
                 );
             }
         }
-        self.has_end_user_limits = self.import.manifests.of_kind("Budget").count() > before;
+        self.has_end_user_limits = self.import.manifests.of_kind("Budget").count() > budgets_before;
         Ok(())
     }
 
@@ -238,14 +251,7 @@ impl<'a> Converter<'_, 'a> {
         ignored: &[&str],
     ) -> Result<Grant, DatabaseError> {
         scope.spent = row.number("spend").unwrap_or(0.0);
-        let mut linked = None;
-        if let Some(id) = row.text("budget_id") {
-            let Some(mut budget) = self.database.budgets.rows.get(&id).cloned() else {
-                return Err(DatabaseError::UnknownBudget { row: row.path.clone() });
-            };
-            budget.retain(|column, _| !ignored.contains(&column.as_str()));
-            linked = Some(Fields::new(row.path_of("budget"), budget.into(), self.import.variables));
-        }
+        let linked = self.linked_budget(&mut row, ignored)?;
 
         // Parsing has removed the columns that are false, so any value of `blocked` blocks.
         let mut grant = Grant {
@@ -265,6 +271,20 @@ impl<'a> Converter<'_, 'a> {
             fields.finish(&mut self.import.report);
         }
         Ok(grant)
+    }
+
+    /// The columns of the budget that `row` links to, without the `ignored` ones.
+    fn linked_budget(
+        &self,
+        row: &mut Fields<'a>,
+        ignored: &[&str],
+    ) -> Result<Option<Fields<'a>>, DatabaseError> {
+        let Some(id) = row.text("budget_id") else { return Ok(None) };
+        let Some(mut budget) = self.database.budgets.rows.get(&id).cloned() else {
+            return Err(DatabaseError::UnknownBudget { row: row.path.clone() });
+        };
+        budget.retain(|column, _| !ignored.contains(&column.as_str()));
+        Ok(Some(Fields::new(row.path_of("budget"), budget.into(), self.import.variables)))
     }
 
     /// Narrows a grant to the model lists in `fields`.
@@ -303,7 +323,8 @@ impl<'a> Converter<'_, 'a> {
     /// The grants of a key's owners. `None` if a team or an organization is not in the export. Each has a `Holder`,
     /// because LiteLLM checks aliases differently against the model lists of different kinds of owner.
     fn grants_of(&self, owners: &Owners<'_>) -> Option<Vec<(Holder, Grant)>> {
-        let find = |table: &'static str, id: &str| self.grants.get(&(table, id.to_owned())).cloned();
+        let find =
+            |table: &'static str, id: &str| self.grants.get(&RowKey { table, id: id.to_owned() }).cloned();
         let mut grants = Vec::new();
         if let Some(team) = owners.team {
             grants.push((Holder::Other, find("teams", team)?));
@@ -355,6 +376,7 @@ impl<'a> Converter<'_, 'a> {
             .and_then(|team| teams.rows.get(team)?.get("organization_id")?.as_str().map(str::to_owned));
         let own_organization = fields.text("organization_id");
 
+        // Check the key itself, and collect the grants of its owners.
         let KeyLimits { not_after, addresses } =
             match check_key(self.import, hash, &mut fields, team.as_deref()) {
                 Ok(limits) => limits,
@@ -378,11 +400,12 @@ impl<'a> Converter<'_, 'a> {
             grants.push((Holder::Member, self.member_grant(team, user)?));
         }
 
+        // Write the key's own Budgets, and add its own grant.
         let name = self.import.manifests.name("Consumer", &keys.label(hash));
-        let replaced: Vec<_> =
+        let overridden_columns: Vec<_> =
             REPLACED_BY_KEYS.into_iter().filter(|column| row.contains_key(*column)).collect();
         let scope = Scope::new(format!("key-{name}"), &json!({"consumer": name}));
-        grants.push((Holder::Other, self.write_row(fields, scope, &replaced)?));
+        grants.push((Holder::Other, self.write_row(fields, scope, &overridden_columns)?));
         // Keep the aliases that LiteLLM would allow for this key, and make the grants' model lists allow exactly those.
         let aliases = aliases.resolve(&mut grants);
         let grants: Vec<Grant> = grants.into_iter().map(|(_, grant)| grant).collect();
@@ -395,6 +418,7 @@ impl<'a> Converter<'_, 'a> {
             }
         };
 
+        // Write the Consumer, without the settings that its Team already has.
         let label = |table: &Table, id: Option<&String>| id.map(|id| table.label(id));
         let mut spec = json!({
             "organization": label(organizations, own_organization.as_ref().or(team_organization.as_ref())),

@@ -1,10 +1,18 @@
-//! An in-memory mirror of the API server's resources. Turns watch events into changes to the store, without I/O.
+//! An in-memory mirror of the Kubernetes API server's objects. Turns watch events into a [`Plan`] of changes to the
+//! *store*, Tollgate's replicated configuration, without I/O. The *watcher* is the node that is appointed to do this.
+//!
+//! Of several Kubernetes clusters, the *config cluster* supplies all resources. Any other is a *standby*, and supplies
+//! only its *local* objects: Services, EndpointSlices, Pods and InferencePools.
+//!
+//! This file tracks the objects, and chooses which of them a plan must consider. `diff` computes the plan.
 //!
 //! ```text
 //!  Init, Listed…, InitDone ─▶ ┐
 //!  Applied, Deleted ────────▶ ├ objects by kind ─ filter by owner ─ resolve references ─ diff with the store ─▶ Plan
 //!  Missing, Forbidden, Stalled┘
 //! ```
+//!
+//! The comments refer to these rules by number:
 //!
 //! 1. Only a complete list proves that an object is gone. Nothing is deleted until every kind has been listed once,
 //!    so that a route never briefly loses an object that another list is about to deliver. A Consumer waits only for
@@ -16,41 +24,21 @@
 //! 6. The mirror of a standby cluster changes only that cluster's local objects.
 //! 7. No route is added while a kind that restricts clients is still being listed, because it would be open meanwhile.
 //! 8. While the API server refuses to list Consumers, a placeholder keeps authentication on.
-//!
-//! The *config cluster* supplies all resources. Any other is a *standby*, and supplies only its *local* objects:
-//! Services, EndpointSlices, Pods and InferencePools. The *store* is Tollgate's replicated configuration, and the
-//! *watcher* is the node that is appointed to mirror a cluster into it.
 
-use std::cell::LazyCell;
+mod diff;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_config::clusters::is_local_kind;
-use tollgate_config::entry::{ResourceMap, Source, StoredResource, name_of};
-use tollgate_config::plan::{changes, deletions};
+use tollgate_config::entry::{ResourceMap, Source, StoredResource};
 use tollgate_config::resource_map::{self, is_numerous};
-use tollgate_config::revision::{CompileContext, Revision, layer_of, revise, revise_change};
-use tollgate_crds::{Problem, ReferenceSet, ResourceName};
+use tollgate_config::revision::CompileContext;
+use tollgate_crds::{ReferenceSet, ResourceName};
 
-use super::mirror_plan::{Plan, add_unlisted_consumer};
+use super::mirror_plan::Plan;
 use super::object::Object;
-use super::ownership::Ownership;
 use super::watched_kind::{MISSES_UNTIL_ABSENT, SyncState, WatchedKind};
-
-const ROUTE_KINDS: [&str; 3] = ["AIGatewayRoute", "HTTPRoute", "MCPRoute"];
-/// The kinds whose objects can restrict who calls a route, or how much.
-const GUARD_KINDS: [&str; 9] = [
-    "Consumer",
-    "Team",
-    "SignIn",
-    "SecurityPolicy",
-    "ClientTrafficPolicy",
-    "EnvoyExtensionPolicy",
-    "Budget",
-    "QuotaPolicy",
-    "BackendTrafficPolicy",
-];
 
 /// A watch or discovery event for one kind.
 #[derive(Debug)]
@@ -76,6 +64,7 @@ pub(crate) enum Event {
 /// The watched objects, by kind.
 #[derive(Debug)]
 pub(crate) struct Mirror {
+    /// The controller name that owned GatewayClasses specify.
     controller: String,
     kinds: BTreeMap<&'static str, WatchedKind>,
     /// The dependencies (rule 4 above) that the last plan referred to, whether or not they existed.
@@ -134,6 +123,7 @@ impl Mirror {
 
         let Some(watched) = self.kinds.get_mut(kind) else { return false };
         match event {
+            // A list is staged, and replaces the kind's objects only once it is complete.
             Event::Init => watched.staged.clear(),
             Event::Listed(object) => _ = watched.staged.insert(object.key.clone(), Arc::from(object)),
             Event::InitDone => {
@@ -229,18 +219,16 @@ impl Mirror {
         if self.kinds.values().any(|watched| watched.state == SyncState::Unknown) {
             return None;
         }
-        // A full plan is slow, so first plan only the changed keys if those are known, or else skip the dependencies
-        // that the previous plan did not refer to. If the result needs a skipped object, plan everything.
+        // A full plan is slow, so a narrower one is tried first.
         let previous = self.referred.take();
         let keys = self.changed_keys(resources);
-        let narrow = previous.as_ref().and_then(|previous| {
-            if let Some(keys) = keys {
-                return self.plan_keys(resources, known, keys, previous);
-            }
-            let (plan, referred) = self.plan_with(resources, known, Scope::Referred(previous));
-            previous.covers(&referred).then_some((plan, referred))
-        });
+        let narrow = match (&previous, keys) {
+            (Some(previous), Some(keys)) => self.plan_keys(resources, known, keys, previous),
+            (Some(previous), None) => self.plan_referred(resources, known, previous),
+            (None, _) => None,
+        };
         let (plan, referred) = narrow.unwrap_or_else(|| self.plan_with(resources, known, Scope::All));
+
         self.referred = Some(referred);
         self.since_plan = (plan.problems.is_empty() && !self.is_standby).then(|| SincePlan {
             resources: resources.clone(),
@@ -248,6 +236,18 @@ impl Mirror {
             keys: plan.changes.iter().map(|change| change.key.clone()).collect(),
         });
         Some(plan)
+    }
+
+    /// Plans without the dependencies that the `previous` plan did not refer to. Returns `None` if the result needs one
+    /// of them, which requires a full plan.
+    fn plan_referred(
+        &self,
+        resources: &ResourceMap,
+        known: CompileContext<'_>,
+        previous: &ReferenceSet,
+    ) -> Option<(Plan, ReferenceSet)> {
+        let (plan, referred) = self.plan_with(resources, known, Scope::Referred(previous));
+        previous.covers(&referred).then_some((plan, referred))
     }
 
     /// Plans only `keys`. If that starts or stops a reference to a Secret, it adds the Secret and plans again, until no
@@ -291,7 +291,9 @@ impl Mirror {
         if !self.may_delete(resources) {
             return None;
         }
-        let was_standby = std::mem::take(&mut self.is_standby);
+        // Plan as if this were the config cluster already.
+        let was_standby = self.is_standby;
+        self.is_standby = false;
         let (plan, _referred) = self.plan_with(resources, known, Scope::All);
         self.is_standby = was_standby;
         Some(plan)
@@ -308,157 +310,12 @@ impl Mirror {
         self.object(&key)
     }
 
-    /// Whether this mirror may change objects of the kind. A standby's mirror may change only local kinds.
-    fn manages(&self, kind: &str) -> bool {
-        !self.is_standby || is_local_kind(kind)
-    }
-
-    /// Compiles `resources` together with the local objects of other clusters.
-    fn compile(&self, resources: &ResourceMap, known: CompileContext<'_>) -> Revision {
-        revise(&self.with_foreign(resources), known)
-    }
-
-    /// Like `compile`, for the result of a change. See [`revise_change`].
-    fn compile_change(
-        &self,
-        before: &ResourceMap,
-        after: &mut ResourceMap,
-        known: CompileContext<'_>,
-    ) -> (Revision, Vec<Problem>) {
-        let mut all = self.with_foreign(after);
-        let compiled = revise_change(&self.with_foreign(before), &mut all, known);
-        for key in self.foreign.keys().filter(|key| !after.contains_key(*key)) {
-            all.remove(key);
-        }
-        *after = all;
-        compiled
-    }
-
-    fn with_foreign(&self, resources: &ResourceMap) -> ResourceMap {
-        let mut all = resources.clone();
-        for (key, stored) in &self.foreign {
-            all.entry(key.clone()).or_insert_with(|| Arc::clone(stored));
-        }
-        all
-    }
-
-    /// Plans the changes for the objects in `scope`. Also returns the dependencies that the result refers to.
-    fn plan_with(
-        &self,
-        resources: &ResourceMap,
-        known: CompileContext<'_>,
-        scope: Scope<'_>,
-    ) -> (Plan, ReferenceSet) {
-        let desired = self.desired_objects(resources, scope);
-        // Compiling is slow, so the invalid stored resources are found only if a stored object has changed.
-        let invalid = LazyCell::new(|| self.compile(resources, known).invalid);
-        let mut plan = Plan::default();
-        let mut after = resources.clone();
-        let may_delete = self.may_delete(resources);
-
-        // First, delete the mirrored resources that are certainly gone or no longer owned (rule 1).
-        scope.remove_if(&mut after, |key, stored| {
-            (may_delete || key.kind == "Consumer")
-                && self.may_change(key, stored)
-                && !desired.contains_key(key)
-                && self.is_authoritative(&key.kind, resources)
-        });
-        if !self.is_standby && self.is_forbidden("Consumer") {
-            add_unlisted_consumer(&mut after);
-        }
-
-        // Second, add the new and changed objects.
-        for (key, object) in &desired {
-            let is_invalid = || invalid.contains(&name_of(key));
-            if let Some(next) = plan.next_entry(object, resources.get(key), is_invalid) {
-                after.insert(key.clone(), next);
-            }
-        }
-
-        // Third, drop the dependencies that nothing refers to (rule 4). Stored ones stay until deleting is safe.
-        let (compiled, waiting) = self.compile_change(resources, &mut after, known);
-        plan.problems.extend(waiting);
-        scope.remove_if(&mut after, |key, stored| {
-            let is_unused = is_dependency_kind(&key.kind) && !is_referred(&compiled.references, stored);
-            is_unused && self.may_change(key, stored) && (may_delete || !resources.contains_key(key))
-        });
-        // The compiler reports its own problems, so they are not repeated.
-        plan.problems.retain(|problem| !compiled.problems.contains(problem));
-
-        // Finally, order the changes: a resource is written after those that it refers to, and deleted before them.
-        plan.changes.extend(changes(resources, &after, &compiled, is_from_kubernetes));
-        plan.changes.retain(|change| self.manages(&change.key.kind));
-        plan.changes.sort_by_key(|change| layer_of(&change.key.kind));
-        let mut deleted = deletions(resources, &after);
-        deleted.sort_by_key(|change| std::cmp::Reverse(layer_of(&change.key.kind)));
-        plan.changes.extend(deleted);
-        plan.after = after;
-        (plan, compiled.references)
-    }
-
-    /// Whether this mirror may change a stored resource (rules 3 and 6).
-    fn may_change(&self, key: &ResourceKey, stored: &StoredResource) -> bool {
-        is_mirrored(stored) && self.manages(&key.kind)
-    }
-
     /// Whether every kind is synced or forbidden, so that deleting is safe (rule 1).
     fn may_delete(&self, resources: &ResourceMap) -> bool {
         let is_synced = |(kind, watched): (&&'static str, &WatchedKind)| {
             watched.state == SyncState::Forbidden || self.is_authoritative(kind, resources)
         };
         self.kinds.iter().all(is_synced)
-    }
-
-    /// The objects in `scope` that this controller owns.
-    fn desired_objects(
-        &self,
-        resources: &ResourceMap,
-        scope: Scope<'_>,
-    ) -> BTreeMap<ResourceKey, Arc<Object>> {
-        let filter = match scope {
-            Scope::All => None,
-            Scope::Referred(referred) => Some(referred),
-            Scope::Keys(keys) => {
-                let objects = keys.iter().filter_map(|key| self.object(key));
-                return objects.map(|object| (object.key.clone(), Arc::clone(object))).collect();
-            }
-        };
-        let ours = Ownership::compute(self, resources);
-        let is_included = |object: &Object| {
-            let refers = |all| object.resource.as_ref().is_some_and(|stored| is_referred(all, stored));
-            !is_dependency_kind(&object.key.kind) || filter.is_none_or(refers)
-        };
-        let managed = self.kinds.iter().filter(|(kind, _)| self.manages(kind));
-        let all = managed.flat_map(|(_, watched)| watched.objects.values());
-
-        // Rule 7: new routes wait until the kinds that restrict clients are listed.
-        let lacks_guards = GUARD_KINDS
-            .iter()
-            .any(|kind| self.kinds.get(kind).is_some_and(|watched| watched.state == SyncState::Stalled));
-        let must_wait = |key: &ResourceKey| {
-            lacks_guards && ROUTE_KINDS.contains(&&*key.kind) && !resources.contains_key(key)
-        };
-        let ours =
-            all.filter(|object| is_included(object) && ours.contains(object) && !must_wait(&object.key));
-        ours.map(|object| (object.key.clone(), Arc::clone(object))).collect()
-    }
-}
-
-impl Scope<'_> {
-    /// Removes the resources in this scope that satisfy `should_remove`.
-    fn remove_if(
-        self,
-        resources: &mut ResourceMap,
-        should_remove: impl Fn(&ResourceKey, &Arc<StoredResource>) -> bool,
-    ) {
-        let Self::Keys(keys) = self else {
-            return resource_map::retain(resources, |key, stored| !should_remove(key, stored));
-        };
-        for key in keys {
-            if resources.get(key).is_some_and(|stored| should_remove(key, stored)) {
-                resources.remove(key);
-            }
-        }
     }
 }
 

@@ -1,14 +1,17 @@
-//! Replaces a person's names with pseudonyms.
+//! Erases a person from the ledger and the logs, by replacing their names with pseudonyms.
 //!
-//! A pseudonym is a keyed hash of the name. Every node and every run therefore chooses the same one, and a later run
-//! recognizes the rows that an earlier one has changed.
+//! A pseudonym is a keyed hash of the name, so every node chooses the same one, and a later erasure recognizes the rows
+//! that an earlier one has changed.
 //!
-//! An operator identifies the person by a set of *names*. A consumer is the person's if it is one of those names, or if
-//! a row shows that its user is. A consumer is written `namespace/name`, and a key `namespace/name/key`. Each column is
-//! replaced only if it is the person's: an end user's request through someone else's consumer keeps that consumer.
+//! A request has four names: its consumer (`namespace/name`), API key, user and end user. Arrays of four names are in
+//! this order. The operator lists the person's names, and each of the four is replaced only if it is the person's:
 //!
-//! A *run* is one erasure of one person. It changes ledger *rows* and log *records*. A node that missed the run repeats
-//! it on its logs later, from a [`HashedPerson`]. Arrays of four names are in the order of [`CallerNames`].
+//! - The consumer, with its key and its user, if the consumer or its user is listed.
+//! - The key alone, if it is listed as `key` or `namespace/name/key`.
+//! - The end user alone, if it is listed.
+//!
+//! A *run* is one erasure. It changes ledger *rows* ([`Pseudonymizer::row`]) and log *records*. Rows also reveal which
+//! consumers are the person's. A node that missed the run repeats it on its logs later, from a [`HashedPerson`].
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -82,8 +85,8 @@ pub struct Pseudonymizer {
     /// The entries of `person.names` that have matched a row or a Consumer so far, for the report to the operator.
     pub matched_names: BTreeSet<String>,
     /// The pseudonyms of `person.names`. They identify the user in a row that an earlier run has changed.
-    aliases: BTreeSet<String>,
-    /// The names that are known only by their hashes.
+    name_pseudonyms: BTreeSet<String>,
+    /// In a repeated run, the hashes that stand in for `person.names`. Otherwise empty.
     hashed: HashedPerson,
     /// Log records in this time range are not changed. It is empty unless an earlier run is repeated.
     spared_ms: Range<u64>,
@@ -99,11 +102,11 @@ impl Pseudonymizer {
             person,
             found_consumers: BTreeSet::new(),
             matched_names: BTreeSet::new(),
-            aliases: BTreeSet::new(),
+            name_pseudonyms: BTreeSet::new(),
             hashed: HashedPerson::default(),
             spared_ms: 0..0,
         };
-        new.aliases = new.person.names.iter().map(|name| new.pseudonym(name)).collect();
+        new.name_pseudonyms = new.person.names.iter().map(|name| new.pseudonym(name)).collect();
         new
     }
 
@@ -136,11 +139,12 @@ impl Pseudonymizer {
         format!("{PREFIX}{}", hex::encode(&hmac::sign(&self.key, name.as_bytes()).as_ref()[..HASH_BYTES]))
     }
 
-    /// Whether this is one of the person's names.
-    fn has_name(&self, name: &str) -> bool {
+    /// Whether the operator has listed this name. A repeated run knows the list only by its hashes.
+    fn is_listed(&self, name: &str) -> bool {
         self.person.names.contains(name) || self.has_hash_in(&self.hashed.names, name)
     }
 
+    /// Whether `hashes` has the hash of `name`. The emptiness checks come first, to avoid hashing.
     fn has_hash_in(&self, hashes: &BTreeSet<String>, name: &str) -> bool {
         !hashes.is_empty() && !name.is_empty() && hashes.contains(&self.hash(name))
     }
@@ -158,8 +162,9 @@ impl Pseudonymizer {
     /// Whether a consumer is the person's, judging by its name and its `user`. If so, it is added to
     /// `person.consumers`, so that `owns` later recognizes it without the user.
     pub fn claim_consumer(&mut self, consumer: &str, user: &str) -> bool {
-        let is_own =
-            self.person.names.contains(user) || self.aliases.contains(user) || self.is_named(consumer);
+        let is_own = self.person.names.contains(user)
+            || self.name_pseudonyms.contains(user)
+            || self.is_listed_consumer(consumer);
         if is_own && !self.found_consumers.contains(consumer) {
             let pseudonym = self.consumer_pseudonym(consumer);
             if pseudonym != consumer {
@@ -170,22 +175,23 @@ impl Pseudonymizer {
         is_own
     }
 
-    /// Returns a row's new names, or `None` if they stay.
+    /// Returns a ledger row's new names, or `None` if they stay. Also records the consumer and the listed names that
+    /// the row matches.
     pub fn row(&mut self, old @ [consumer, key, user, end_user]: [&str; 4]) -> Option<CallerNames> {
-        let is_own = self.claim_consumer(consumer, user);
-        let is_key = self.is_named_key(consumer, key);
+        let owns_consumer = self.claim_consumer(consumer, user);
+        let is_listed_key = self.is_listed_key(consumer, key);
         let is_end_user = self.person.names.contains(end_user);
-        if !(is_own || is_key || is_end_user) {
+        if !(owns_consumer || is_listed_key || is_end_user) {
             return None;
         }
         self.note_names(old);
-        let replace =
-            |name: &str, is_personal| if is_personal { self.pseudonym(name) } else { name.to_owned() };
+        let pseudonym_if =
+            |is_personal: bool, name: &str| if is_personal { self.pseudonym(name) } else { name.to_owned() };
         let new = [
-            if is_own { self.consumer_pseudonym(consumer) } else { consumer.to_owned() },
-            replace(key, is_own || is_key),
-            replace(user, is_own),
-            replace(end_user, is_end_user),
+            if owns_consumer { self.consumer_pseudonym(consumer) } else { consumer.to_owned() },
+            pseudonym_if(owns_consumer || is_listed_key, key),
+            pseudonym_if(owns_consumer, user),
+            pseudonym_if(is_end_user, end_user),
         ];
         (new != old).then_some(new)
     }
@@ -196,12 +202,13 @@ impl Pseudonymizer {
             return;
         }
         let full_key = format!("{consumer}/{key}");
-        let short = |name| {
-            str::strip_prefix(name, DEFAULT_NAMESPACE).and_then(|rest| rest.strip_prefix('/')).unwrap_or(name)
-        };
-        let all = [consumer, short(consumer), key, &full_key, short(&full_key), user, end_user];
-        self.matched_names
-            .extend(all.into_iter().filter(|name| self.person.names.contains(*name)).map(str::to_owned));
+        let short_consumer = without_default_namespace(consumer).unwrap_or(consumer);
+        let short_key = without_default_namespace(&full_key).unwrap_or(&full_key);
+        for spelling in [consumer, short_consumer, key, &full_key, short_key, user, end_user] {
+            if self.person.names.contains(spelling) {
+                self.matched_names.insert(spelling.to_owned());
+            }
+        }
     }
 
     /// A record's message without the person. `user` and `end_user` are the record's names that are theirs, or empty.
@@ -214,6 +221,7 @@ impl Pseudonymizer {
     ) -> String {
         let replaced = self.text(message);
         let still_names_person = may_mention(&replaced, [user, end_user]);
+        // `quotes::hide` returns `Some` if a part of the message is marked as possibly quoting content.
         let must_erase = may_quote_prompt || still_names_person || quotes::hide(message).is_some();
         if must_erase && !message.is_empty() { ERASED.to_owned() } else { replaced }
     }
@@ -222,18 +230,18 @@ impl Pseudonymizer {
     /// It has false positives, because the last part of a name such as `namespace/consumer/key` matches too.
     pub(crate) fn may_be_named_by(&self, value: &str) -> bool {
         self.owns(value)
-            || self.has_name(value)
+            || self.is_listed(value)
             || self.person.names.iter().any(|name| last_part(name) == value)
             || self.has_hash_in(&self.hashed.key_names, value)
     }
 
     /// The person's roles in a request with these names.
     pub(crate) fn roles(&self, [consumer, key, user, end_user]: [&str; 4]) -> Roles {
-        let is_consumer = self.has_name(user) || self.owns(consumer);
+        let is_consumer = self.is_listed(user) || self.owns(consumer);
         Roles {
             is_consumer,
-            owns_key: is_consumer || self.is_named_key(consumer, key),
-            is_end_user: self.has_name(end_user),
+            owns_key: is_consumer || self.is_listed_key(consumer, key),
+            is_end_user: self.is_listed(end_user),
         }
     }
 
@@ -252,7 +260,7 @@ impl Pseudonymizer {
             self.consumer_pseudonym(name)
         } else if self.owns(parent) {
             format!("{}/{}", self.consumer_pseudonym(parent), self.pseudonym(last))
-        } else if parent.contains('/') && self.is_named_key(parent, last) {
+        } else if parent.contains('/') && self.is_listed_key(parent, last) {
             format!("{parent}/{}", self.pseudonym(last))
         } else {
             return None;
@@ -263,30 +271,32 @@ impl Pseudonymizer {
     /// Whether the consumer is the person's: it is one of their names, or [`Self::claim_consumer`] has found it.
     /// `consumer` may be a real name or a pseudonym.
     pub(crate) fn owns(&self, consumer: &str) -> bool {
-        self.is_named(consumer) || self.person.consumers.contains(&self.consumer_pseudonym(consumer))
+        self.is_listed_consumer(consumer)
+            || self.person.consumers.contains(&self.consumer_pseudonym(consumer))
     }
 
     /// Whether the operator has listed this consumer in `person.names`. The default namespace may be omitted there.
-    fn is_named(&self, consumer: &str) -> bool {
-        match consumer.split_once('/') {
-            Some((DEFAULT_NAMESPACE, name)) if self.has_name(name) => true,
-            Some(_) => self.has_name(consumer),
-            None => false, // Anonymous requests, and overflow rows.
+    fn is_listed_consumer(&self, consumer: &str) -> bool {
+        // Anonymous requests and the ledger's overflow rows have no namespace, and belong to nobody.
+        if !consumer.contains('/') {
+            return false;
         }
+        without_default_namespace(consumer).is_some_and(|name| self.is_listed(name))
+            || self.is_listed(consumer)
     }
 
     /// Whether one of the person's names is this key, with or without its consumer.
-    pub(crate) fn is_named_key(&self, consumer: &str, key: &str) -> bool {
+    pub(crate) fn is_listed_key(&self, consumer: &str, key: &str) -> bool {
         // Nearly all keys fail this test, which spares building their full names.
         let may_be_named = self.person.names.iter().any(|name| name.ends_with(key))
             || self.has_hash_in(&self.hashed.key_names, last_part(key));
         if key.is_empty() || !may_be_named {
             return false;
         }
-        let is_owner = |owner: &str| self.has_name(&format!("{owner}/{key}"));
-        self.has_name(key)
-            || is_owner(consumer)
-            || matches!(consumer.split_once('/'), Some((DEFAULT_NAMESPACE, name)) if is_owner(name))
+        let is_listed_under = |owner: &str| self.is_listed(&format!("{owner}/{key}"));
+        self.is_listed(key)
+            || is_listed_under(consumer)
+            || without_default_namespace(consumer).is_some_and(is_listed_under)
     }
 
     /// The pseudonym of a consumer. It keeps the namespace, so that totals by tenant do not change.
@@ -306,6 +316,11 @@ fn may_mention(message: &str, [user, end_user]: [&str; 2]) -> bool {
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let first_words = [user, end_user].map(|name| name.split(is_separator).find(|word| !word.is_empty()));
     message.split(is_separator).any(|word| first_words.contains(&Some(word))) || !end_user.is_ascii()
+}
+
+/// Returns `name` for `default/name`, and `None` in any other namespace.
+fn without_default_namespace(full_name: &str) -> Option<&str> {
+    full_name.strip_prefix(DEFAULT_NAMESPACE)?.strip_prefix('/')
 }
 
 /// The text after the last `/`, such as `key` for `namespace/consumer/key`.

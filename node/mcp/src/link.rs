@@ -1,12 +1,13 @@
-//! A link sends one client's messages to one server, either directly or over a connection that the broker owns.
+//! A [`Link`] sends one MCP client's messages to one of the servers behind a route. It chooses between two paths:
 //!
-//! Sessions, connections, tasks and cached lists belong to the link's *principal*: the route, the consumer and the
-//! credentials that are forwarded to the server. If a server has forgotten a client's session, the link continues on a
-//! connection that the gateway owns, so the client keeps its session with the other servers.
+//! - *Direct*: an HTTP request to the server, in the session that the client's own `initialize` opened there. See
+//!   `direct_session`, `post` and `send`.
+//! - Over a *connection*: a session or a child process that the gateway's *broker* holds, possibly on another node. See
+//!   `connect`. This is also the fallback if a server has forgotten the client's session, so that the client keeps its
+//!   session with the other servers.
 //!
-//! A *direct* message is an HTTP request to the server, in the client's own session. Other messages go through the
-//! *broker*, which holds connections and child processes, possibly on another node. A *stateless* client or server uses
-//! the MCP version without sessions. A *sessionless* server is any HTTP server that issues no session ID.
+//! A *stateless* client or server uses the MCP version without sessions. A *sessionless* server is any HTTP server that
+//! issues no session ID. A *task* is MCP's handle for a request whose result the client fetches later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,8 @@ pub(crate) struct Link {
     pub(super) context: Arc<McpContext>,
     /// The server's index in the route.
     pub(super) index: usize,
+    /// Who the client is at this server: the route, the consumer and the forwarded credentials. Sessions, connections,
+    /// tasks and cached lists belong to one principal.
     pub(super) principal: String,
 }
 
@@ -78,15 +81,16 @@ impl Link {
     pub(super) fn own_session(&self) -> Option<&BackendSession> {
         let leg = self.leg()?;
         let is_owner = leg.principal.as_ref().is_none_or(|owner| *owner == self.principal);
-        if leg.id.is_none() || !is_owner {
+        let has_session_id = leg.id.is_some();
+        if !has_session_id || !is_owner {
             return None;
         }
-        let is_lost = self.context.gateway.mcp.lost_sessions.get(&self.lost_key()?).is_some();
+        let is_lost = self.context.gateway.mcp.lost_sessions.get(&self.lost_session_key()?).is_some();
         if is_lost { None } else { Some(leg) }
     }
 
     /// The key in `lost_sessions`: the client's session and the server's name.
-    fn lost_key(&self) -> Option<(String, String)> {
+    fn lost_session_key(&self) -> Option<(String, String)> {
         Some((self.context.client.session.as_ref()?.id.clone(), self.server().name.clone()))
     }
 
@@ -104,13 +108,14 @@ impl Link {
             return Ok(Some(BackendSession::default())); // The client has skipped `initialize`.
         }
         // A stateless client can talk directly only to a stateless server. Only such a server answers `discover`.
-        let is_stateless = if let Some(cached) = gateway.mcp.servers.is_stateless.get(&self.server_key()) {
-            cached
-        } else {
-            let discover = |target| async move { negotiate::discover(gateway.http(), &target).await };
-            Box::pin(self.with_target(discover)).await?.is_some()
-        };
-        Ok(is_stateless.then(BackendSession::stateless))
+        let is_server_stateless =
+            if let Some(cached) = gateway.mcp.servers.is_stateless.get(&self.server_key()) {
+                cached
+            } else {
+                let discover = |target| async move { negotiate::discover(gateway.http(), &target).await };
+                Box::pin(self.with_target(discover)).await?.is_some()
+            };
+        Ok(is_server_stateless.then(BackendSession::stateless))
     }
 
     /// Runs `request` with the server's address and credentials. If these include a token from a token exchange and the
@@ -162,31 +167,32 @@ impl Link {
                 |target| async move { target.send_in(gateway.http(), session, outgoing, timeout).await },
             )
             .await;
-        if let (Err(Failure::SessionLost), Some(key)) = (&response, self.lost_key()) {
+        if let (Err(Failure::SessionLost), Some(key)) = (&response, self.lost_session_key()) {
             gateway.mcp.lost_sessions.insert(key, ());
         }
         response
     }
 
     /// Runs an action on the principal's connection. If `node` is set, the action must run there, such as for a task
-    /// that lives on that node.
+    /// that lives on that node. Returns the connection's events, which end with `Event::Failed` if it fails.
     pub(super) fn connect(&self, action: Action, node: Option<u64>) -> Events {
         let link = self.clone();
         let placement = match node {
             Some(node) => Placement::Require(node),
-            None => Placement::Prefer(self.home(&action)),
+            None => Placement::Prefer(self.preferred_node(&action)),
         };
         generate(move |out| async move {
-            // `relay` may be called twice, so its `async move` block must capture references.
+            // `with_target` may call `forward_events` twice, so its `async move` block must capture references.
             let link = &link;
             let out = &out;
             let action = &action;
-            let relay = |target| async move {
-                let operation = Operation::Use(Box::new(link.spec(target)), action.clone());
+            let forward_events = |target| async move {
+                let operation = Operation::Use(Box::new(link.connection_spec(target)), action.clone());
                 let mut events = broker::dispatch(&link.context.gateway.broker(), operation, placement).await;
                 while let Some(event) = events.next().await {
                     match event {
                         Event::Failed(failure) => return Err(failure),
+                        // Remember this for `preferred_node`. The caller does not need it.
                         Event::Sessionless => {
                             link.context.gateway.mcp.sessionless.insert(link.server_key(), ());
                         }
@@ -195,7 +201,7 @@ impl Link {
                 }
                 Ok(())
             };
-            if let Err(failure) = link.with_target(relay).await {
+            if let Err(failure) = link.with_target(forward_events).await {
                 out.send(Event::Failed(failure)).await;
             }
         })
@@ -203,7 +209,7 @@ impl Link {
 
     /// The preferred node for an action, so that all of a client's requests reach the same process or session. `None`
     /// means the local node.
-    fn home(&self, action: &Action) -> Option<u64> {
+    fn preferred_node(&self, action: &Action) -> Option<u64> {
         let gateway = &self.context.gateway;
         if self.context.client.session.is_none() {
             // Without a client session, a child process or a sessionless server is used from this node. For any other
@@ -214,6 +220,7 @@ impl Link {
         }
         // A server without sessions can take a plain request from any node. Subscriptions and all other actions depend
         // on the state of one connection.
+        // The suffix matches both `resources/subscribe` and `resources/unsubscribe`.
         let is_plain_request =
             matches!(action, Action::Request(request) if !request.method().ends_with("subscribe"));
         if self.sessionless_leg().is_some() && is_plain_request {
@@ -230,12 +237,13 @@ impl Link {
     }
 
     /// Describes to the broker the connection that this client needs.
-    fn spec(&self, target: Target) -> Spec {
+    fn connection_spec(&self, target: Target) -> Spec {
         let client = &self.context.client;
+        // A sessionless server has already answered the client's `initialize`, so the broker gets that result.
         let negotiated = self.sessionless_leg().cloned();
-        let session = client.session.as_ref().map(|session| session.id.clone());
+        let session_id = client.session.as_ref().map(|session| session.id.clone());
         let client = Client {
-            id: session.clone().unwrap_or_else(random_id),
+            id: session_id.clone().unwrap_or_else(random_id),
             principal: self.principal.clone(),
             is_stateless: client.is_stateless,
             version: client.version.clone(),
@@ -243,7 +251,7 @@ impl Link {
         };
         // An HTTP server with sessions gets one connection per client session. Others get one per principal.
         let is_per_session = target.transport != McpTransport::Stdio && negotiated.is_none();
-        Spec { target, client, session: if is_per_session { session } else { None }, negotiated }
+        Spec { target, client, session: if is_per_session { session_id } else { None }, negotiated }
     }
 
     /// Sends a request that the server should answer at once, and returns the response.
@@ -254,7 +262,7 @@ impl Link {
                 read_response(response, request.id_or_null()).await
             };
             match within(SHORT_TIMEOUT, direct).await {
-                Err(Failure::SessionLost) => {}
+                Err(Failure::SessionLost) => {} // Fall back to a connection.
                 result => return result,
             }
         }

@@ -1,11 +1,13 @@
-//! Merges the server-initiated messages of all servers into one stream: a GET request, or `subscriptions/listen` from a
-//! stateless client. The stream stays open when a server fails. When the server is back, the gateway *announces* its
-//! lists: it sends `list_changed` notifications, so that the client fetches them again.
+//! Merges the messages that a route's MCP servers send on their own, such as notifications, into one stream for a
+//! client.
 //!
-//! A `Link` reaches one server of the route: *directly*, or over a *connection* that the broker holds for the client's
-//! *principal*, its identity at that server. A `Relay` rewrites that server's messages for the client. A *position* is
-//! an index into this stream's links, while `link.index` is the server's index in the route. The *cursor* holds the
-//! last event ID of each server.
+//! A client opens the stream with GET (`listen`) or, if it uses the stateless MCP version, with `subscriptions/listen`
+//! (`subscribe`). For each server, `Link::follow` keeps a stream open and reconnects after failures. It reads directly
+//! from the server, or from a connection that the gateway's broker holds. The [`Merger`] passes the updates of all
+//! servers through their [`Relay`]s, which rewrite names and IDs for the client.
+//!
+//! The client's stream stays open when a server fails. When the server is back, the gateway *announces* its lists of
+//! tools, prompts and resources: it sends `list_changed` notifications, so that the client fetches them again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +41,9 @@ use tollgate_pipeline::refusal::Refusal;
 /// How long a subscription's acknowledgement waits for the servers. If a server takes longer, the client gets
 /// `list_changed` notifications once it is ready.
 const READY_WAIT: Duration = Duration::from_secs(1);
+/// Announcing any one server makes the client fetch its lists, which cover all servers. This is the position of the
+/// link that is used for that.
+const ANY_POSITION: usize = 0;
 const LIST_CHANGES: [&str; 3] = [
     "notifications/tools/list_changed",
     "notifications/prompts/list_changed",
@@ -53,7 +58,8 @@ enum Update {
     /// waiting for this server.
     Unavailable,
     /// The server's lists must be announced, for example because it is back after a failure.
-    Recovered,
+    Announce,
+    /// The server has sent an event.
     Event(Block),
 }
 
@@ -86,17 +92,19 @@ impl McpContext {
                 Err(failure) => return Err(link.refusal(failure)),
             }
         }
+        // No response was resumed. A route that passes one server's IDs through only guessed that the ID belonged to a
+        // response, so it starts a new stream instead of failing.
         if cursor.is_response && !self.is_passthrough() {
             return Err(
                 JsonRpcError::invalid("the response cannot be resumed: its server has restarted").into()
             );
         }
-        // The stream could not be resumed, so start a new one.
         let cursor = if cursor.is_response { EventCursor::default() } else { cursor };
         self.merge(links, None, cursor, context)
     }
 
-    /// The position from which the client wants to resume, according to its `Last-Event-ID` header.
+    /// Decodes the client's `Last-Event-ID` header into a *cursor*: the last event ID of each server, and whether the
+    /// interrupted stream was the response to a call.
     fn requested_cursor(&self) -> EventCursor {
         let last_event_id = header_str(&self.head.headers, "last-event-id");
         if !self.is_passthrough() {
@@ -118,7 +126,7 @@ impl McpContext {
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
         if links.is_empty() {
-            // Without any outcomes, this reports that the client has no server to use.
+            // With an empty list of outcomes, `first_failure` reports that the client has no server to use.
             return self.first_failure::<()>(&links, Vec::new(), request);
         }
         self.merge(links, Some(request.clone()), EventCursor::default(), context)
@@ -144,14 +152,13 @@ impl McpContext {
         let mcp = Arc::clone(self);
         let mut merger = Merger { links, relays, request, cursor };
         let stream = McpStream::new(|out| async move {
-            let invalid = tokio::select! {
+            let end_reason = tokio::select! {
                 () = merger.run(&out) => Invalid::Closed,
                 invalid = watchdog::until_invalid(&mcp, Watched::Listener) => invalid,
             };
-            // The client's permissions have changed, so make it fetch its lists again. A list covers all servers, so it
-            // is enough to announce the first one.
-            if invalid == Invalid::Changed {
-                out.send(merger.update(0, Update::Recovered).into()).await;
+            // The client's permissions have changed, so make it fetch its lists again.
+            if end_reason == Invalid::Changed {
+                out.send(merger.update(ANY_POSITION, Update::Announce).into()).await;
             }
             drop(permit);
         });
@@ -161,11 +168,14 @@ impl McpContext {
 
 /// Rewrites the updates of all servers for one client.
 struct Merger {
+    /// The servers that this client may use. A *position* is an index into this list, whereas `link.index` is the
+    /// server's index in the route.
     links: Vec<Link>,
     /// One relay for each of `links`.
     relays: Vec<Relay>,
     /// A stateless client's `subscriptions/listen`.
     request: Option<CheckedMessage>,
+    /// The last event ID of each server, by `link.index`.
     cursor: EventCursor,
 }
 
@@ -187,11 +197,11 @@ impl Merger {
             // The acknowledgement promises that no later change is missed, so wait for the servers' streams to open.
             // It must also be the first message, so updates that arrive meanwhile are buffered behind it.
             let mut bytes = acknowledgement;
-            let mut waiting = vec![true; self.links.len()];
+            let mut is_awaited = vec![true; self.links.len()];
             let deadline = Instant::now() + READY_WAIT;
-            while waiting.contains(&true) && Instant::now() < deadline {
+            while is_awaited.contains(&true) && Instant::now() < deadline {
                 let Ok(Some((position, update))) = timeout_at(deadline, updates.next()).await else { break };
-                waiting[position] = false;
+                is_awaited[position] = false;
                 bytes.extend(self.update(position, update));
             }
             out.send(bytes.into()).await;
@@ -204,7 +214,7 @@ impl Merger {
         }
     }
 
-    /// A stream of the servers that failed when a list was fetched, and that are back. It never ends.
+    /// Yields an announcement, with its position, whenever a server is back that had failed when a list was fetched.
     fn recoveries(&self) -> BoxStream<'static, (usize, Update)> {
         let mut recovered = self.links[0].context.gateway.mcp.health.recovered.subscribe();
         let principals: Vec<String> = self.links.iter().map(|link| link.principal.clone()).collect();
@@ -212,12 +222,12 @@ impl Merger {
             loop {
                 let position = match recovered.recv().await {
                     Ok(principal) => principals.iter().position(|own| *own == principal),
-                    // Some recoveries were missed. Announcing any server makes the client fetch all lists.
-                    Err(RecvError::Lagged(_)) => Some(0),
+                    // Some recoveries were missed.
+                    Err(RecvError::Lagged(_)) => Some(ANY_POSITION),
                     Err(RecvError::Closed) => return,
                 };
                 if let Some(position) = position {
-                    out.send((position, Update::Recovered)).await;
+                    out.send((position, Update::Announce)).await;
                 }
             }
         })
@@ -249,7 +259,7 @@ impl Merger {
             Update::Open(node) => *relay = link.listener_relay(self.request.as_ref(), node),
             Update::Unavailable => {}
             Update::Event(block) => relay.block(block, &mut self.cursor, &mut bytes),
-            Update::Recovered => {
+            Update::Announce => {
                 let filter = self.request.as_ref().map(filter_of);
                 let is_wanted =
                     |method: &&str| filter.as_ref().is_none_or(|filter| selects_list_change(filter, method));
@@ -313,7 +323,8 @@ impl Link {
                 // status is treated as temporary.
                 Err(Failure::Status(400..=407)) => return,
                 // After a failure, the next successful attempt announces the server's lists.
-                result => was_missing = result.is_err(),
+                Err(_) => was_missing = true,
+                Ok(()) => was_missing = false,
             }
             backoff.wait(attempt.started.elapsed()).await;
         }
@@ -333,19 +344,7 @@ impl Link {
         };
         let response = self.send(session, &outgoing, CALL_TIMEOUT).await?;
         if !is_event_stream(response.headers()) {
-            // A success without an event stream means that the server offers none, as 405 does.
-            let status = if response.status().is_success() {
-                StatusCode::METHOD_NOT_ALLOWED
-            } else {
-                response.status()
-            };
-            // A conflict means that the server has not noticed the end of the previous stream yet. `Ok` makes the
-            // caller retry, without counting the server as missing.
-            return if status == StatusCode::CONFLICT {
-                Ok(())
-            } else {
-                Err(Failure::Status(status.as_u16()))
-            };
+            return result_without_stream(response.status());
         }
         attempt.opened(None).await;
         let mut events = EventReader::new(response.into_body());
@@ -398,11 +397,24 @@ impl Attempt<'_> {
         // A connection that took this long to open was not ready when the subscription was acknowledged.
         let is_late_connection = node.is_some() && self.started.elapsed() > READY_WAIT;
         if self.was_missing || is_late_connection {
-            self.out.send(Update::Recovered).await;
+            self.out.send(Update::Announce).await;
         }
     }
 }
 
+/// The result of an attempt whose response has this `status`, but is not an event stream.
+fn result_without_stream(status: StatusCode) -> Result<(), Failure> {
+    // The server has not noticed the end of the previous stream yet. `Ok` makes `follow` retry, without counting the
+    // server as missing.
+    if status == StatusCode::CONFLICT {
+        return Ok(());
+    }
+    // A success without an event stream means that the server offers none, as 405 does.
+    let status = if status.is_success() { StatusCode::METHOD_NOT_ALLOWED } else { status };
+    Err(Failure::Status(status.as_u16()))
+}
+
+/// The notifications that a `subscriptions/listen` request selects.
 fn filter_of(request: &CheckedMessage) -> Fields {
     request.params().object("notifications").unwrap_or_default()
 }
