@@ -94,8 +94,8 @@ fn a_capacity_delivers_as_many_responses_as_none() {
 #[test]
 fn with_mixed_sizes_a_capacity_delivers_as_many_responses() {
     // With seed 115, the limit on requests is reached first, and only 429s show it.
-    // With seeds 44 and 104, the provider alone accepts mostly small requests, so the queue must prefer them too.
-    for seed in (12..24).chain([44, 104, 115]) {
+    // With seeds 44, 68 and 104, the provider alone accepts mostly small requests, so the queue must prefer them too.
+    for seed in (12..24).chain([44, 68, 104, 115]) {
         let scenario = paired::draw(seed);
         let pair = Pair::run(&scenario);
         assert!(pair.is_harmless(), "{pair:?} in {scenario:?}");

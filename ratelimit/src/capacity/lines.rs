@@ -233,13 +233,9 @@ impl Lines {
     /// The line's costliest request, if the line is too long. Refusing it makes room for the most others. Among equally
     /// costly requests, it is the newest.
     fn hopeless_in(&self, line: &Line, now: NodeTime) -> Option<Ticket> {
-        let &(work, costliest) = line.by_work.last()?;
-        let waiter = self.waiters.get(&costliest)?;
-        // A request that costs three times the line's mean is refused at a third of the length.
-        let ratio_to_mean = real(work) * real(line.tickets.len() as u64) / real(line.waiting_work);
-        let weighted_wait_ms = line.clears_in_ms(now)? * ratio_to_mean;
-        let safe_wait_ms = waiter.allowed_ms() * SAFE_WAIT_SHARE;
-        (weighted_wait_ms > safe_wait_ms).then_some(costliest)
+        let &(_, costliest) = line.by_work.last()?;
+        let safe_wait_ms = self.waiters.get(&costliest)?.allowed_ms() * SAFE_WAIT_SHARE;
+        (line.clears_in_ms(now)? > safe_wait_ms).then_some(costliest)
     }
 
     /// Whether the line that a request waits in is overloaded.
