@@ -24,6 +24,7 @@ pub mod clock;
 pub mod cluster_metrics;
 mod consensus;
 mod critical;
+mod disk_probe;
 mod duplicate;
 pub mod engine;
 pub mod gossip;

@@ -1,7 +1,7 @@
 //! This node's membership in the cluster: health checks, leaving and shutdown. Cluster tasks have their own runtime, so
 //! that client requests do not delay consensus.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::disk_probe::DiskProbe;
 use crate::gossip::view::ServingState;
 use crate::identity::directory::REMOVED_MARKER;
 use crate::run::{Node, Reference, Wallets};
@@ -27,6 +28,7 @@ pub struct Member {
     pub wallet: Arc<Wallets>,
     runtime: Runtime,
     data: PathBuf,
+    disk: DiskProbe,
     /// Set when the node is asked to leave the cluster permanently.
     leave_requested: watch::Sender<bool>,
     /// Set if the node leaves because of `--leave-on-stop`, and not because an operator asked it to.
@@ -53,6 +55,7 @@ impl Member {
             node,
             wallet,
             runtime,
+            disk: DiskProbe::new(data.clone()),
             data,
             leave_requested: watch::Sender::new(false),
             leaves_on_stop: AtomicBool::new(false),
@@ -160,16 +163,23 @@ impl Member {
     /// fail and the node is more useful running.
     pub fn restart_reason(&self) -> Option<String> {
         let failure = self.node.failure()?;
-        has_disk_space(&self.data).then_some(failure)
+        self.disk.has_room().then_some(failure)
     }
 
     /// Waits until `restart_reason` returns a failure.
     pub async fn wait_for_restart(&self) -> String {
+        // Each check comes after a pause, so that a node that fails at startup does not restart in a tight loop.
         loop {
             sleep(FAILURE_POLL_INTERVAL).await;
+            if self.node.failure().is_some() {
+                break;
+            }
+        }
+        loop {
             if let Some(failure) = self.restart_reason() {
                 return failure;
             }
+            sleep(RESTART_POLL_INTERVAL).await;
         }
     }
 
@@ -311,23 +321,13 @@ impl Member {
     }
 }
 
-/// Tests whether `DISK_PROBE_BYTES` of arbitrary data can be written to a temporary file in `directory`. A failing disk
-/// may report the error only on sync.
-fn has_disk_space(directory: &Path) -> bool {
-    let file = directory.join("room");
-    let is_written = std::fs::write(&file, vec![0xA5; DISK_PROBE_BYTES])
-        .and_then(|()| std::fs::File::open(&file)?.sync_all())
-        .is_ok();
-    std::fs::remove_file(&file).is_ok() && is_written
-}
-
-/// The size of the test file. It is more disk space than a node needs to start.
-const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;
 /// How long the leader may be silent before this node reports a partition: a fixed time plus a number of round trips.
 /// The sum is longer than most leader elections.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const LEADER_TIMEOUT_ROUND_TRIPS: u32 = 5;
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a failed node checks whether it can restart.
+const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Covers a leader election, but does not hold up the stop of a whole cluster for long.
 const RECORD_STOP_TIMEOUT: Duration = Duration::from_secs(2);
