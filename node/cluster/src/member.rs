@@ -183,6 +183,13 @@ impl Member {
         }
     }
 
+    /// Waits until this node has failed and the other voters have no quorum. They then depend on its restart.
+    pub async fn wait_until_vote_is_missed(&self) {
+        while !self.node.is_vote_missed() {
+            sleep(RESTART_POLL_INTERVAL).await;
+        }
+    }
+
     /// Waits until another process has started with a copy of this node's data directory. This process must then stop.
     /// Returns the message for the operator.
     pub async fn wait_for_duplicate(&self) -> String {
@@ -326,7 +333,7 @@ impl Member {
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const LEADER_TIMEOUT_ROUND_TRIPS: u32 = 5;
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How often a failed node checks whether it can restart.
+/// How often a failed node checks whether it can restart, and whether it must do so at once.
 const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Covers a leader election, but does not hold up the stop of a whole cluster for long.

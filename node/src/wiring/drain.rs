@@ -19,7 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const ERROR_DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Stops accepting requests, and waits up to `limit` for those in flight. `draining` tells the listeners and the admin
-/// API. The caller must stop the workers afterwards, which settles whatever still runs.
+/// API. A failed voter stops waiting when the others have no quorum, because all their clients wait for its restart.
+/// The caller must stop the workers afterwards, which settles whatever still runs.
 pub(super) async fn end_requests(
     gateway: &McpGateway,
     draining: &watch::Sender<bool>,
@@ -43,9 +44,19 @@ pub(super) async fn end_requests(
             sleep(POLL_INTERVAL).await;
         }
     };
-    let has_timed_out = timeout(limit, finished).await.is_err();
-    if has_timed_out {
-        tracing::warn!("drain timeout expired; aborting the remaining requests");
+    let has_finished = tokio::select! {
+        biased;
+        () = finished => true,
+        () = sleep(limit) => {
+            tracing::warn!("drain timeout expired; aborting the remaining requests");
+            false
+        }
+        () = gateway.member.wait_until_vote_is_missed() => {
+            tracing::warn!("there is no quorum without this failed node; aborting the remaining requests");
+            false
+        }
+    };
+    if !has_finished {
         gateway.drain.timed_out.set();
         let _the_rest_is_dropped = timeout(ERROR_DELIVERY_TIMEOUT, closed).await;
     }

@@ -5,6 +5,7 @@ mod backups;
 mod churn;
 mod clocks;
 mod drain;
+mod failed_voters;
 mod forfeits;
 mod founding;
 mod logs;

@@ -3,6 +3,7 @@
 
 pub(crate) mod clock_check;
 mod events;
+mod missed_vote;
 pub(crate) mod seed;
 
 use std::fmt;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftLogReader;
 use openraft::{Raft, RaftMetrics, StorageHelper};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -89,6 +91,8 @@ pub(crate) struct Consensus {
     /// Keeps this node from voting while its log lacks entries that it once had.
     pub(crate) abstention: Abstention,
     pub(crate) log: Log,
+    /// True while Raft has stopped on this voter, and the other voters have no quorum.
+    pub(crate) is_vote_missed: watch::Receiver<bool>,
     /// Dropping the set aborts the background tasks.
     _tasks: JoinSet<()>,
     /// Must be dropped last, because Raft writes to the log until it has stopped.
@@ -167,6 +171,9 @@ impl Consensus {
             .spawn(watched("election", timing::run(raft.clone(), name.node, abstention.clone(), round_trip)));
         tasks.spawn(watched("round-trip time", measure_rtt(raft.clone(), peers.clone())));
         tasks.spawn(watched("compaction", compaction::run(raft.clone(), log.clone(), snapshots)));
+        let (report, is_vote_missed) = watch::channel(false);
+        let missed_vote = missed_vote::watch(raft.clone(), forward.clone(), peers.clone(), report);
+        tasks.spawn(watched("missed vote", missed_vote));
         Ok(Self {
             peers,
             raft,
@@ -176,6 +183,7 @@ impl Consensus {
             batcher,
             abstention,
             log,
+            is_vote_missed,
             _tasks: tasks,
             _log_thread: log_thread,
         })

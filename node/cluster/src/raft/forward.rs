@@ -4,6 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
 use openraft::error::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
@@ -26,6 +28,8 @@ use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target
 
 /// Delay between two attempts to find the leader. Shorter than an election.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Delay before a voter is asked again to confirm a quorum.
+const CONFIRM_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// After every this many failed attempts, the next attempt goes to another member. That member knows the leader even if
 /// this node has a new address and therefore receives no heartbeats.
 const OTHER_MEMBER_EVERY: usize = 8;
@@ -153,6 +157,34 @@ impl Forward {
         // Always allow a short wait.
         let ready = self.with_timeout(search.remaining().max(RETRY_DELAY), ready).await;
         ready.map(drop).map_err(|error| search.with_total_wait(error))
+    }
+
+    /// Whether a leader confirms its quorum within the time. This works although Raft has stopped on this node. Every
+    /// other voter is asked for the leader, because some of them may have failed too.
+    pub(crate) async fn do_others_confirm_quorum(&self, within: Duration) -> bool {
+        let members = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
+        let ask = async |voter: u64, member: Member| {
+            let deadline = Instant::now() + within;
+            // A search gives up when it reaches a voter that has failed, so it is repeated until the deadline.
+            while Instant::now() < deadline {
+                let mut search = self.start_search(RetryMode::Always, deadline - Instant::now());
+                search.leader = self.locate(voter, member.clone());
+                let call =
+                    self.call_leader(&mut search, Method::ReadIndex, pack(&()), || read_index(&self.raft));
+                if call.await.is_ok() {
+                    return true;
+                }
+                sleep(CONFIRM_RETRY_DELAY).await;
+            }
+            false
+        };
+        let answers = FuturesUnordered::new();
+        for voter in members.voter_ids().filter(|voter| *voter != self.peers.local_id()) {
+            if let Some(member) = members.membership().get_node(&voter) {
+                answers.push(ask(voter, member.clone()));
+            }
+        }
+        answers.any(std::future::ready).await
     }
 
     /// Adds a timeout to a call to the local Raft, which would otherwise wait for a quorum indefinitely. The timeout

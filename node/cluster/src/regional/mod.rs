@@ -161,6 +161,11 @@ impl Groups {
         Some(format!("regional group: {error}"))
     }
 
+    /// Whether one of the groups has stopped on this voter, and has no quorum without it.
+    pub(crate) fn is_vote_missed(&self) -> bool {
+        self.local_groups().iter().any(|local_group| *local_group.consensus.is_vote_missed.borrow())
+    }
+
     /// Before a graceful shutdown, closes each group that would lose its quorum. For the others, waits for usage rows
     /// to be confirmed and transfers leadership.
     pub(crate) async fn hand_over(&self) {

@@ -291,6 +291,11 @@ impl Node {
         self.global.failure().or_else(|| self.groups.failure()).or_else(critical::failure)
     }
 
+    /// Whether a Raft group has stopped on this voter, and has no quorum without it.
+    pub fn is_vote_missed(&self) -> bool {
+        *self.global.is_vote_missed.borrow() || self.groups.is_vote_missed()
+    }
+
     /// Returns why this node cannot take part in a quorum, if it cannot. Uses local information only.
     pub fn quorum_problem(&self) -> Option<String> {
         let (reachable, voters) = self.reachable_voters();
