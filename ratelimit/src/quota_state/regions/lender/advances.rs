@@ -1,21 +1,21 @@
-//! Announces and renews advances: the amounts that regional groups may spend without asking the leader. This file is
-//! the leader's side. A group sends it *reports*, and receives numbered *notices*. `advance_size` computes the amounts.
+//! The leader's side of advances: the amounts that regional groups may spend without asking the leader. This file tells
+//! each group its advances and keeps them up to date. `advance_size` computes the amounts.
 //!
-//! The leader must not grant to others what a group may still take, so it *withholds* an advance until the group
-//! *claims* it, by reporting that it took it. An advance changes in an order that never lets both spend the same
-//! amount:
+//! The leader sends a group numbered *notices*, and the group answers with *reports* that confirm them. One kind of
+//! notice has a budget's *terms*: its definition and the group's advance. Another has the *grant permit*: the deadline
+//! until which the group may use its advances.
+//!
+//! A group takes its advance from each bucket that it opens, and *claims* it in a later report. Until then the leader
+//! cannot know whether the advance was taken, so it *withholds* that amount from everyone else. Notices arrive with a
+//! delay, so an advance changes in an order that never lets two holders spend the same amount:
 //!
 //! ```text
 //! larger:   withhold more ─▶ announce it in a notice
 //! smaller:  announce it in a notice ─▶ a report confirms the notice ─▶ withhold less
 //! ```
 //!
-//! A budget's *terms* are the notice with its definition and the group's advance. A *grant permit* is the deadline
-//! until which a group may use its advances. A bucket whose override is below the budget's limit is *exempt* from
-//! advances.
-//!
-//! `id` is a group's session, and `slot` is the index of a bucket. `rules` holds the cluster's regional settings. It is
-//! `None` before data format 4, and commands must then have the effect that they have in older releases.
+//! Each report leads to `lower_withheld` (if the group has no claims left to report) and then to `renew_group`. A
+//! changed budget leads to `broadcast_terms`. Throughout, `id` identifies a group and `slot` is the index of a bucket.
 
 use std::collections::BTreeSet;
 
@@ -36,10 +36,11 @@ const STALE_REGION_COUNT: usize = 0;
 /// One group's advance on one budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AdvanceState {
-    /// The advance last sent to the group, and the number of that notice.
+    /// The advance last sent to the group.
     pub(super) announced: Advance,
+    /// The number of the notice that had `announced`.
     pub(super) notice: u64,
-    /// The most that the group may still claim.
+    /// The most that the group may still claim. It exceeds `announced` until the group confirms a smaller advance.
     pub(super) withheld: Advance,
 }
 
@@ -55,12 +56,13 @@ impl AdvanceState {
 }
 
 impl QuotaState {
-    /// A bucket's advances that groups may have taken but have not claimed. A group that has a lease on the bucket has
-    /// already claimed its advance, and a group whose grant permit ends before the window begins cannot take one.
+    /// The advances that groups may have taken from a bucket, but have not claimed yet.
     pub(in crate::quota_state) fn unclaimed(&self, slot: u32) -> impl Iterator<Item = (SessionId, Amount)> {
         let bucket = &self.buckets[slot];
         self.groups().iter().filter_map(move |(id, group)| {
             let amount = group.advances.get(&bucket.budget)?.withheld.amount;
+            // A group cannot take an advance if its grant permit ends before the window begins, or if an override has
+            // lowered the bucket's limit (see `exemptions`). A group with a lease on the bucket has already claimed it.
             let is_unclaimed = amount > 0
                 && bucket.window.start < group.until
                 && self.lease_of(*id, slot).is_none()
@@ -75,7 +77,7 @@ impl QuotaState {
         for id in self.groups().keys().copied().collect::<Vec<_>>() {
             let is_active = self.is_active(id);
             let group = self.group_mut(id);
-            // A budget that the group does not know yet is sent anyway, so only a known one needs this mark.
+            // `changed` makes `update_terms` resend a known budget even if its advance stays the same.
             if group.advances.contains_key(&budget) {
                 group.changed.insert(budget);
             }
@@ -90,30 +92,38 @@ impl QuotaState {
     /// Renews the grant permit and updates the advances of a group that has reported. `outgrown` are the budgets for
     /// which its recent spend now calls for a different advance.
     pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
-        if let Some(rules) = self.rules {
-            let demand = self.demand.entry(id).or_default();
-            if demand.announced_rules != Some(rules) {
-                demand.announced_rules = Some(rules);
-                self.group_mut(id).push_notice(NoticeKind::Rules(rules));
-            }
-        }
+        self.announce_rules(id);
         self.renew_grant_permit(id);
         self.age_demand(id);
 
-        // All advances depend on the number of regions, so all are recomputed if it differs from the stored one.
-        let regions = self.region_count();
+        // Every advance depends on the number of regions. The stored count also differs after `invalidate_advances`.
+        let region_count = self.region_count();
         let group = self.group_mut(id);
-        if group.regions != regions {
-            group.regions = regions;
-            let known = self.groups()[&id].advances.keys().copied();
-            let all = self.budgets().map(|(budget, _)| budget).chain(known).collect();
-            self.update_terms(id, all);
+        let are_all_stale = group.regions != region_count;
+        if are_all_stale {
+            group.regions = region_count;
+            // Include the budgets that the group knows, so that it hears of those that were deleted.
+            let known_budgets = self.groups()[&id].advances.keys().copied();
+            let all_budgets = self.budgets().map(|(budget, _)| budget).chain(known_budgets).collect();
+            self.update_terms(id, all_budgets);
         } else if !outgrown.is_empty() {
             self.update_terms(id, outgrown);
         }
     }
 
-    /// Extends the grant permit if that is due, or shortens it if the rules have changed.
+    /// Sends a group the cluster's regional settings (`rules`), unless it already has the current ones. A cluster has
+    /// no such settings before data format 4.
+    fn announce_rules(&mut self, id: SessionId) {
+        let Some(rules) = self.rules else { return };
+        let demand = self.demand.entry(id).or_default();
+        if demand.announced_rules != Some(rules) {
+            demand.announced_rules = Some(rules);
+            self.group_mut(id).push_notice(NoticeKind::Rules(rules));
+        }
+    }
+
+    /// Announces a new end of the grant permit: a later one if a renewal is due, or an earlier one if the cluster's
+    /// settings now call for shorter permits.
     fn renew_grant_permit(&mut self, id: SessionId) {
         let rules = self.rules.unwrap_or_default();
         let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
@@ -128,8 +138,7 @@ impl QuotaState {
             return;
         }
 
-        // A later deadline applies at once. An earlier one applies in `lower_withheld`, when the group has confirmed
-        // it.
+        // A later deadline applies at once. An earlier one waits for `apply_confirmed_grant_permit`.
         let group = self.group_mut(id);
         group.until = group.until.max(until);
         // The advances now also apply to the windows that begin in the added time.
@@ -143,18 +152,17 @@ impl QuotaState {
 
     /// Whether a group may still spend an advance on the budget.
     pub(in crate::quota_state) fn is_advanced(&self, budget: BudgetId) -> bool {
-        let advances = self.groups().values().filter_map(|group| group.advances.get(&budget));
-        advances.map(|state| state.withheld.amount).any(|amount| amount > 0)
+        let mut advances = self.groups().values().filter_map(|group| group.advances.get(&budget));
+        advances.any(|state| state.withheld.amount > 0)
     }
 
-    /// Refills ("mints") the rolling buckets that fill within ten seconds, up to now. Groups refill their own advances
-    /// of such a bucket, so the rate that is left for the leader depends on the advances. Call this before one shrinks.
+    /// Brings the refill ("mint") of fast rolling buckets up to now. A bucket is fast if it fills within ten seconds.
+    ///
+    /// Groups refill their own advances of such a bucket, and the leader refills at the rate that is left. Call this
+    /// before an advance shrinks, so that the time until now is refilled at the old rate.
     pub(super) fn mint_fast_buckets(&mut self) {
-        let has_fast = |entry: &BudgetEntry| {
-            let mut definitions = entry.overridden.values().chain([&entry.budget]);
-            entry.open_buckets > 0 && definitions.any(|budget| Refill::of(budget).is_fast_rolling())
-        };
-        if self.rules.is_none() || !self.budgets.values().any(has_fast) {
+        // Before data format 4 there are no `rules`, and a command must have the same effect as in older releases.
+        if self.rules.is_none() || !self.budgets.values().any(may_have_fast_buckets) {
             return;
         }
         let fast = self.buckets.iter().filter(|(slot, _)| self.refill_of(*slot).is_fast_rolling());
@@ -163,28 +171,38 @@ impl QuotaState {
         }
     }
 
-    /// Lowers each withheld amount to the announced advance, if the group has confirmed that advance. By then the group
-    /// has claimed everything that it took under the earlier advance. Confirmed exemptions and a confirmed shorter
-    /// grant permit take effect here too.
+    /// Applies the reductions that a group has confirmed: new exemptions, a shorter grant permit and smaller advances.
+    /// The group has by then claimed all that it took under the earlier terms, so the difference is safe to release.
     pub(super) fn lower_withheld(&mut self, id: SessionId) {
         self.confirm_exemptions(id);
-        let confirmed = self.groups()[&id].confirmed;
-        let grant_permit = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
-        if let Some((until, notice)) = grant_permit
-            && notice <= confirmed
-        {
-            self.group_mut(id).until = until;
-        }
-        let is_due = |state: &AdvanceState| state.notice <= confirmed && state.withheld != state.announced;
-        if !self.groups()[&id].advances.values().any(is_due) {
+        self.apply_confirmed_grant_permit(id);
+
+        let confirmed_notices = self.groups()[&id].confirmed;
+        let can_lower =
+            |state: &AdvanceState| state.notice <= confirmed_notices && state.withheld != state.announced;
+        if !self.groups()[&id].advances.values().any(can_lower) {
             return;
         }
         self.mint_fast_buckets();
-        for state in self.group_mut(id).advances.values_mut().filter(|state| is_due(state)) {
-            state.withheld = state.announced;
+        for state in self.group_mut(id).advances.values_mut() {
+            if can_lower(state) {
+                state.withheld = state.announced;
+            }
         }
+        // Advances and the leader's own refill rate (see `ceded_rates`) both depend on what is withheld.
         self.invalidate_advances();
         self.cede_rates(self.now);
+    }
+
+    /// Sets the end of a group's grant permit to the one last announced, if the group has confirmed that notice.
+    fn apply_confirmed_grant_permit(&mut self, id: SessionId) {
+        let confirmed_notices = self.groups()[&id].confirmed;
+        let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
+        if let Some((until, notice)) = announced
+            && notice <= confirmed_notices
+        {
+            self.group_mut(id).until = until;
+        }
     }
 
     /// Makes each group's next report recompute its advances.
@@ -198,41 +216,45 @@ impl QuotaState {
     }
 
     /// Recomputes a group's advances on `budgets`, and sends the terms that have changed.
+    ///
+    /// The group must open some buckets before it gets a larger advance (see `recall_for_advance`), so the notices go
+    /// out in three steps.
     fn update_terms(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
-        // The budgets with open buckets on which the group gets more than before.
-        let mut raised = BTreeSet::new();
-        // The budgets and advances to send at the end.
-        let mut terms = Vec::new();
-        let regions = self.region_count();
+        let mut raised_budgets = BTreeSet::new();
+        let mut changed_terms = Vec::new();
+        let region_count = self.region_count();
         for budget in budgets {
-            let advance = self.advance(id, budget, regions);
-            // `advance` is `None` if the budget is deleted, and `announced` is `None` if the group does not know it.
-            let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
-            let announced = self.groups()[&id].advances.get(&budget).map(|state| state.announced);
-            if has_buckets && announced.is_none() && advance.is_some() {
-                // The group does not know this budget yet. Send it without an advance first, so that the group can act
-                // on the recalls below and open the buckets that have no room for the advance.
+            // `None` if the budget is deleted.
+            let new_advance = self.advance(id, budget, region_count);
+            // `None` if the group does not know the budget yet.
+            let old_advance = self.groups()[&id].advances.get(&budget).map(|state| state.announced);
+            let has_open_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
+
+            // Step 1: introduce a new budget with an advance of zero, so that the group can act on recalls for it.
+            let is_new_to_group = old_advance.is_none() && new_advance.is_some();
+            if is_new_to_group && has_open_buckets {
                 self.send_terms(id, budget, Some(Advance::default()));
             }
-            let has_budget_changed = self.group_mut(id).changed.remove(&budget);
-            if !has_budget_changed && announced == advance {
-                continue;
-            }
 
-            let is_raised = self.record_advance(id, budget, advance);
-            terms.push((budget, advance));
-            if has_buckets && is_raised {
-                raised.insert(budget);
+            let has_definition_changed = self.group_mut(id).changed.remove(&budget);
+            if has_definition_changed || new_advance != old_advance {
+                let is_raised = self.record_advance(id, budget, new_advance);
+                changed_terms.push((budget, new_advance));
+                if is_raised && has_open_buckets {
+                    raised_budgets.insert(budget);
+                }
             }
         }
 
-        // The recalls that make room for a larger advance must arrive before it.
-        if !raised.is_empty() {
-            self.recall_for_advance(id, |bucket| raised.contains(&bucket.budget));
+        // Step 2: send the recalls that prepare open buckets for a larger advance.
+        if !raised_budgets.is_empty() {
+            self.recall_for_advance(id, |bucket| raised_budgets.contains(&bucket.budget));
         }
-        for (budget, advance) in terms {
+        // Step 3: send the new advances.
+        for (budget, advance) in changed_terms {
             self.send_terms(id, budget, advance);
         }
+
         // A disconnected (`is_alone`) group refills at the rate in its advances, which may have just changed.
         if self.group_mut(id).is_alone {
             self.cede_rates(self.now);
@@ -254,12 +276,13 @@ impl QuotaState {
         is_larger || has_exemption_ended
     }
 
-    /// Sends a group a budget's definition and advance. Without an advance, the group deletes the budget.
+    /// Sends a group a budget's definition and advance. If `advance` is `None`, the group deletes the budget.
     fn send_terms(&mut self, id: SessionId, budget_id: BudgetId, advance: Option<Advance>) {
         let budget = if advance.is_some() { self.budget_by_id(budget_id).cloned() } else { None };
         let overrides = self.overrides(budget_id);
         let advance = advance.unwrap_or_default();
         let group = self.group_mut(id);
+        // Only a `Defined` notice can carry the budget's overrides.
         group.push_notice(match budget {
             Some(budget) if !overrides.is_empty() => NoticeKind::Defined {
                 id: budget_id,
@@ -275,14 +298,21 @@ impl QuotaState {
     /// Prepares the buckets that match `filter` for a larger advance.
     ///
     /// A group takes its advance when it opens a bucket. If a bucket has no room for the larger advance, the group must
-    /// open it first, with the old one. A recall with `Urgency::None` makes it do that, and takes nothing back. Buckets
-    /// that the group has already claimed get this recall too, because a report that closes them may be in transit.
+    /// open it first, with the old one. A recall with `Urgency::None` makes it do that, and takes nothing back.
     fn recall_for_advance(&mut self, id: SessionId, filter: impl Fn(&Bucket) -> bool) {
-        let open = self.buckets.iter().filter(|(_, bucket)| filter(bucket));
-        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            if self.free_for(slot, id) < 0 || self.lease_of(id, slot).is_some() {
+        let matching = self.buckets.iter().filter(|(_, bucket)| filter(bucket));
+        for slot in matching.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            let lacks_room = self.free_for(slot, id) < 0;
+            // A bucket that the group has already claimed is recalled too: a report that closes it may be in transit.
+            if lacks_room || self.lease_of(id, slot).is_some() {
                 self.send_recall(id, slot, Urgency::None);
             }
         }
     }
+}
+
+/// Whether a budget has open buckets, and its definition or one of its overrides is a fast rolling window.
+fn may_have_fast_buckets(entry: &BudgetEntry) -> bool {
+    let mut definitions = entry.overridden.values().chain([&entry.budget]);
+    entry.open_buckets > 0 && definitions.any(|budget| Refill::of(budget).is_fast_rolling())
 }
