@@ -177,10 +177,19 @@ impl Member {
         }
         loop {
             if let Some(failure) = self.restart_reason() {
+                sleep(self.restart_delay()).await;
                 return failure;
             }
             sleep(RESTART_POLL_INTERVAL).await;
         }
+    }
+
+    /// Makes voters restart one after another when their disks get room at the same time. A starting node asks the
+    /// voters for their clocks and answers nobody meanwhile, so voters that start together wait for a timeout.
+    fn restart_delay(&self) -> Duration {
+        let members = self.node.metrics().membership_config;
+        let rank = members.voter_ids().position(|voter| voter == self.node.id()).unwrap_or(0);
+        RESTART_SPACING * u32::try_from(rank).unwrap_or(0)
     }
 
     /// Waits until this node has failed and the other voters have no quorum. They then depend on its restart.
@@ -335,6 +344,8 @@ const LEADER_TIMEOUT_ROUND_TRIPS: u32 = 5;
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a failed node checks whether it can restart, and whether it must do so at once.
 const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time between the restarts of two voters. A node normally needs less to reach its clock check.
+const RESTART_SPACING: Duration = Duration::from_millis(500);
 
 /// Covers a leader election, but does not hold up the stop of a whole cluster for long.
 const RECORD_STOP_TIMEOUT: Duration = Duration::from_secs(2);
