@@ -216,7 +216,7 @@ mod tests {
     fn server_certificate_and_key_are_validated() {
         let own = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
         let key = own.signing_key.serialize_pem();
-        let other = KeyPair::generate().unwrap().serialize_pem();
+        let other = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
         let version_3 = own.cert.der().to_vec();
         let version_1 = swapped(&version_3, &[0xa0, 3, 2, 1, 2], &[0xa0, 3, 2, 1, 0]);
         let mut cut = version_3.clone();

@@ -13,7 +13,8 @@ use super::*;
 static IDENTITY: LazyLock<CertifiedIssuer<'static, KeyPair>> = LazyLock::new(|| {
     let mut params = CertificateParams::new(vec!["gateway.test".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    CertifiedIssuer::self_signed(params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap()
 });
 
 pub(super) fn variables(name: &str) -> Option<String> {
@@ -25,7 +26,7 @@ pub(super) fn variables(name: &str) -> Option<String> {
         "CERTIFICATE" => Some(IDENTITY.pem()),
         "GOOGLE_KEY_FILE" => Some(include_str!("../../testdata/google/service_account.json").to_owned()),
         "KEY" => Some(IDENTITY.key().serialize_pem()),
-        "OTHER_KEY" => Some(KeyPair::generate().unwrap().serialize_pem()),
+        "OTHER_KEY" => Some(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem()),
         _ => None,
     }
 }

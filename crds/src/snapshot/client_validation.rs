@@ -117,7 +117,11 @@ mod tests {
             parameters.distinguished_name.push(DnType::OrganizationName, "Acme");
             parameters.distinguished_name.push(DnType::CommonName, "Büro 7");
             parameters.subject_alt_names = alt_names;
-            let der = parameters.self_signed(&KeyPair::generate().unwrap()).unwrap().der().to_vec();
+            let der = parameters
+                .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+                .unwrap()
+                .der()
+                .to_vec();
             assert_eq!(certificate_names(&der.clone().into()), want);
             for at in 0..der.len() {
                 assert!(certificate_names(&der[..at].into()).is_empty(), "cut at {at}");

@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn certificate_expiry_is_parsed() {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         // RFC 5280, 4.1.2.5: years until 2049 have two digits, later ones four.
         for (year, end_s) in [(2026, 1_767_225_600), (2049, 2_493_072_000), (2050, 2_524_608_000)] {
             let mut parameters = CertificateParams::new(["a.test".to_owned()]).expect("a name");

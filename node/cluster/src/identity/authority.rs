@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
-    SignatureAlgorithm,
+    IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
+    SerialNumber, SignatureAlgorithm,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::server::ParsedCertificate;
@@ -18,6 +18,10 @@ use rustls::server::ParsedCertificate;
 use super::secret::{ClusterSecret, Purpose};
 use super::token::Fingerprint;
 use super::{ClusterId, NodeName};
+
+/// The algorithm of every key in a cluster. Nodes exchange public keys without naming it, and rcgen's default differs
+/// between its versions.
+const KEY_ALGORITHM: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
 
 const DAY_HOURS: u64 = 24;
 /// A node certificate is valid for one year.
@@ -123,7 +127,7 @@ impl Authority {
 
 /// Generates a key pair for a certificate.
 pub(super) fn new_key() -> KeyPair {
-    KeyPair::generate().expect("the operating system provides randomness")
+    KeyPair::generate_for(KEY_ALGORITHM).expect("the operating system provides randomness")
 }
 
 fn into_der(signed: Result<Certificate, rcgen::Error>) -> CertificateDer<'static> {
@@ -143,7 +147,7 @@ impl PublicKeyData for RawPublicKey<'_> {
     }
 
     fn algorithm(&self) -> &'static SignatureAlgorithm {
-        &PKCS_ECDSA_P256_SHA256
+        KEY_ALGORITHM
     }
 }
 
@@ -157,6 +161,8 @@ fn parameters(cluster: ClusterId, version: u32, now: SystemTime) -> CertificateP
     // apply the limit to a trust anchor.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    // `Authority::open` derives the key identifier again, and it must equal the one in the stored certificate.
+    parameters.key_identifier_method = KeyIdMethod::Sha256;
     parameters.serial_number = Some(serial_number());
     set_validity(&mut parameters, now, AUTHORITY_LIFETIME);
     parameters

@@ -97,7 +97,7 @@ fn joining_node_reuses_its_key_until_admitted() {
     assert_eq!((initial.request, initial.public_key()), (again.request, again.public_key()));
 
     let key = again.public_key().to_vec();
-    let stranger = KeyPair::generate().unwrap();
+    let stranger = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let admission = |named, key: &[u8], authority: &Authority| JoinGrant {
         node: 7,
         certificate: authority.issue(named, key, now()).unwrap().to_vec(),

@@ -137,7 +137,7 @@ async fn forged_certificate_is_rejected() {
     let rogue = Cluster::new();
     let server = ours.serve(1, handlers()).await;
     // The forger knows the cluster id and the CA certificate, which are public, but not the CA key.
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let impostor = crate::identity::authority::Authority::create(ours.id, std::time::SystemTime::now());
     let forged = impostor.issue(2, key.public_key_raw(), std::time::SystemTime::now()).unwrap();
     let pkcs8 = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der());

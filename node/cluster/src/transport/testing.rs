@@ -32,7 +32,7 @@ impl Cluster {
 
     /// Issues a node certificate from this cluster's CA.
     pub(crate) fn leaf(&self, node: u64) -> Leaf {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let issued = self.authority.issue(node, key.public_key_raw(), SystemTime::now()).unwrap();
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         Leaf { chain: vec![issued, self.authority.certificate().clone()], key }

@@ -11,7 +11,7 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterVersion};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
 use tollgate_cluster::state::archive::Segment;
@@ -29,6 +29,8 @@ use crate::verify::{VerifiedFile, digest};
 pub(super) const GROUP_ROWS: usize = 8_192;
 /// The false positive rate of the Bloom filters on the user columns.
 const BLOOM_FALSE_POSITIVE_RATE: f64 = 0.01;
+/// The fastest regular level.
+const ZSTD_LEVEL: i32 = 1;
 
 /// Encodes `rows` as a segment. The file includes `number`, so that two segments never have the same digest.
 pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Segment, Vec<u8>)> {
@@ -143,8 +145,12 @@ pub(super) fn new_writer<W: Write + Send>(
         "message ledger {{ {texts} {times} required int64 prices; {counters} {later} }}"
     ))?;
 
+    // Older nodes and other tools read these files, so the format does not follow the library's defaults. The writer
+    // version selects the page format and the encodings.
     let mut properties = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(ZstdLevel::default()))
+        .set_writer_version(WriterVersion::PARQUET_1_0)
+        .set_dictionary_enabled(true)
+        .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?))
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .set_key_value_metadata(label.map(|(key, value)| vec![KeyValue::new(key.to_owned(), value)]));
     for column in [Column::User, Column::EndUser] {
