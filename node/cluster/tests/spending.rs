@@ -56,6 +56,7 @@ async fn spend(wallet: NodeWallet, local_bucket: Arc<LocalBucket>, each: u64) ->
                 RefusalReason::Unreachable
                 | RefusalReason::NoBucket { .. }
                 | RefusalReason::Draining
+                | RefusalReason::Backlog
                 | RefusalReason::QueueFull { .. } => {
                     unreachable += 1;
                     assert!(unreachable < 2_000, "still refused: {}", refused.reason);

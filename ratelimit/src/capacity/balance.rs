@@ -77,7 +77,7 @@ impl DrawResult {
     /// bucket, is treated like an unreachable leader.
     pub const fn of<T>(result: &Result<T, Refused>) -> Self {
         use RefusalReason::{
-            Contended, Draining, Exhausted, NeedsLease, NoBucket, QueueFull, TooLarge, Unreachable,
+            Backlog, Contended, Draining, Exhausted, NeedsLease, NoBucket, QueueFull, TooLarge, Unreachable,
         };
         match result {
             Ok(_) => Self::Granted,
@@ -85,9 +85,10 @@ impl DrawResult {
                 reason: NeedsLease | Contended { .. } | Exhausted { .. } | QueueFull { .. },
                 ..
             }) => Self::Denied,
-            Err(Refused { reason: Unreachable | NoBucket { .. } | TooLarge { .. } | Draining, .. }) => {
-                Self::Unreachable
-            }
+            Err(Refused {
+                reason: Unreachable | NoBucket { .. } | TooLarge { .. } | Draining | Backlog,
+                ..
+            }) => Self::Unreachable,
         }
     }
 }

@@ -38,9 +38,9 @@ pub(super) fn sorted<K: Ord, V>(table: &HashMap<K, V, FixedState>) -> Vec<(&K, &
 
 /// Subtracts a batch from `rows`. Returns `None` and changes nothing if the batch contains more than `rows`.
 ///
-/// A wallet with too many rows merges an hour's rows into one *overflow row*, named [`Rows::OTHER`]. Its batches can
-/// then no longer be matched key by key. So that hour is *summed* here too: until it is fully reported, only its total
-/// is kept, in an overflow row.
+/// In the journal of an older release, a batch may have an *overflow row*, named [`Rows::OTHER`], into which the wallet
+/// merged some rows of an hour. Such a batch cannot be matched key by key. So that hour is *summed* here too: until it
+/// is fully reported, only its total is kept, in an overflow row.
 pub(super) fn subtract(rows: &mut RowsByKey, batch: &RowsByKey) -> Option<()> {
     let hours: BTreeSet<u32> = batch.keys().map(|key| key.hour).collect();
     let is_summed =

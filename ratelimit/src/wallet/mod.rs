@@ -29,7 +29,7 @@
 //! | `Exhausted` | 429 with the reset time |
 //! | `Contended` | 429, retry soon |
 //! | `TooLarge` | 429 without a reset time |
-//! | `Unreachable`, `NoBucket`, `Draining`, `QueueFull` | 503, because the budget is not the cause |
+//! | `Unreachable`, `NoBucket`, `Draining`, `QueueFull`, `Backlog` | 503, because the budget is not the cause |
 //! | `NeedsLease` | none yet: the request is queued and waits |
 //!
 //! ```
@@ -101,9 +101,10 @@ pub use reservation::{PaidPart, PendingSettlement, ReservedPart, WalletReservati
 use crate::budget::BucketName;
 use crate::quota_state::command::{Batch, SessionId};
 use crate::quota_state::outcome::{BatchResponse, LeaseNotification};
+use crate::quota_state::rows::{LedgerRoom, RowKey};
 use crate::time::{NodeTime, Timestamp};
 use local_bucket::Precedence;
-use reporter::Reporter;
+use reporter::{LARGE_BACKLOG_ROWS, Reporter};
 use shared::SharedState;
 use sync::lock;
 
@@ -189,6 +190,12 @@ impl Wallet {
         lock(&self.reporter).local_bucket(name, terms)
     }
 
+    /// Whether a new request may add a row like `key` to the unreported usage. Callers ask before `reserve`, which
+    /// bounds the wallet's memory. Costs one atomic load unless there is nearly no room.
+    pub fn has_room_for(&self, key: &RowKey) -> bool {
+        self.shared.backlog_rows() < LARGE_BACKLOG_ROWS as u64 || lock(&self.reporter).has_room_for(key)
+    }
+
     /// Reserves all parts or nothing. Takes no lock, sends no message, and does not allocate for up to four parts.
     pub fn reserve(
         self: &Arc<Self>,
@@ -270,6 +277,11 @@ impl Wallet {
         lock(&self.reporter).heartbeats = heartbeats;
     }
 
+    /// Tells the wallet whether the ledger has room. While it is scarce, the wallet keeps its rows.
+    pub fn set_ledger_room(&self, room: LedgerRoom) {
+        lock(&self.reporter).ledger_room = room;
+    }
+
     /// Enables or disables shares for buckets that refill within seconds. They pay off if the cluster spans regions.
     ///
     /// To enable them, pass this node's wall clock at `now` as `cluster_time`. `None` disables them, which is required
@@ -332,6 +344,8 @@ impl Wallet {
     }
 }
 
+#[cfg(test)]
+mod backlog_test;
 #[cfg(test)]
 mod care_test;
 #[cfg(test)]

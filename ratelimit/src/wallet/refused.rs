@@ -58,6 +58,9 @@ pub enum RefusalReason {
         /// The queue limit.
         max: usize,
     },
+    /// The wallet has too many unreported rows. See [`Wallet::has_room_for`](super::Wallet::has_room_for).
+    #[error("too much usage is waiting to be reported")]
+    Backlog,
 }
 
 impl RefusalReason {

@@ -17,13 +17,13 @@ use hashbrown::HashMap;
 
 use super::balance::ReportUrgency;
 use super::sync::{AtomicBool, AtomicU64, Ordering, lock};
-use crate::quota_state::rows::{Row, RowKey, Rows};
+use crate::quota_state::rows::{Row, RowKey};
 use crate::time::{NodeTime, Timestamp};
 
 /// The number of stripes, which reduces contention between threads. A power of two.
 const STRIPES: u64 = 16;
-/// Max rows per stripe. Further rows are merged into [`Rows::OTHER`]. Rows only pile up while no leader responds.
-const MAX_ROWS_PER_STRIPE: usize = 2_048;
+/// A stripe with this many rows is collected early. It has no limit, because a finished request cannot be refused.
+const LARGE_STRIPE_ROWS: usize = 1_024;
 
 /// If there are at most this many rows, they are sent with every report. More rows are sent less often, so that
 /// repeated requests are summed up first.
@@ -63,6 +63,8 @@ pub(super) struct SharedState {
     spent_shares: Mutex<Vec<u32>>,
     /// Local buckets whose balance is low. Each is listed once until the reporter processes it.
     low: Mutex<Vec<u32>>,
+    /// The number of rows that the reporter has collected and not sent, as of its last tick.
+    backlog_rows: AtomicU64,
     /// The reporter should be polled soon.
     urgent: AtomicBool,
     /// The wallet refuses new reservations.
@@ -86,6 +88,7 @@ impl SharedState {
             spent_soon: Mutex::default(),
             spent_shares: Mutex::default(),
             low: Mutex::default(),
+            backlog_rows: AtomicU64::new(0),
             urgent: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             valid_until: AtomicU64::new(NO_RESPONSE_YET.0),
@@ -107,15 +110,7 @@ impl SharedState {
     pub(super) fn record(&self, id: u64, key: Arc<RowKey>, row: &Row) {
         let mut usage = lock(&self.stripe(id % STRIPES).usage);
         usage.ended += 1;
-        let rows = &mut usage.rows;
-        if rows.len() >= MAX_ROWS_PER_STRIPE && !rows.contains_key(&key) {
-            // The stripe is full. Add the usage to a placeholder row, which loses its names but keeps the totals right.
-            let other = || Rows::OTHER.to_owned();
-            let key = RowKey { consumer: other(), model: other(), backend: other(), hour: key.hour };
-            rows.entry(Arc::new(key)).or_default().merge(row);
-        } else {
-            rows.entry(key).or_default().merge(row);
-        }
+        usage.rows.entry(key).or_default().merge(row);
     }
 
     /// Ends a reservation that cost nothing or was merged into another.
@@ -123,16 +118,15 @@ impl SharedState {
         lock(&self.stripe(id % STRIPES).usage).ended += 1;
     }
 
-    /// Whether rows should be sent now, ahead of their own interval. That is cheap if there are few, and necessary if a
-    /// stripe is half full, because a full stripe loses the names of further rows.
+    /// Whether rows should be sent now, ahead of their own interval. That is cheap if there are few, and keeps the
+    /// stripes small if there are very many.
     pub(super) fn should_report_rows(&self) -> bool {
         let rows: usize = self.stripes.iter().map(|stripe| lock(&stripe.usage).rows.len()).sum();
-        rows <= FEW_ROWS || self.is_filling_up()
+        rows <= FEW_ROWS || self.has_large_stripe()
     }
 
-    /// Whether a stripe is half full.
-    pub(super) fn is_filling_up(&self) -> bool {
-        self.stripes.iter().any(|stripe| lock(&stripe.usage).rows.len() >= MAX_ROWS_PER_STRIPE / 2)
+    pub(super) fn has_large_stripe(&self) -> bool {
+        self.stripes.iter().any(|stripe| lock(&stripe.usage).rows.len() >= LARGE_STRIPE_ROWS)
     }
 
     /// Moves all rows into `sums`.
@@ -148,6 +142,14 @@ impl SharedState {
                 sums.entry(Arc::unwrap_or_clone(key)).or_default().merge(&row);
             }
         }
+    }
+
+    pub(super) fn set_backlog_rows(&self, rows: usize) {
+        self.backlog_rows.store(rows as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn backlog_rows(&self) -> u64 {
+        self.backlog_rows.load(Ordering::Relaxed)
     }
 
     /// Whether rows are waiting to be collected, or open reservations may still produce some.

@@ -86,6 +86,7 @@ pub(crate) fn refusal(why: RefusalReason) -> String {
         RefusalReason::Unreachable => "the ledger does not answer in time".to_owned(),
         RefusalReason::Draining => "this node is leaving".to_owned(),
         RefusalReason::QueueFull { max: most } => format!("{most} requests wait already"),
+        RefusalReason::Backlog => "too much usage is unreported".to_owned(),
     }
 }
 

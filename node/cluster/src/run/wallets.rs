@@ -269,6 +269,14 @@ impl Wallets {
         }
     }
 
+    /// Tells the wallets whether the ledger has room for their rows. Those of a regional wallet end up there too.
+    fn update_ledger_room(&self) {
+        let room = self.groups.setup.global.with_state(|state| state.quota().rows().room());
+        for wallet in self.all() {
+            wallet.leases().set_ledger_room(room);
+        }
+    }
+
     /// Whether the current wallet cannot get leases, which is when an order to fail open applies.
     fn is_leader_silent(&self) -> bool {
         self.leader_silence() >= FAILOVER_AFTER || !self.current().leases().is_valid(clock::now())
@@ -314,6 +322,7 @@ async fn run(wallets: Weak<Wallets>) {
         let latency_ms = wallets.current().latency().as_millis().try_into().unwrap_or(u64::MAX);
         wallets.latency_ms.store(latency_ms, Ordering::Relaxed);
         wallets.update_sharing();
+        wallets.update_ledger_room();
         wallets.record_global_progress();
         wallets.record_refusals();
 

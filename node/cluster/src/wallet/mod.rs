@@ -70,6 +70,8 @@ const MAX_STALL: Duration = Duration::from_secs(10);
 const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
 /// The refusal while the wallet shuts down.
 const DRAINING: Refused = Refused { part: 0, reason: RefusalReason::Draining };
+/// The refusal while too much usage is unreported.
+const BACKLOG: Refused = Refused { part: 0, reason: RefusalReason::Backlog };
 
 /// The wallet that pays for requests. A node has one for each quota state that it leases from. Clones share the state.
 #[derive(Clone)]
@@ -190,6 +192,9 @@ impl NodeWallet {
         let shared = &self.shared;
         if shared.journal.is_broken() || shared.journal.stalled_for() >= MAX_STALL {
             return Err(JOURNAL_FAILED);
+        }
+        if !shared.wallet.has_room_for(&intent.key) {
+            return Err(BACKLOG);
         }
         let parts = local_buckets
             .iter()

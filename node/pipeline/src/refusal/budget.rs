@@ -62,6 +62,8 @@ pub enum Unavailable {
     Draining,
     #[error("too many requests are waiting for this budget")]
     QueueFull,
+    #[error("this node has too much usage that it could not report to the ledger yet")]
+    UsageBacklog,
     #[error("counting the input tokens failed")]
     TokenizerFailed,
     #[error("the cluster has reached its limit of running batches")]
@@ -84,6 +86,7 @@ impl Unavailable {
             Self::JournalFailed => "journal_failed",
             Self::Draining => "draining",
             Self::QueueFull => "queue_full",
+            Self::UsageBacklog => "usage_backlog",
             Self::TokenizerFailed => "tokenizer_failed",
             Self::JobLimit | Self::JobShare => "job_limit",
             Self::Rejected => "reservation_rejected",

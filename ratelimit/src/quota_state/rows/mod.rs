@@ -6,7 +6,8 @@
 //!
 //! A *name* is the consumer, model or backend string of a row. Names are interned (module `names`), so a row takes
 //! about 200 bytes regardless of their length. All collections are bounded. Usage that does not fit goes to an
-//! *overflow row*, whose names are [`Rows::OTHER`], so that totals stay correct.
+//! *overflow row*, whose names are [`Rows::OTHER`], so that totals stay correct. Wallets keep their rows long before
+//! that happens (see [`Rows::room`]).
 
 mod columns;
 mod entries;
@@ -164,6 +165,15 @@ pub struct Rows {
     is_archived: bool,
 }
 
+/// Whether wallets should send rows to a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LedgerRoom {
+    /// They should.
+    Ample,
+    /// They should wait until the table has been closed into a segment.
+    Scarce,
+}
+
 /// The internal key of a row: interned names and a period, which is longer than an hour after a rollup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct RowId {
@@ -183,6 +193,16 @@ impl Rows {
     pub fn add(&mut self, key: &RowKey, row: &Row) {
         let row_id = self.row_id(key);
         row_or_overflow(&mut self.settled, row_id).merge(row);
+    }
+
+    /// Room is scarce once the table is half full. The other half is for rows that cannot wait: those in flight, of
+    /// jobs, and of nodes that stop or restart. Without segments, waiting would not help.
+    pub fn room(&self) -> LedgerRoom {
+        if self.is_archived && self.settled.len() >= MAX_ROWS / 2 {
+            LedgerRoom::Scarce
+        } else {
+            LedgerRoom::Ample
+        }
     }
 
     /// Records an operator's correction. The row's settled totals are not modified.

@@ -7,6 +7,7 @@
 //! This file holds the state, and creates and evicts entries. The work starts in four modules: `wait` queues the
 //! requests that need a lease, `send` builds batches, `receive` applies the responses, and `tick` runs the timers.
 
+mod backlog;
 mod clocks;
 mod demand_history;
 mod exact;
@@ -41,8 +42,11 @@ use super::shared::SharedState;
 use super::{Heartbeats, MAX_LOCAL_BUCKETS, Settings, WalletFull};
 use crate::budget::BucketName;
 use crate::quota_state::command::{LeaseId, SessionId};
-use crate::quota_state::rows::{Row, RowKey};
+use crate::quota_state::rows::{LedgerRoom, Row, RowKey};
 use crate::time::{NodeTime, Timestamp};
+pub(super) use backlog::LARGE_BACKLOG_ROWS;
+#[cfg(test)]
+pub(super) use backlog::MAX_BACKLOG_ROWS;
 use local_bucket_state::LocalBucketState;
 use send::InFlightBatch;
 use wait::Waiter;
@@ -86,8 +90,9 @@ pub(super) struct Reporter {
     heartbeat_at: NodeTime,
     /// When rows were last collected.
     rows_at: NodeTime,
-    /// Rows for the next report.
+    /// Rows for the next reports. See `backlog`.
     rows: BTreeMap<RowKey, Row>,
+    pub(super) ledger_room: LedgerRoom,
     /// The sequence number of the last batch.
     sequence: u64,
     /// Counts the attempts to build a batch, including those that found nothing to send. An entry whose `last_draft`
@@ -161,6 +166,7 @@ impl Reporter {
             heartbeat_at: NodeTime(0),
             rows_at: NodeTime(0),
             rows: BTreeMap::new(),
+            ledger_room: LedgerRoom::Ample,
             sequence: 0,
             drafts: 0,
             in_flight: None,

@@ -13,7 +13,6 @@ use super::Reporter;
 use super::items::{Draft, ItemContext};
 use crate::quota_state::command::Batch;
 use crate::quota_state::limits;
-use crate::quota_state::rows::{Row, RowKey};
 use crate::time::NodeTime;
 use crate::wallet::Heartbeats;
 use crate::wallet::shared::NO_RESPONSE_YET;
@@ -21,8 +20,6 @@ use crate::wallet::shared::NO_RESPONSE_YET;
 /// A batch is full at this many items, although the last local bucket may add a few more. It is half of the quota
 /// state's limit.
 pub(super) const MAX_ITEMS: usize = limits::MAX_ITEMS / 2;
-/// Max rows per batch.
-const MAX_ROWS: usize = limits::MAX_BATCH_ROWS;
 /// Heartbeats per validity period, so that two may be lost.
 pub(super) const HEARTBEATS: u64 = 3;
 
@@ -189,15 +186,6 @@ impl Reporter {
                 self.minor.push(index);
             }
         }
-    }
-
-    fn take_rows(&mut self) -> Vec<(RowKey, Row)> {
-        let mut rows = Vec::with_capacity(self.rows.len().min(MAX_ROWS));
-        while rows.len() < MAX_ROWS {
-            let Some(row) = self.rows.pop_first() else { break };
-            rows.push(row);
-        }
-        rows
     }
 
     /// Drafts the items of a new batch. Urgent local buckets come first.

@@ -4,8 +4,7 @@
 //! refill of a share, or the return of an idle lease. `tick` runs the timers that are due, and ends the *waits*
 //! (requests that wait for a lease) whose deadline has passed. `drain` begins the shutdown.
 //!
-//! An `index` identifies a local bucket, and its `entry` is the reporter's state for it. A *row* is a usage total for
-//! the ledger.
+//! An `index` identifies a local bucket, and its `entry` is the reporter's state for it.
 
 use std::sync::Arc;
 
@@ -13,9 +12,6 @@ use super::Reporter;
 use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::wait::WaitResult;
 use crate::time::NodeTime;
-
-/// Max rows that are kept while no leader responds. That many take about 400 MB of memory.
-const MAX_UNREPORTED_ROWS: usize = 1_000_000;
 
 impl Reporter {
     /// Runs the timers that are due, and returns the waits that were served or have expired.
@@ -34,18 +30,8 @@ impl Reporter {
             self.serve(index, now, &mut results);
         }
         self.expire(now, &mut results);
-        self.keep_unreported_rows();
+        self.update_backlog();
         results
-    }
-
-    /// While no leader responds, moves rows from the shared state to the reporter. The shared state has little room,
-    /// and once it is full, further usage loses its consumer, model and backend.
-    fn keep_unreported_rows(&mut self) {
-        let is_leader_silent =
-            self.is_lost || self.in_flight.as_ref().is_some_and(|flight| flight.copies > 1);
-        if is_leader_silent && self.rows.len() < MAX_UNREPORTED_ROWS && self.shared.is_filling_up() {
-            self.shared.collect(&mut self.rows);
-        }
     }
 
     /// Does what is due for one local bucket, and schedules its report if there is something to report.

@@ -105,9 +105,11 @@ impl PendingReservation<'_> {
         Refused { part: index, reason: refusal_reason }: Refused,
         amount: Amount,
     ) -> Result<Attempt, Denial> {
-        // A refusal whose index names no budget is reported as a journal failure.
+        // A refusal whose index names no budget concerns the wallet itself.
         let Some(bucket @ RequestBucket { budget, .. }) = self.estimate.account.buckets.get(index) else {
-            return Err(BudgetRefusal::Unavailable { budget: None, cause: Unavailable::JournalFailed }.into());
+            let is_backlog = refusal_reason == RefusalReason::Backlog;
+            let cause = if is_backlog { Unavailable::UsageBacklog } else { Unavailable::JournalFailed };
+            return Err(BudgetRefusal::Unavailable { budget: None, cause }.into());
         };
         let on_exhausted = budget.budget.on_exhausted;
         let remaining = quota::remaining_uncached(&self.routed.gateway.member, bucket);
@@ -139,6 +141,7 @@ impl PendingReservation<'_> {
             RefusalReason::NoBucket { .. } => Err(inconclusive(Unavailable::NoBucket)),
             RefusalReason::Draining => Err(inconclusive(Unavailable::Draining)),
             RefusalReason::QueueFull { .. } => Err(inconclusive(Unavailable::QueueFull)),
+            RefusalReason::Backlog => Err(inconclusive(Unavailable::UsageBacklog)),
         }
     }
 }
