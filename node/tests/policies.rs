@@ -162,9 +162,11 @@ async fn cross_origin_requests_follow_the_cors_policy() {
             "{preflight_response:?}"
         );
         assert_eq!(preflight_response.header("access-control-max-age"), is_allowed.then_some("600"));
-        let response = gateway.send(&TestRequest::chat("gpt").header("origin", origin)).await.expect(200);
+        let (served, unknown) = if is_allowed { (200, 404) } else { (403, 403) };
+        let response = gateway.send(&TestRequest::chat("gpt").header("origin", origin)).await.expect(served);
         assert_eq!(allowed(&response).as_deref(), is_allowed.then_some(origin), "{response:?}");
-        let refused = gateway.send(&TestRequest::chat("other").header("origin", origin)).await.expect(404);
+        let refused =
+            gateway.send(&TestRequest::chat("other").header("origin", origin)).await.expect(unknown);
         assert_eq!(
             allowed(&refused).as_deref(),
             is_allowed.then_some(origin),

@@ -65,6 +65,12 @@ pub struct Backend {
 }
 
 impl Backend {
+    /// Whether the configuration gives the backend a credential or an identity.
+    pub const fn has_credential(&self) -> bool {
+        let has_account = self.google.is_some() || self.azure.is_some() || self.openai.is_some();
+        self.credential.is_some() || self.aws.is_some() || has_account
+    }
+
     /// The price tier for the place where the backend processes data. It is `regional` at a regional endpoint of Vertex
     /// AI, and otherwise the tier of `price_region`, which is empty for global processing.
     pub fn pricing_location(&self) -> TermValue {

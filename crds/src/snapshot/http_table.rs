@@ -46,6 +46,17 @@ pub struct HttpRule {
     pub mcp: Option<McpEndpoint>,
 }
 
+impl HttpRule {
+    /// Whether the rule only forwards requests, and adds no credential. Any header that it sets may be one.
+    pub fn is_plain_proxy(&self) -> bool {
+        let mut changes =
+            self.candidate_changes.iter().chain([&self.changes]).map(|changes| &changes.request);
+        let sets_headers = changes.any(|request| !request.set.is_empty() || !request.add.is_empty());
+        let has_credential = self.rule.candidates.iter().any(|candidate| candidate.backend.has_credential());
+        self.mcp.is_none() && !sets_headers && !has_credential
+    }
+}
+
 /// Changes to request and response headers.
 #[derive(Clone, Debug, Default)]
 pub struct HttpChanges {

@@ -1,18 +1,13 @@
-//! The checks and documents of an MCP endpoint that need no authentication: OAuth metadata and the `Origin` check.
-
-use std::net::IpAddr;
+//! The documents of an MCP endpoint that need no authentication: its OAuth metadata.
 
 use bytes::Bytes;
 
-use http::{HeaderValue, Method, Response, StatusCode, Uri, header};
+use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde_json::Value;
-use tollgate_api::mcp::JsonRpcError;
 use tollgate_crds::Jwks;
 
-use super::transport::header_str;
 use tollgate_pipeline::ResponseBody;
-use tollgate_pipeline::call::{self, Incoming};
-use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::call::Incoming;
 use tollgate_pipeline::state::gateway::Gateway;
 
 /// The response headers that a browser's MCP client must be able to read.
@@ -57,35 +52,4 @@ impl MetadataDocument {
         }
         response
     }
-}
-
-/// Refuses a cross-origin browser request. Call this unless a CORS policy allows the origin.
-pub fn check_origin(incoming: &Incoming) -> Result<(), Refusal> {
-    if is_cross_origin(incoming) {
-        let message = "requests from this origin are not allowed";
-        return Err(JsonRpcError::new(StatusCode::FORBIDDEN, -32_000, message).into());
-    }
-    Ok(())
-}
-
-/// Whether the request comes from a page of another origin. On a loopback connection, matching host names prove nothing
-/// (DNS rebinding), so both `Origin` and `Host` must be `localhost` or a loopback address.
-fn is_cross_origin(incoming: &Incoming) -> bool {
-    let headers = incoming.request.headers();
-    let Some(origin) = header_str(headers, "origin") else { return false };
-    let Some(origin_host) = origin.parse::<Uri>().ok().and_then(|uri| Some(uri.host()?.to_ascii_lowercase()))
-    else {
-        return true;
-    };
-    let is_local = |host: &str| {
-        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        host == "localhost"
-            || host.ends_with(".localhost")
-            || address.is_ok_and(|address| address.is_loopback())
-    };
-    let host = call::host_of(incoming.request.uri(), headers);
-    if incoming.peer.ip().is_loopback() {
-        return !(is_local(&origin_host) && is_local(&host));
-    }
-    origin_host != host
 }

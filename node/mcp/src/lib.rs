@@ -48,7 +48,7 @@ mod sync;
 mod transport;
 mod watchdog;
 
-pub use endpoint::{EXPOSED_HEADERS, MetadataDocument, check_origin};
+pub use endpoint::{EXPOSED_HEADERS, MetadataDocument};
 pub use request::serve;
 pub use response::ErrorFormat;
 pub use state::{McpGateway, McpState};

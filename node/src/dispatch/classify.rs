@@ -31,6 +31,8 @@ pub(crate) struct Classified {
     pub(crate) target: Result<Target, Refusal>,
     /// The dialect of error responses.
     pub(crate) dialect: Dialect,
+    /// The HTTPRoute or MCPRoute rule that serves the request, if any.
+    pub(crate) route: Option<MatchedHttpRule>,
     /// Set if a CORS policy allows the request's origin.
     pub(crate) cors: Option<cors::AllowedOrigin>,
     /// Set for an MCP endpoint, whose errors are JSON-RPC messages.
@@ -105,7 +107,7 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
         Ok(listener) => listener,
         Err(refusal) => {
             let target = Err(refusal);
-            return Classified { listener: None, target, dialect, cors: None, mcp_errors: None };
+            return Classified { listener: None, target, dialect, route: None, cors: None, mcp_errors: None };
         }
     };
     let route = listener.and_then(|listener| http_route(config, listener, request, &target));
@@ -128,17 +130,13 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
             }
             Some(McpEndpoint::Servers(route)) => {
                 mcp_errors = Some(ErrorFormat::new(route, incoming));
-                let origin = if cors.is_some() { Ok(()) } else { tollgate_mcp::check_origin(incoming) };
-                origin.map(|()| Target::Mcp)
+                Ok(Target::Mcp)
             }
         }
-    } else if cors.is_none() && matches!(target, Ok(Target::WebSocket(_))) {
-        // No CORS policy allows the origin, so a WebSocket handshake must come from the gateway's own.
-        websocket::check_origin(request.headers()).and(target)
     } else {
         target
     };
-    Classified { listener, target, dialect, cors, mcp_errors }
+    Classified { listener, target, dialect, route, cors, mcp_errors }
 }
 
 /// The HTTPRoute or MCPRoute rule that serves the request, if any. `model_api` is the result of `model_endpoint`, which

@@ -4,6 +4,7 @@ mod classify;
 mod cors;
 mod health;
 mod listener;
+mod origin;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     path::normalize(incoming.request.uri_mut());
     path::strip_prefix(incoming.request.uri_mut(), incoming.remote.path_prefix);
     let config = gateway.config.latest(); // One snapshot for the whole request.
-    let Classified { listener, target, dialect, cors, mcp_errors } =
+    let Classified { listener, target, dialect, route, cors, mcp_errors } =
         edit_and_classify(&config, &mut incoming);
 
     let settings = listener.map(|listener| &config.snapshot.listeners[listener]);
@@ -45,6 +46,10 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
 
     // If a trusted proxy has not reported the client's address, that refusal replaces the target.
     let target = listener::detect_address(gateway, settings, &mut incoming).and(target);
+    if cors.is_none() {
+        incoming.remote.origin = origin::judge(&config, listener, route.as_ref(), &incoming);
+    }
+    let target = target.and_then(|target| origin::check(target, incoming.remote.origin));
     let target = check_node_serves(gateway, &config).and(target);
     let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
     context.client = incoming.remote.address;

@@ -26,7 +26,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::LazyConfigAcceptor;
 use tollgate_crds::{InboundPort, Protocol};
 use tollgate_pipeline::call::Incoming;
-use tollgate_pipeline::call::client::{ClientCertificate, Remote};
+use tollgate_pipeline::call::client::{ClientCertificate, Remote, RequestOrigin};
 use tollgate_pipeline::call::connection::Connection;
 use tollgate_protocols::websocket::Session;
 use tollgate_runtime::compute;
@@ -151,6 +151,7 @@ impl ClientConnection {
             peer: Some(peer.ip()),
             certificate,
             path_prefix: gateway.reverse_proxy.path_prefix,
+            origin: RequestOrigin::Allowed, // Dispatch judges each request's.
         };
 
         let service = service_fn(move |request: Request<IncomingBody>| {

@@ -31,6 +31,8 @@ pub(super) enum Change {
     ClassicParameters,
     /// `Uploads` encodes its files as Google's SDK does.
     UrlSafeFiles,
+    /// Every team calls from a web page whose origin no CORS policy allows.
+    ForeignPages,
     /// The MCPRoute has its own API keys, merged with the policy of its Gateway.
     MergedMcpPolicy,
     /// A Consumer has `$SEARCH_KEY` as its key, which lacks the braces of a variable.
@@ -112,6 +114,7 @@ impl Change {
             | Self::PhoneGuardrail
             | Self::ClassicParameters
             | Self::UrlSafeFiles
+            | Self::ForeignPages
             | Self::MergedMcpPolicy
             | Self::UnbracedVariable
             | Self::AnotherNode

@@ -128,6 +128,11 @@ async fn files_in_url_safe_base64() {
 }
 
 #[tokio::test]
+async fn web_pages_that_have_keys() {
+    row(&[], Change::ForeignPages).await;
+}
+
+#[tokio::test]
 async fn an_mcp_policy_that_is_merged() {
     row(&[], Change::MergedMcpPolicy).await;
 }

@@ -105,6 +105,15 @@ pub(super) fn draw(seed: u64) -> Vec<Call> {
 
 impl Call {
     pub(super) fn request(&self, changes: &[Change]) -> TestRequest {
+        let request = self.team_request(changes);
+        if changes.contains(&Change::ForeignPages) {
+            request.header("origin", "https://app.example")
+        } else {
+            request
+        }
+    }
+
+    fn team_request(&self, changes: &[Change]) -> TestRequest {
         let key = format!("sk-{}", self.team.name());
         let request = match self.team {
             Team::Search if changes.contains(&Change::ClassicParameters) => {

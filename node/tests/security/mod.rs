@@ -7,6 +7,7 @@ mod certificates;
 mod cloud_identity;
 mod doctor;
 mod identity;
+mod origins;
 mod residency;
 mod rotation;
 mod secrets;

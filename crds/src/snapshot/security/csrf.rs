@@ -10,6 +10,8 @@ use tollgate_ratelimit::selector::matches;
 pub struct Csrf {
     /// Patterns for the host and port. The scheme is not compared.
     hosts: Vec<String>,
+    /// The policy refuses nothing.
+    is_dry_run: bool,
 }
 
 impl Csrf {
@@ -19,17 +21,17 @@ impl Csrf {
         let shadow = &spec["shadowFraction"];
         let is_dry_run =
             shadow["numerator"].as_u64().unwrap_or(0) >= shadow["denominator"].as_u64().unwrap_or(100);
-        if is_dry_run {
-            return Self { hosts: vec!["*".to_owned()] };
-        }
         let origins = spec["additionalOrigins"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        Self { hosts: origins.map(|origin| without_scheme(origin).to_ascii_lowercase()).collect() }
+        Self {
+            hosts: origins.map(|origin| without_scheme(origin).to_ascii_lowercase()).collect(),
+            is_dry_run,
+        }
     }
 
     /// Whether the request is allowed. Unlike in Envoy, it may lack an `Origin`: browsers always send one with these
     /// methods, and any other client could choose its own.
     pub fn allows(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
-        if method.is_safe() {
+        if self.is_dry_run || method.is_safe() {
             return true;
         }
         let Some(origin) = headers.get(header::ORIGIN) else { return true };
@@ -37,7 +39,14 @@ impl Csrf {
         let source = without_scheme(origin.to_str().unwrap_or_default());
         let target =
             uri.authority().map(Authority::as_str).or_else(|| headers.get(header::HOST)?.to_str().ok());
-        target == Some(source) || self.hosts.iter().any(|pattern| matches(pattern, source))
+        target == Some(source) || self.lists_origin(headers)
+    }
+
+    /// Whether the request's `Origin` is one of the `additionalOrigins`.
+    pub fn lists_origin(&self, headers: &HeaderMap) -> bool {
+        let Some(origin) = headers.get(header::ORIGIN) else { return false };
+        let source = without_scheme(origin.to_str().unwrap_or_default());
+        self.hosts.iter().any(|pattern| matches(pattern, source))
     }
 }
 

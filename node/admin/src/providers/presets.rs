@@ -200,8 +200,7 @@ pub(super) fn settings(backend: &Backend) -> FieldValues {
 
 /// Whether the configuration gives the backend a credential or an identity.
 pub(super) fn has_credential(backend: &Backend) -> bool {
-    let has_account = backend.google.is_some() || backend.azure.is_some() || backend.openai.is_some();
-    backend.credential.is_some() || backend.aws.is_some() || has_account
+    backend.has_credential()
 }
 
 /// Whether the backend signs with access keys that a Secret holds.

@@ -24,6 +24,18 @@ pub struct Remote {
     pub certificate: Option<Arc<ClientCertificate>>,
     /// The path under which a reverse proxy publishes the client port. Empty, or without a trailing slash.
     pub path_prefix: &'static str,
+    pub origin: RequestOrigin,
+}
+
+/// Whether a web page of another origin has made a browser send the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestOrigin {
+    /// The sender is a program, one of the gateway's own pages, or a page that a CORS policy allows.
+    Allowed,
+    /// The page has the host name by which it calls, but may have pointed that name here (DNS rebinding).
+    Unverified,
+    /// The page has another origin.
+    Foreign,
 }
 
 /// The certificate chain from a client's TLS handshake. The handshake has proved that the client holds its key.

@@ -9,7 +9,7 @@ use serde_json::json;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::InboundPort;
 
-use crate::call::client::Remote;
+use crate::call::client::{Remote, RequestOrigin};
 use crate::call::kind::Kind;
 use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
@@ -35,7 +35,13 @@ impl Sample {
         parts.method = Method::POST;
         parts.uri = Uri::from_static("/v1/chat/completions");
         parts.headers = self.headers.clone();
-        let remote = Remote { address: self.source, peer: None, certificate: None, path_prefix: "" };
+        let remote = Remote {
+            address: self.source,
+            peer: None,
+            certificate: None,
+            path_prefix: "",
+            origin: RequestOrigin::Allowed,
+        };
         let mut call = Call::from_parts(ingress, parts, remote, inbound_port);
         call.kind = Kind::Model(Endpoint::ChatCompletions);
         call.host.clone_from(&self.host);

@@ -50,7 +50,7 @@ pub enum Refusal {
         "expected a WebSocket handshake over HTTP/1.1, with Sec-WebSocket-Key and Sec-WebSocket-Version 13"
     )]
     NoWebSocket,
-    #[error("a web page of another origin may open a WebSocket only if a CORS policy allows that origin")]
+    #[error("requests from a web page of another origin need a CORS policy that allows that origin")]
     ForeignOrigin,
     #[error("unsupported content-encoding {encoding}; send the body as gzip or uncompressed")]
     UnsupportedEncoding { encoding: String },

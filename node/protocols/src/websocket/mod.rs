@@ -98,16 +98,6 @@ pub async fn handle(
     Ok(response)
 }
 
-/// Browsers do not apply CORS to WebSocket connections, so the server must check the origin (RFC 6455, section 10.2).
-pub fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
-    let Some(origin) = headers.get(header::ORIGIN) else { return Ok(()) };
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    match (origin.to_str().unwrap_or_default().split_once("://"), host) {
-        (Some((_scheme, authority)), Some(host)) if authority.eq_ignore_ascii_case(host) => Ok(()),
-        _ => Err(Refusal::ForeignOrigin),
-    }
-}
-
 /// Returns `None` if the request is not a valid handshake (RFC 6455, section 4.2.1).
 fn handshake<B>(request: &mut Request<B>) -> Option<(OnUpgrade, Response<ResponseBody>)> {
     let upgrade = request.extensions_mut().remove::<OnUpgrade>()?;

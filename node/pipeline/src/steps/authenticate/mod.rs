@@ -163,6 +163,7 @@ pub(crate) async fn verify(
     if let Some(identity) = &auth.identity {
         check_identity(config, identity, call)?;
     }
+    network::check_origin(access, call, &auth)?;
     Ok(auth)
 }
 

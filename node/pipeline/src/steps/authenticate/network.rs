@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tollgate_crds::{Access, AccessRequest, ConsumerTable, KeyRecord, ResourceName};
 
 use super::{Authentication, keyless_identity};
-use crate::call::client::ClientCertificate;
+use crate::call::client::{ClientCertificate, RequestOrigin};
 use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
 
@@ -89,6 +89,22 @@ pub(crate) fn check_rules(access: &Access, call: &Call, auth: &Authentication) -
         reason: format!("a SecurityPolicy denies this request from {address}"),
         client: None,
     })
+}
+
+/// Refuses a web page of another origin, unless it has presented a key or a token, or the policy decides about it. A
+/// client certificate does not count, because a browser presents it for every page.
+pub(super) fn check_origin(
+    access: Option<&Arc<Access>>,
+    call: &Call,
+    auth: &Authentication,
+) -> Result<(), Refusal> {
+    if call.remote.origin == RequestOrigin::Allowed || !auth.sources.is_empty() {
+        return Ok(());
+    }
+    let has_external_check = access.is_some_and(|access| access.external.is_some());
+    let csrf = access.and_then(|access| access.csrf.as_ref());
+    let is_listed = csrf.is_some_and(|csrf| csrf.lists_origin(&call.headers));
+    if has_external_check || is_listed { Ok(()) } else { Err(Refusal::ForeignOrigin) }
 }
 
 /// Applies `limitedTo.addresses` of a Team, a consumer and its key.
