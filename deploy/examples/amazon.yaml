@@ -26,7 +26,7 @@ spec:
   - matches:
     - headers: [{type: Exact, name: x-ai-eg-model, value: claude-sonnet}]
     backendRefs:
-    - {name: claude-at-bedrock, modelNameOverride: "us.anthropic.claude-sonnet-4-5-20250929-v1:0"}
+    - {name: claude-at-bedrock, modelNameOverride: "us.anthropic.claude-sonnet-5"}
 ---
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIServiceBackend

@@ -33,10 +33,10 @@ spec:
     matches:
     - headers:
       - name: x-ai-eg-model
-        value: gpt-5
+        value: gpt-6-sol
     - headers:
       - name: x-ai-eg-model
-        value: gpt-5-mini
+        value: gpt-6-luna
     - headers:
       - name: x-ai-eg-model
         type: RegularExpression
@@ -51,7 +51,7 @@ spec:
     matches:
     - headers:
       - name: x-ai-eg-model
-        value: claude-sonnet-4-5
+        value: claude-sonnet-5
     - headers:
       - name: x-ai-eg-model
         type: RegularExpression

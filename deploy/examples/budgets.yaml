@@ -30,7 +30,7 @@ spec:
     matches:
     - headers:
       - name: x-ai-eg-model
-        value: gpt-5
+        value: gpt-6-sol
     backendRefs:
     - name: openai
     # Used when a budget with `onExhausted: NextPriority` is exhausted.

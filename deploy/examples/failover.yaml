@@ -1,4 +1,4 @@
-# One model name served by two providers. 75% of requests go to gpt-5 and 25% to gpt-5-mini.
+# One model name served by two providers. 75% of requests go to gpt-6-sol and 25% to gpt-6-luna.
 # If OpenAI fails before its first output, the request fails over to Anthropic.
 #
 #   export OPENAI_API_KEY=... ANTHROPIC_API_KEY=...
@@ -37,13 +37,13 @@ spec:
         value: assistant
     backendRefs:
     - name: openai
-      modelNameOverride: gpt-5
+      modelNameOverride: gpt-6-sol
       weight: 3
     - name: openai
-      modelNameOverride: gpt-5-mini
+      modelNameOverride: gpt-6-luna
       weight: 1
     - name: anthropic
-      modelNameOverride: claude-sonnet-4-5
+      modelNameOverride: claude-sonnet-5
       priority: 1
     timeouts:
       request: 10m

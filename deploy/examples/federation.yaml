@@ -32,10 +32,10 @@ spec:
   parentRefs: [{name: tollgate, kind: Gateway, group: gateway.networking.k8s.io}]
   rules:
   - matches:
-    - headers: [{type: Exact, name: x-ai-eg-model, value: gpt-5}]
+    - headers: [{type: Exact, name: x-ai-eg-model, value: gpt-6-sol}]
     backendRefs: [{name: azure}]
   - matches:
-    - headers: [{type: Exact, name: x-ai-eg-model, value: gemini-2.5-pro}]
+    - headers: [{type: Exact, name: x-ai-eg-model, value: gemini-3.8-flash}]
     backendRefs: [{name: google}]
   - matches:
     - headers: [{type: Exact, name: x-ai-eg-model, value: nova-pro}]

@@ -32,16 +32,16 @@ spec:
   - matches:
     - headers:
       - name: x-ai-eg-model
-        value: gemini-2.5-pro
+        value: gemini-3.8-flash
     backendRefs:
     - name: gemini
   - matches:
     - headers:
       - name: x-ai-eg-model
-        value: claude-sonnet-4-5
+        value: claude-sonnet-5
     backendRefs:
     - name: claude
-      modelNameOverride: claude-sonnet-4-5@20250929
+      modelNameOverride: claude-sonnet-5@default
 ---
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIServiceBackend

@@ -62,7 +62,7 @@ spec:
   - name: all
     backendRefs:
     - name: openai
-      modelNameOverride: gpt-5
+      modelNameOverride: gpt-6-sol
   llmRequestCosts:
   - metadataKey: llm_total_token
     type: TotalToken
@@ -147,7 +147,7 @@ spec:
     kind: AIServiceBackend
     name: openai
   perModelQuotas:
-  - modelName: gpt-5
+  - modelName: gpt-6-sol
     quota:
       mode: Shared
       defaultBucket:

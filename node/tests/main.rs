@@ -48,6 +48,7 @@ mod google;
 mod guardrails;
 mod health;
 mod http_routes;
+mod init;
 mod inline_backends;
 mod interactions;
 mod isolation;

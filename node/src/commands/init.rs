@@ -25,16 +25,22 @@ struct Provider {
     model: &'static str,
 }
 
-/// The providers, in the failover order of the `assistant` alias.
+/// The providers, in the failover order of the `assistant` alias. Each model is listed without a shutdown date in its
+/// provider's Python SDK (openai 3.77, anthropic 2.25, google-genai 3.12).
 const PROVIDERS: [Provider; 3] = [
-    Provider { name: "openai", key_variable: "OPENAI_API_KEY", models: "gpt-*", model: "gpt-5" },
+    Provider { name: "openai", key_variable: "OPENAI_API_KEY", models: "gpt-*", model: "gpt-6-sol" },
     Provider {
         name: "anthropic",
         key_variable: "ANTHROPIC_API_KEY",
         models: "claude-*",
-        model: "claude-sonnet-4-5",
+        model: "claude-sonnet-5",
     },
-    Provider { name: "gemini", key_variable: "GEMINI_API_KEY", models: "gemini-*", model: "gemini-2.5-pro" },
+    Provider {
+        name: "gemini",
+        key_variable: "GEMINI_API_KEY",
+        models: "gemini-*",
+        model: "gemini-3.8-flash",
+    },
 ];
 
 pub(crate) fn run(path: &Path) -> ExitCode {

@@ -124,12 +124,12 @@ const modelsField = (models) => [
     input("models", { value: models.join(", "), placeholder: "all", multiple: true }),
     "model",
   ),
-  hint("Names or patterns such as gpt-5*, separated by commas. They bind every key and sign-in of the team."),
+  hint("Names or patterns such as gpt-6*, separated by commas. They bind every key and sign-in of the team."),
 ];
 
 /** @type {(aliases: Record<string, string>, labels: Record<string, string>) => Child} */
 const pairFields = (aliases, labels) => [
-  linesField("Model aliases, one on each line", "model_aliases", formatPairs(aliases), "fast = gpt-5-mini"),
+  linesField("Model aliases, one on each line", "model_aliases", formatPairs(aliases), "fast = gpt-6-luna"),
   linesField("Labels, one on each line", "labels", formatPairs(labels), "cost-center = 4200"),
 ];
 
