@@ -25,6 +25,7 @@ mod model_override;
 mod models;
 mod network;
 mod objects;
+mod policy_names;
 mod provider_account;
 mod quota;
 mod references;

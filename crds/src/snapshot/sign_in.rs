@@ -120,6 +120,11 @@ impl Snapshot {
 }
 
 impl SignIn {
+    /// Whether users are named by their verified e-mail address, which is converted to lower case.
+    pub fn lowercases_users(&self) -> bool {
+        self.user_claim == "email"
+    }
+
     /// The names of the configured claims that are missing.
     pub fn missing_claims(&self, claims: &Value) -> Vec<&str> {
         let groups = self.rules.iter().any(|rule| rule.group.is_some()).then_some(&self.groups_claim);
@@ -150,7 +155,7 @@ impl SignIn {
                 self.user_claim
             )
         })?;
-        if self.user_claim == "email" {
+        if self.lowercases_users() {
             if claims["email_verified"] == false || claims["email_verified"] == "false" {
                 return Err(format!("the provider has not verified the e-mail address {user}"));
             }

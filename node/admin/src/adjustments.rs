@@ -335,14 +335,18 @@ fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<
     let all: Vec<BucketView> = open.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };
 
-    // A selector may name one bucket's key, be a filter, or repeat a key in the form that listings show.
-    let named = new_bucket::key(context, selector);
-    let (found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
+    // A selector may be a filter, or repeat a key in the form that listings show.
+    let (mut found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
         let key = &bucket.name.key;
-        named.as_ref() == Some(key)
-            || key.matches_filter(&budget.per, selector)
+        key.matches_filter(&budget.per, selector)
             || (!budget.per.is_empty() && key.describe(&budget.per) == selector)
     });
+    // Without an exact match, it may name one bucket in a short form or in another spelling.
+    if found.is_empty()
+        && let Some(named) = new_bucket::key(context, selector)
+    {
+        found.extend(others.iter().find(|bucket| bucket.name.key == named).cloned());
+    }
     if found.is_empty() { Err(selector_error(budget, Some(selector), &others)) } else { Ok(found) }
 }
 

@@ -42,6 +42,7 @@ mod machine_metrics;
 mod me;
 mod missing_regions;
 pub mod models;
+mod names;
 mod nodes;
 mod offboard;
 mod openapi;

@@ -4,6 +4,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::quota_state::rows::Column;
 
+use super::names::{self, Kind};
 use super::params::{self, ParamError, Parameter, Values, pairs};
 
 const FILTERS: [Column; 4] = [Column::Team, Column::User, Column::Consumer, Column::Model];
@@ -56,6 +57,22 @@ impl Listing {
             }
         }
         Ok(())
+    }
+
+    /// Gives the filter on a team or user the spelling that it has among `listed`, the names that the caller may see.
+    pub(super) fn resolve_filter<'a>(&mut self, kind: Kind, listed: impl Iterator<Item = &'a str>) {
+        let column = match kind {
+            Kind::Organization => Column::Organization,
+            Kind::Team => Column::Team,
+            Kind::User => Column::User,
+        };
+        let Some(filter) = self.filters.iter_mut().find(|filter| filter.field.column() == column) else {
+            return;
+        };
+        let resolved = names::resolve(kind, &filter.pattern, listed);
+        if resolved.is_known {
+            filter.pattern = resolved.name;
+        }
     }
 
     /// Whether an entry's text contains all search words. `text` is called only if there are any.

@@ -21,6 +21,7 @@ use tollgate_runtime::clock;
 
 use super::admin_request::AdminRequest;
 use super::change::{ChangeOptions, ChangeRequest, change};
+use super::names::{self, Kind};
 use super::reply::{Json, JsonResult};
 use super::stored_token::{self, Creator};
 use super::{Admin, keys, revocation, selection};
@@ -35,7 +36,7 @@ pub(super) async fn offboard(
     AdminRequest { admin, operator, body, .. }: AdminRequest,
 ) -> JsonResult<OffboardResult> {
     let mut request: OffboardRequest = body.json().await?;
-    request.user = request.user.trim().to_lowercase();
+    request.user = read_user(&admin, &request.user);
     let user = &request.user;
     let undo = request.undo;
     if !(1..=MAX_USER_BYTES).contains(&user.len()) || user.contains(|c: char| c == '*' || c.is_control()) {
@@ -93,6 +94,17 @@ pub(super) async fn offboard(
     // Find out which nodes already serve the configuration with these changes.
     let revocation = revocation::confirm(&admin, admin.store.view().revision).await;
     Ok(Json(OffboardResult { user: user.clone(), offboarded: !undo, credentials, warnings, revocation }))
+}
+
+/// The user that a typed name means. It is in lower case, because offboarding ends the access of every case.
+fn read_user(admin: &Admin, typed: &str) -> String {
+    let config = admin.gateway.config.latest();
+    let typed = typed.trim();
+    let is_offboarded = config.people.check_user(typed).is_err();
+    if is_offboarded {
+        return typed.to_lowercase();
+    }
+    names::resolve_in(&config.snapshot, Kind::User, typed).name.to_lowercase()
 }
 
 /// The warning for a name that no known user has. It points out if the operator gave a Consumer's name instead.

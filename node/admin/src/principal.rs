@@ -11,6 +11,7 @@ use tollgate_pipeline::session_token::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 
+use super::names::{self, Kind, Resolved};
 use super::stored_token::{self, Creator};
 use super::{Admin, shared_token};
 
@@ -271,6 +272,20 @@ impl Principal {
             Role::TeamAdmin => team.is_some() && team == self.grant.team.as_deref(),
             Role::Member => self.is_user(user),
         }
+    }
+
+    /// Resolves a name that the caller has typed. A caller with a scope can mean only their own names, and learns
+    /// nothing about others.
+    pub(super) fn resolve(&self, snapshot: &Snapshot, kind: Kind, typed: &str) -> Resolved {
+        let own = match kind {
+            Kind::Organization => &self.grant.organization,
+            Kind::Team => &self.grant.team,
+            Kind::User => &self.grant.user,
+        };
+        if self.scope().is_some() || own.as_deref() == Some(typed) {
+            return names::resolve(kind, typed, own);
+        }
+        names::resolve_in(snapshot, kind, typed)
     }
 
     pub(super) fn is_user(&self, user: Option<&str>) -> bool {

@@ -244,7 +244,7 @@ impl Owner {
 
 /// The value that all requests of a bucket have in this dimension: the one in the bucket's key, or else the only value
 /// that the budget's selector allows.
-fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<String> {
+pub(super) fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<String> {
     // A key has one percent-encoded value for each dimension in `per`, joined by slashes.
     let mut values = budget.per.iter().zip(key.0.split('/'));
     if let Some((_, value)) = values.find(|(one, value)| *one == dimension && !value.is_empty()) {

@@ -11,6 +11,7 @@ use tollgate_identity::{person, secret};
 
 use super::admin_request::AdminRequest;
 use super::change::{ChangeOptions, ChangeRequest, change};
+use super::names::{self, Kind};
 use super::principal::{Credential, Principal, TOKEN_PREFIX};
 use super::reply::{Json, JsonResult};
 use super::stored_token::{CREATED_BY, CREATOR, KIND, key, short_name};
@@ -33,7 +34,10 @@ pub(super) async fn list(AdminRequest { admin, principal, .. }: AdminRequest) ->
 pub(super) async fn create(
     AdminRequest { admin, principal, operator, body, .. }: AdminRequest,
 ) -> JsonResult<NewToken> {
-    let spec = limit(body.json().await?, &principal, &admin.gateway.config.latest().snapshot)?;
+    let mut spec: TokenSpec = body.json().await?;
+    let config = admin.gateway.config.latest();
+    let warnings = resolve_names(&mut spec, &principal, &config.snapshot);
+    let spec = limit(spec, &principal, &config.snapshot)?;
     let TokenSpec { name, role, organization, team, user, read_content, not_after } = spec;
     let (token, hash) = secret::generate(TOKEN_PREFIX);
     let mut spec = json!({"role": role, "hash": hash});
@@ -70,7 +74,7 @@ pub(super) async fn create(
         change(&admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, &operator).await?;
     // Wait until the other nodes serve the new revision, so that the token works on them. The report is not needed.
     super::revocation::confirm(&admin, created.revision).await;
-    Ok(Json(NewToken { name, token, not_after }))
+    Ok(Json(NewToken { name, token, not_after, warnings }))
 }
 
 pub(super) async fn delete(
@@ -86,6 +90,28 @@ pub(super) async fn delete(
     let token = found
         .ok_or_else(|| ApiError::not_found(format!("there is no token {name}; see `tollgate token list`")))?;
     change(&admin, &ChangeRequest::Revoke(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
+}
+
+/// Gives the organization, team and user of a token their known spellings. Returns the warnings.
+fn resolve_names(spec: &mut TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Vec<String> {
+    let fields = [
+        (Kind::Organization, &mut spec.organization),
+        (Kind::Team, &mut spec.team),
+        (Kind::User, &mut spec.user),
+    ];
+    // Such a SignIn takes users in the case that its provider sends, so a new address must keep its case.
+    let keeps_case = snapshot.sign_in.as_ref().is_some_and(|sign_in| !sign_in.lowercases_users());
+    let mut warnings = Vec::new();
+    for (kind, field) in fields {
+        let Some(typed) = field else { continue };
+        let mut resolved = principal.resolve(snapshot, kind, typed);
+        if keeps_case && !resolved.is_known {
+            resolved.name = names::clean(typed);
+        }
+        warnings.extend(resolved.warning());
+        *typed = resolved.name;
+    }
+    warnings
 }
 
 /// Limits a token to what its creator may do.

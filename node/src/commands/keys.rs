@@ -84,7 +84,7 @@ fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, St
 fn add_key(target: &AdminArgs, request: &KeyChange) -> Result<String, String> {
     let result: KeyChangeResult = parse_response(&post_json(target, PATH, request)?)?;
     for warning in &result.change.warnings {
-        super::report(warning);
+        print_warning(warning);
     }
     // An older node does not say which key it has added.
     let Some(AddedKey { consumer, name, not_after, .. }) = result.added else {

@@ -8,7 +8,7 @@ use serde_json::json;
 use tollgate_admin_types::tokens::{NewToken, TokenList, TokenSpec, TokenStatus};
 
 use super::admin_client::{call_admin, post_json};
-use super::output::{align, parse_response, print_result, show};
+use super::output::{align, parse_response, print_result, print_warning, show};
 use super::sessions;
 use super::times::format_time;
 use crate::settings::{AdminArgs, CreateTokenArgs, DEFAULT_ADMIN, TokenArgs, TokenCommand};
@@ -55,7 +55,10 @@ fn create(
         read_content: *read_content,
         not_after: until.map(|at| at.to_string()),
     };
-    let NewToken { name, token, not_after } = parse_response(&post_json(target, PATH, &spec)?)?;
+    let NewToken { name, token, not_after, warnings } = parse_response(&post_json(target, PATH, &spec)?)?;
+    for warning in &warnings {
+        print_warning(warning);
+    }
 
     let expiry = not_after.map(|at| format!(" (valid until {at})")).unwrap_or_default();
     eprintln!("{name}{expiry} is created. The token is not shown again:");

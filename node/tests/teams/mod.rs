@@ -8,6 +8,7 @@ mod escalation;
 mod keys;
 mod leavers;
 mod limits;
+mod names;
 mod providers;
 mod roles;
 mod sessions;

@@ -10,6 +10,7 @@ use tollgate_ratelimit::budget::Key;
 use tollgate_ratelimit::selector::{Dimension, matches_name};
 
 use super::{BudgetContext, Operator};
+use crate::names::{self, Kind};
 
 /// The key that `selector` names. Returns `None` if a value is missing or may be a typo, or if the operator may not see
 /// the bucket.
@@ -47,13 +48,18 @@ fn known(operator: Operator<'_>, dimension: &Dimension, text: &str) -> Option<St
         return Some(format!("{}/{id}", known(operator, &Dimension::Consumer, consumer)?));
     }
 
+    let of_callers = operator.selection.callers.iter().filter_map(|caller| caller.value(dimension));
+    if let Some(kind) = Kind::of(dimension) {
+        let resolved = names::resolve(kind, text, of_callers.filter(|name| !name.is_empty()));
+        return resolved.is_known.then_some(resolved.name);
+    }
+
     // Consumers and API keys have a namespace, which `text` may omit. A `*` must not act as a wildcard.
     let may_omit_namespace =
         matches!(dimension, Dimension::Consumer | Dimension::ApiKey) && !text.contains('*');
     let is_match =
         |name: &&str| !name.is_empty() && (*name == text || (may_omit_namespace && matches_name(text, name)));
 
-    let of_callers = operator.selection.callers.iter().filter_map(|caller| caller.value(dimension));
     let mut found: BTreeSet<&str> = of_callers.filter(is_match).collect();
     if *dimension == Dimension::ApiKey {
         found.extend(operator.snapshot.consumers.keys().map(|record| &*record.key).filter(is_match));
@@ -66,10 +72,11 @@ fn unlisted(operator: Operator<'_>, dimension: &Dimension, value: &str) -> Optio
     if !allows_unlisted(operator, dimension) {
         return None;
     }
-    // Sign-in converts e-mail addresses to lower case.
-    let is_address =
-        *dimension == Dimension::User && value.contains('@') && operator.snapshot.sign_in.is_some();
-    Some(if is_address { value.to_lowercase() } else { value.to_owned() })
+    let Some(kind) = Kind::of(dimension) else { return Some(value.to_owned()) };
+    let resolved = operator.principal.resolve(operator.snapshot, kind, value);
+    // Only a sign-in converts a new e-mail address to lower case.
+    let keeps_case = !resolved.is_known && operator.snapshot.sign_in.is_none();
+    Some(if keeps_case { names::clean(value) } else { resolved.name })
 }
 
 /// Whether requests can have values that the configuration does not list.

@@ -10,6 +10,7 @@ import { shortName, words } from "./format.mjs";
 import { chosen, PAGE_ROWS, pageOf, pager } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { me } from "./session.mjs";
+import { knownSpelling } from "./suggestions.mjs";
 import { offerUndo } from "./undo.mjs";
 import { yaml } from "./yaml.mjs";
 
@@ -76,6 +77,20 @@ const effectOf = ({ resources, warnings, budgets = [] }) => [
   notes(warnings),
 ];
 
+/**
+ * A Budget compares names exactly, so a typed team or user gets its known spelling.
+ * @type {(kind: "team" | "user") => (event: { target: HTMLInputElement }) => Promise<void>}
+ */
+const respell =
+  (kind) =>
+  async ({ target }) => {
+    const typed = target.value.trim();
+    const known = await knownSpelling(kind, typed).catch(() => typed);
+    if (known === typed || target.value.trim() !== typed) return;
+    target.value = known;
+    target.dispatchEvent(new Event("input", { bubbles: true }));
+  };
+
 /** @type {(old?: Resource) => Child} */
 const fieldsOf = (old) => {
   const { match = {}, limit = "" } = old?.object.spec ?? {};
@@ -113,8 +128,8 @@ const fieldsOf = (old) => {
       }),
     input("Limit of each bucket", "limit", limit, { required: true }),
     !old && fixed,
-    input("Only for the team", "team", match.team, { placeholder: "all" }),
-    input("Only for the user", "user", match.user, { placeholder: "all" }),
+    input("Only for the team", "team", match.team, { placeholder: "all", onchange: respell("team") }),
+    input("Only for the user", "user", match.user, { placeholder: "all", onchange: respell("user") }),
     input("Only for the models", "models", Array.isArray(match.models) ? match.models.join(", ") : "", {
       placeholder: "all",
     }),

@@ -12,10 +12,14 @@ import { card, live } from "./panel.mjs";
 import { me } from "./session.mjs";
 import { suggesting } from "./suggestions.mjs";
 
-/** @typedef {{ consumer: string, name: string, key: string }} AddedKey */
+/** @typedef {{ consumer: string, name: string, key: string, warnings: string[] }} AddedKey */
 
 /** @type {(change: object) => Promise<AddedKey>} */
-export const addKey = async (change) => /** @type {{ added: AddedKey }} */ (await post("/v1/keys", change)).added;
+export const addKey = async (change) => {
+  /** @type {{ added: Omit<AddedKey, "warnings">, warnings: string[] }} */
+  const { added, warnings } = await post("/v1/keys", change);
+  return { ...added, warnings };
+};
 
 /** @type {(onCreated: (key: AddedKey) => void, defaultTeam?: string) => void} */
 export const askForKey = (onCreated, defaultTeam = "") => {
@@ -44,7 +48,7 @@ export const askForKey = (onCreated, defaultTeam = "") => {
 };
 
 /** @type {(key: AddedKey) => void} */
-const showKey = ({ consumer, name, key }) => {
+const showKey = ({ consumer, name, key, warnings }) => {
   const done = h(
     "div",
     { class: "buttons" },
@@ -53,6 +57,7 @@ const showKey = ({ consumer, name, key }) => {
   const dialog = open("created", `Created ${shortName(consumer)}/${name}`, [
     h("p", {}, "Copy the key now. It is not shown again."),
     copyable("the key", key),
+    notes(warnings),
     done,
   ]);
 };

@@ -2,7 +2,7 @@
 /** @import { Child, Model } from "./types.js" */
 
 import { get, modelKey } from "./api.mjs";
-import { badge, button, copyable, faint, h, labelled, replace } from "./dom.mjs";
+import { badge, button, copyable, faint, h, labelled, notes, replace } from "./dom.mjs";
 import { counted } from "./format.mjs";
 import { askForKey } from "./keys.mjs";
 import { link, pageUrl } from "./location.mjs";
@@ -135,16 +135,23 @@ const stepCard = (id, number, title) => {
 
 /** The key that was created on this page. It is shown until the user leaves the page. */
 let createdKey = "";
+/** @type {string[]} */
+let keyWarnings = [];
 
-/** @type {(added: { key: string }) => void} */
-const useKey = ({ key }) => {
+/** @type {(added: { key: string, warnings: string[] }) => void} */
+const useKey = ({ key, warnings }) => {
   createdKey = key;
+  keyWarnings = warnings;
   modelKey.value = key;
   dispatchEvent(new Event("changed"));
 };
 
 const newKey = () =>
-  createdKey !== "" && [h("p", {}, "Copy the key now. It is not shown again."), copyable("the key", createdKey)];
+  createdKey !== "" && [
+    h("p", {}, "Copy the key now. It is not shown again."),
+    copyable("the key", createdKey),
+    notes(keyWarnings),
+  ];
 
 const firstRequest = () => {
   const choice = modelChoice();

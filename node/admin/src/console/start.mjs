@@ -13,12 +13,13 @@ import { keyField, modelChoice, trialForm } from "./trial.mjs";
 
 const keyStep = () => {
   const created = h("div", { id: "own-key", role: "status" });
-  /** @type {(added: { key: string }) => void} */
-  const use = ({ key }) => {
+  /** @type {(added: { key: string, warnings: string[] }) => void} */
+  const use = ({ key, warnings }) => {
     modelKey.value = key;
     replace(created, [
       h("p", {}, "Copy the key now. It is in the settings below, and is not shown again."),
       copyable("the key", key),
+      notes(warnings),
     ]);
     dispatchEvent(new Event("changed"));
   };

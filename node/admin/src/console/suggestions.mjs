@@ -26,6 +26,16 @@ const SOURCES = {
 /** @type {(name: string) => name is NameKind} */
 export const isNameKind = (name) => Object.hasOwn(SOURCES, name);
 
+/**
+ * The spelling that the node has for a typed team or user. A pattern or an unknown name stays as it is.
+ * @type {(kind: "team" | "user", typed: string) => Promise<string>}
+ */
+export const knownSpelling = async (kind, typed) => {
+  if (typed === "" || typed.includes("*")) return typed;
+  if (kind === "team") return (await get("/v1/teams", { team: typed, limit: 1 })).teams[0]?.name ?? typed;
+  return (await get("/v1/keys", { user: typed, limit: 1 })).keys[0]?.user ?? typed;
+};
+
 let listCount = 0;
 
 /**

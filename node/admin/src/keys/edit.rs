@@ -52,14 +52,20 @@ pub(crate) struct Current<'a> {
     pub(crate) snapshot: &'a Snapshot,
 }
 
-/// Returns the resources that carry out a key change, and the key that they add, if any. It stores nothing. A generated
-/// key name avoids `used_names`.
+/// What a key change does, apart from the resources that it writes.
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) added: Option<AddedKey>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// Returns the resources that carry out a key change. It stores nothing. A generated key name avoids `used_names`.
 pub(super) fn apply(
     request: &KeyChange,
     principal: &Principal,
     used_names: &BTreeSet<String>,
     Current { resources, snapshot }: Current<'_>,
-) -> Result<(Vec<ResourceSource>, Option<AddedKey>), ApiError> {
+) -> Result<(Vec<ResourceSource>, Outcome), ApiError> {
     let editor =
         Editor { principal, resources, snapshot, target: Target::find(request, principal, snapshot)? };
     // `manifest` is the Consumer's stored manifest in editable form. It is `None` if that is missing or invalid.
@@ -76,7 +82,7 @@ pub(super) fn apply(
         && only_removes
         && let Some(secret) = revocation
     {
-        return Ok((vec![secret], None));
+        return Ok((vec![secret], Outcome::default()));
     }
 
     // `target.existing` is `None` for a stored Consumer that is not in the compiled snapshot, and only an admin may
@@ -106,7 +112,8 @@ pub(super) fn apply(
         let at = editor.position(&manifest, name)?;
         manifest.keys.remove(at);
     }
-    Ok((revocation.into_iter().chain(deletion).chain([manifest.into_source()]).collect(), added))
+    let sources = revocation.into_iter().chain(deletion).chain([manifest.into_source()]).collect();
+    Ok((sources, Outcome { added, warnings: editor.target.warnings }))
 }
 
 impl Editor<'_> {

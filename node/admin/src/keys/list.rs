@@ -13,6 +13,7 @@ use super::short_name;
 use crate::Admin;
 use crate::admin_request::AdminRequest;
 use crate::listing::Listing;
+use crate::names::Kind;
 use crate::reply::{Json, JsonResult};
 
 /// The search for each key's last use goes back through the newest segments until it has covered this many rows.
@@ -21,19 +22,22 @@ const SEARCHED_ROWS: u64 = 1_000_000;
 /// Lists the keys in the caller's scope.
 pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<KeyList> {
     let config = admin.gateway.config.latest();
-    let listing = Listing::parse(uri.query(), usize::MAX)?;
+    let mut listing = Listing::parse(uri.query(), usize::MAX)?;
 
     let consumers = &config.snapshot.consumers;
     // The flag says whether the key is revoked.
     let mut keys: Vec<(&KeyRecord, bool)> = consumers.keys().map(|record| (record, false)).collect();
     keys.extend(consumers.revoked_keys().map(|record| (record, true)));
     keys.retain(|(record, _)| {
+        principal.sees(record.consumer.team.as_deref(), record.consumer.user.as_deref())
+    });
+    listing.resolve_filter(Kind::Team, keys.iter().filter_map(|(record, _)| record.consumer.team.as_deref()));
+    listing.resolve_filter(Kind::User, keys.iter().filter_map(|(record, _)| record.consumer.user.as_deref()));
+    keys.retain(|(record, _)| {
         let team = record.consumer.team.as_deref();
         let user = record.consumer.user.as_deref();
         let text = || format!("{} {} {}", record.key, team.unwrap_or_default(), user.unwrap_or_default());
-        principal.sees(team, user)
-            && listing.filters.iter().all(|filter| matches(filter, record))
-            && listing.matches_search(text)
+        listing.filters.iter().all(|filter| matches(filter, record)) && listing.matches_search(text)
     });
     keys.sort_by(|(one, _), (other, _)| one.key.cmp(&other.key));
 

@@ -31,9 +31,10 @@ use super::change::{ChangeOptions, ChangeRequest, change};
 use super::principal::{Credential, Principal};
 use super::reply::{Json, JsonResult};
 use super::revocation::{self, LocalRevocation};
-use crate::keys::edit::Current;
+use crate::keys::edit::{Current, Outcome};
 
 pub(super) use self::list::list;
+pub(super) use self::target::personal_consumer;
 
 /// A change that does nothing but remove a key.
 struct Removal {
@@ -64,12 +65,13 @@ pub(super) async fn edit(
 
     let generated = generate_key(&mut request);
     let used_names = used_names(&request, &admin, &principal)?;
-    // `change` calls `edit` again after a conflict. This keeps the key that the last call added.
-    let added = Mutex::new(None);
+    // `change` calls `edit` again after a conflict. This keeps the outcome of the last call.
+    let last = Mutex::new(Outcome::default());
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
         principal.check_active(&admin.gateway.config.latest())?;
-        let (sources, key) = edit::apply(&request, &principal, &used_names, Current { resources, snapshot })?;
-        *added.lock().unwrap_or_else(PoisonError::into_inner) = key;
+        let (sources, outcome) =
+            edit::apply(&request, &principal, &used_names, Current { resources, snapshot })?;
+        *last.lock().unwrap_or_else(PoisonError::into_inner) = outcome;
         Ok(sources)
     };
 
@@ -80,15 +82,14 @@ pub(super) async fn edit(
     {
         return Err(revocation::revoke_locally(&admin, local).await);
     }
-    let Json(change) = result?;
+    let Json(mut change) = result?;
+    let Outcome { added, warnings } = last.into_inner().unwrap_or_else(PoisonError::into_inner);
+    change.warnings.extend(warnings);
 
     // Waiting for the other nodes also makes a new key work on all of them at once.
     let report = revocation::confirm(&admin, change.revision).await;
     let revocation = request.remove.is_some().then_some(report);
-    let added = added
-        .into_inner()
-        .unwrap_or_else(PoisonError::into_inner)
-        .map(|added| AddedKey { key: generated, ..added });
+    let added = added.map(|added| AddedKey { key: generated, ..added });
     Ok(Json(KeyChangeResult { change, added, removed: removal.map(|removal| removal.key), revocation }))
 }
 

@@ -15,6 +15,7 @@ use tollgate_admin_types::keys::KeyChange;
 use tollgate_crds::{Consumer, Grant, ResourceName, Role, Snapshot};
 use tollgate_identity::person;
 
+use crate::names::{Kind, Resolved};
 use crate::principal::Principal;
 
 /// The Consumer of a key change.
@@ -26,6 +27,8 @@ pub(super) struct Target {
     pub(super) organization: Option<String>,
     pub(super) team: Option<String>,
     pub(super) user: Option<String>,
+    /// The warnings about the names that the request has typed.
+    pub(super) warnings: Vec<String>,
 }
 
 impl Target {
@@ -37,23 +40,30 @@ impl Target {
     ) -> Result<Self, ApiError> {
         let requested = request.consumer.trim();
         let Grant { role, organization, team, user, read_content: _ } = principal.grant.clone();
-        let is_own = requested.is_empty()
-            || principal.is_user(Some(requested))
-            || principal.is_user(Some(&requested.to_lowercase()));
+        let typed_team = request.team.as_deref().map(|typed| principal.resolve(snapshot, Kind::Team, typed));
+        let requested_team = typed_team.as_ref().map(|team| team.name.clone());
+        let typed_user = requested.contains('@').then(|| principal.resolve(snapshot, Kind::User, requested));
+        let is_own = match &typed_user {
+            Some(typed) => principal.is_user(Some(&typed.name)),
+            // Any other name may be a Consumer's, so it is not resolved as a user.
+            None => {
+                requested.is_empty()
+                    || principal.is_user(Some(requested))
+                    || principal.is_user(Some(&requested.to_lowercase()))
+            }
+        };
         // The request names the caller, another person by e-mail address, or a Consumer as `[namespace/]name`.
-        let target = if is_own {
+        let mut target = if is_own {
             let name = own_consumer(principal, snapshot)
                 .ok_or_else(|| ApiError::bad_request("consumer: expected a name or an e-mail address"))?;
             // Only an admin may choose the team. Everybody else gets the team that they signed in with.
-            let team = request.team.clone().filter(|_| role == Role::Admin).or(team);
+            let team = requested_team.clone().filter(|_| role == Role::Admin).or(team);
             Self { organization, team, user, ..Self::named(name, snapshot) }
-        } else if requested.contains('@') {
-            let user = requested.to_lowercase();
-            let name = ResourceName::new(person::NAMESPACE, person::consumer_name(&user));
-            Self { team: request.team.clone(), user: Some(user), ..Self::named(name, snapshot) }
+        } else if let Some(typed) = &typed_user {
+            Self { team: requested_team.clone(), ..Self::personal(&typed.name, request, snapshot) }
         } else {
             let (namespace, name) = requested.split_once('/').unwrap_or((person::NAMESPACE, requested));
-            Self { team: request.team.clone(), ..Self::named(ResourceName::new(namespace, name), snapshot) }
+            Self { team: requested_team.clone(), ..Self::named(ResourceName::new(namespace, name), snapshot) }
         };
 
         // The name that is derived from a person may already belong to somebody else's Consumer.
@@ -68,9 +78,12 @@ impl Target {
         }
 
         if role == Role::Admin {
+            target.warnings.extend(typed_team.as_ref().and_then(Resolved::warning));
+            // A first key is how a user becomes known, so a new user is no cause for a warning.
+            target.warnings.extend(typed_user.as_ref().and_then(Resolved::spelling_warning));
             return Ok(target);
         }
-        if request.team.is_some() && request.team != principal.grant.team {
+        if requested_team.is_some() && requested_team != principal.grant.team {
             return Err(ApiError::forbidden("you can manage keys only for the team that you signed in with"));
         }
         if is_own { Ok(target) } else { target.within_scope(request, principal, snapshot) }
@@ -79,7 +92,19 @@ impl Target {
     /// The Consumer with this name, which may not exist. The fields for a new Consumer are left empty.
     fn named(name: ResourceName, snapshot: &Snapshot) -> Self {
         let existing = snapshot.consumers.by_name(&name.to_string()).cloned();
-        Self { name, existing, organization: None, team: None, user: None }
+        Self { name, existing, organization: None, team: None, user: None, warnings: Vec::new() }
+    }
+
+    /// The personal Consumer of the user with this e-mail address, which may not exist.
+    fn personal(user: &str, request: &KeyChange, snapshot: &Snapshot) -> Self {
+        let of_user = |user: &str| Self {
+            user: Some(user.to_owned()),
+            ..Self::named(personal_consumer(user, snapshot), snapshot)
+        };
+        let target = of_user(user);
+        // If this spelling has no Consumer, an existing key can only be in that of the lower-case address.
+        let names_existing_key = request.remove.is_some() || request.end.is_some();
+        if names_existing_key && target.existing.is_none() { of_user(&user.to_lowercase()) } else { target }
     }
 
     /// Checks a change by a caller who is not an admin to a Consumer other than their personal one, and returns the
@@ -127,6 +152,18 @@ impl Target {
         }
         Ok(target)
     }
+}
+
+/// The name of a user's personal Consumer. A manifest may have named it after the user in lower case.
+pub(crate) fn personal_consumer(user: &str, snapshot: &Snapshot) -> ResourceName {
+    let name_for = |user: &str| ResourceName::new(person::NAMESPACE, person::consumer_name(user));
+    let is_theirs = |name: &ResourceName| {
+        let consumer = snapshot.consumers.by_name(&name.to_string());
+        consumer.is_some_and(|consumer| consumer.user.as_deref() == Some(user))
+    };
+    let exact = name_for(user);
+    let lowercase = name_for(&user.to_lowercase());
+    if !is_theirs(&exact) && is_theirs(&lowercase) { lowercase } else { exact }
 }
 
 /// The name of a team's Consumer for a service, such as `search.ci` for `ci` in the team `search`. The prefix keeps

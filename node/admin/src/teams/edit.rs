@@ -13,10 +13,10 @@ use tollgate_crds::{BINDS_NOBODY, ResourceName, Snapshot};
 use tollgate_identity::person;
 
 use super::limits::{Holder, TeamBudget};
-use super::names::{self, KnownTeams};
 use crate::Admin;
 use crate::admin_request::AdminRequest;
 use crate::forms::{self, Written};
+use crate::names::{self, Kind};
 use crate::reply::{Json, JsonResult};
 
 /// Creates or changes a Team and its Budgets.
@@ -24,11 +24,18 @@ pub(crate) async fn set(
     AdminRequest { admin, operator, uri, body, .. }: AdminRequest,
 ) -> JsonResult<FormResult> {
     let form: TeamForm = body.json().await?;
-    let team = read_name(&form.name)?;
+    let typed = read_name(&form.name)?;
     check_upgraded(&admin)?;
 
+    let config = admin.gateway.config.latest();
+    let team = declared_name(&config.snapshot, &typed);
+    let mut warnings = limit_warnings(&team, &form, &config.view.resources);
+    warnings.extend(spelling_warning(&config.snapshot, &team));
+
     let write = |resources: &ResourceMap, snapshot: &Snapshot| {
-        if let Some(known) = KnownTeams::new(snapshot).find(&team).filter(|known| *known != team) {
+        // The form overwrites settings, so it does not guess between this team and a new one in another case.
+        let known = declared_name(snapshot, &typed);
+        if known != typed && known.to_lowercase() == typed.to_lowercase() {
             return Err(ApiError::conflict(format!(
                 "the team {known} exists, and names differ by case; use `{known}`"
             )));
@@ -44,13 +51,21 @@ pub(crate) async fn set(
         }
         Ok(written)
     };
-    let limit_warnings = limit_warnings(&team, &form, &admin.gateway.config.latest().view.resources);
     let Json(mut result) = forms::submit(&admin, uri.query(), &operator, &write).await?;
-    result.change.warnings.extend(limit_warnings);
+    result.change.warnings.extend(warnings);
     // A new team is expected to have no keys and no members yet.
     let is_expected = |warning: &str| warning.contains(BINDS_NOBODY) || warning.contains("spec.match.user");
     result.change.warnings.retain(|warning| !is_expected(warning));
     Ok(Json(result))
+}
+
+/// Warns if policies or Consumers have the team's name in another spelling, to which the Team does not apply.
+fn spelling_warning(snapshot: &Snapshot, team: &str) -> Option<String> {
+    let closest = names::resolve_in(snapshot, Kind::Team, team);
+    if closest.name == team {
+        return closest.spelling_warning();
+    }
+    Some(format!("a policy or a token has the team `{}`, which is not the team `{team}`", closest.name))
 }
 
 /// Warns if a new period restarts the count of spending, or if an override hides the new limit.
@@ -80,18 +95,26 @@ pub(crate) async fn set_override(
     AdminRequest { admin, operator, uri, body, .. }: AdminRequest,
 ) -> JsonResult<FormResult> {
     let form: OverrideForm = body.json().await?;
-    let team = read_name(&form.team)?;
-    let user = form.user.as_deref().filter(|user| !user.trim().is_empty()).map(names::user);
-    let user = user.transpose().map_err(|error| ApiError::bad_request(format!("user: {error}")))?;
-    let holder = if user.is_some() { Holder::Member } else { Holder::Team };
+    let typed_team = read_name(&form.team)?;
+    let typed_user = form.user.as_deref().filter(|user| !user.trim().is_empty());
+    if let Some(user) = typed_user {
+        names::user(user).map_err(|error| ApiError::bad_request(format!("user: {error}")))?;
+    }
     check_upgraded(&admin)?;
 
+    let config = admin.gateway.config.latest();
+    let team = names::resolve_in(&config.snapshot, Kind::Team, &typed_team);
+    let user = typed_user.map(|user| names::resolve_in(&config.snapshot, Kind::User, user));
+    let holder = if user.is_some() { Holder::Member } else { Holder::Team };
     let write = |resources: &ResourceMap, _: &Snapshot| {
-        let budget = TeamBudget { team: &team, holder, resources };
-        let manifest = budget.with_override(user.as_deref().unwrap_or(&team), &form)?;
+        let budget = TeamBudget { team: &team.name, holder, resources };
+        let manifest = budget.with_override(&user.as_ref().unwrap_or(&team).name, &form)?;
         Ok(Written { apply: vec![manifest], delete: Vec::new() })
     };
-    forms::submit(&admin, uri.query(), &operator, &write).await
+    let Json(mut result) = forms::submit(&admin, uri.query(), &operator, &write).await?;
+    result.change.warnings.extend(team.spelling_warning());
+    result.change.warnings.extend(user.and_then(|user| user.spelling_warning()));
+    Ok(Json(result))
 }
 
 /// Deletes a Team and its Budgets.
@@ -100,6 +123,9 @@ pub(crate) async fn remove(
 ) -> JsonResult<FormResult> {
     let form: RemoveTeamForm = body.json().await?;
     let team = read_name(&form.name)?;
+    // An exact match wins, even if it has the spaces that `read_name` removes.
+    let is_exact = admin.gateway.config.latest().snapshot.teams.get(&form.name).is_some();
+    let team = if is_exact { form.name } else { team };
 
     let write = |resources: &ResourceMap, snapshot: &Snapshot| {
         let mut written = Written::default();
@@ -108,7 +134,12 @@ pub(crate) async fn remove(
             TeamBudget { team: &team, holder, resources }.remove(&mut written);
         }
         if written.delete.is_empty() {
-            return Err(ApiError::not_found(format!("the team {team} has no Team resource and no budget")));
+            // Another spelling is only suggested. Otherwise repeating the removal of `Search` would remove `search`.
+            let known = declared_name(snapshot, &team);
+            let hint = if known == team { String::new() } else { format!("; did you mean `{known}`?") };
+            return Err(ApiError::not_found(format!(
+                "the team {team} has no Team resource and no budget{hint}"
+            )));
         }
         Ok(written)
     };
@@ -129,6 +160,11 @@ pub(super) fn key_of(team: &ResourceName) -> ResourceKey {
 
 fn read_name(text: &str) -> Result<String, ApiError> {
     names::team(text).map_err(|error| ApiError::bad_request(format!("team: {error}")))
+}
+
+/// The spelling that a Team or a Consumer has for this team, or else the typed one.
+fn declared_name(snapshot: &Snapshot, typed: &str) -> String {
+    names::resolve(Kind::Team, typed, names::declared_teams(snapshot)).name
 }
 
 /// Fails until the cluster has data format 9. An older node would ignore a Team, and would reject a Budget with an

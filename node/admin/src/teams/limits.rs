@@ -15,8 +15,8 @@ use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_runtime::clock;
 
-use super::names;
 use crate::forms::{self, Written};
+use crate::names;
 
 const PERIODS: [&str; 4] = ["day", "week", "month", "year"];
 const DEFAULT_PERIOD: &str = "month";

@@ -12,6 +12,7 @@ use super::limits::{Holder, TeamBudget};
 use crate::admin_request::AdminRequest;
 use crate::forms;
 use crate::listing::Listing;
+use crate::names::Kind;
 use crate::principal::Principal;
 use crate::reply::{Json, JsonResult};
 
@@ -23,9 +24,9 @@ struct VisibleTeam<'a> {
 
 /// Handles `/v1/teams`.
 pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<TeamList> {
-    let listing = Listing::parse(uri.query(), usize::MAX)?;
+    let mut listing = Listing::parse(uri.query(), usize::MAX)?;
     let config = admin.gateway.config.latest();
-    let mut teams = visible_teams(&config, &principal, &listing);
+    let mut teams = visible_teams(&config, &principal, &mut listing);
     teams.retain(|team| listing.matches_search(|| team.name.to_owned()));
     let page = listing.page(&teams).map(|team| status(team, &config, &principal));
     Ok(Json(TeamList { teams: page.collect(), total: teams.len() }))
@@ -35,9 +36,9 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
 pub(crate) async fn members(
     AdminRequest { admin, principal, uri, .. }: AdminRequest,
 ) -> JsonResult<MemberList> {
-    let listing = Listing::parse(uri.query(), usize::MAX)?;
+    let mut listing = Listing::parse(uri.query(), usize::MAX)?;
     let config = admin.gateway.config.latest();
-    let teams = visible_teams(&config, &principal, &listing);
+    let teams = visible_teams(&config, &principal, &mut listing);
 
     let mut by_user: BTreeMap<&str, Vec<&Consumer>> = BTreeMap::new();
     for consumer in teams.iter().flat_map(|team| &team.consumers) {
@@ -59,7 +60,7 @@ pub(crate) async fn members(
 fn visible_teams<'a>(
     config: &'a ActiveConfig,
     principal: &'a Principal,
-    listing: &Listing,
+    listing: &mut Listing,
 ) -> Vec<VisibleTeam<'a>> {
     let mut by_name: BTreeMap<&str, Vec<&Consumer>> = BTreeMap::new();
     if principal.scope().is_none() {
@@ -75,6 +76,7 @@ fn visible_teams<'a>(
         }
     }
 
+    listing.resolve_filter(Kind::Team, by_name.keys().copied());
     let filter = listing.filters.iter().find(|filter| filter.field.column() == Column::Team);
     by_name.retain(|name, _| filter.is_none_or(|filter| filter.matches(name)));
     by_name.into_iter().map(|(name, consumers)| VisibleTeam { name, consumers }).collect()

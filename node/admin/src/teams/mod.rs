@@ -3,7 +3,6 @@
 mod edit;
 mod limits;
 mod list;
-mod names;
 mod user_file;
 mod users;
 

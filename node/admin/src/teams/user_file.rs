@@ -10,7 +10,7 @@ use csv::{ReaderBuilder, StringRecord};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use tollgate_admin_types::teams::MAX_USER_FILE_BYTES;
 
-use super::names::{self, NameError};
+use crate::names::{self, NameError};
 
 const MAX_USERS: usize = 10_000;
 /// The header may follow this many lines, such as a title.
@@ -130,6 +130,17 @@ pub(super) fn read(bytes: &[u8]) -> Result<UserFile, FileError> {
     if file.rows.is_empty() { Err(FileError::NoUsers) } else { Ok(file) }
 }
 
+impl Row {
+    /// The error if an earlier row of the same user has another team.
+    pub(super) fn contradicts(&self, earlier: &Self) -> Option<BadRow> {
+        if earlier.team == self.team {
+            return None;
+        }
+        let reason = format!("line {} has {} in another team", earlier.line, self.user);
+        Some(BadRow { line: self.line, reason })
+    }
+}
+
 impl Collector {
     /// Adds a new user. A repeated user is a warning, or a bad row if the team differs.
     fn add(&mut self, row: Row) {
@@ -139,9 +150,8 @@ impl Collector {
             return;
         };
         let earlier = &self.file.rows[position];
-        if earlier.team != row.team {
-            let reason = format!("line {} has {} in another team", earlier.line, row.user);
-            self.bad_rows.push(BadRow { line: row.line, reason });
+        if let Some(bad) = row.contradicts(earlier) {
+            self.bad_rows.push(bad);
         } else if self.file.warnings.len() < MAX_NAMED_ROWS {
             self.file.warnings.push(format!("line {} repeats line {}", row.line, earlier.line));
         }

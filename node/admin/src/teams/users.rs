@@ -15,12 +15,12 @@ use tollgate_config::people::People;
 use tollgate_crds::{Consumer, Snapshot};
 use tollgate_identity::{person, secret};
 
-use super::names::{self, KnownTeams};
 use super::user_file::{self, BadRow, FileError, Row};
 use crate::admin_request::{AdminRequest, RequestBody};
 use crate::forms::{self, Written};
+use crate::names::{self, Kind, KnownNames};
 use crate::reply::{JSON, Json, JsonResult};
-use crate::revocation;
+use crate::{keys, revocation};
 
 /// Leaves room for the base64 of the largest file.
 const MAX_BODY_BYTES: usize = MAX_USER_FILE_BYTES * 3 / 2;
@@ -33,7 +33,6 @@ struct Importer<'a> {
     resources: &'a ResourceMap,
     snapshot: &'a Snapshot,
     people: &'a People,
-    teams: KnownTeams<'a>,
     /// The Consumers of each user, by the user's name in lower case.
     by_user: BTreeMap<String, Vec<&'a Consumer>>,
     /// The team of the rows that name none.
@@ -45,8 +44,10 @@ struct Importer<'a> {
 #[derive(Default)]
 struct Outcome {
     users: Vec<ImportedUser>,
-    /// The teams that had neither a Team nor a Consumer.
+    /// The teams that no Consumer or policy had.
     new_teams: BTreeSet<String>,
+    /// The warnings about names that were read in another spelling.
+    spelling_warnings: BTreeSet<String>,
     /// The users' other Consumers that are not in their team.
     left_behind: BTreeSet<String>,
 }
@@ -70,7 +71,6 @@ pub(crate) async fn import_users(
             resources,
             snapshot,
             people: &admin.gateway.config.latest().people,
-            teams: KnownTeams::new(snapshot),
             by_user: consumers_by_user(snapshot),
             default_team: default_team.as_deref(),
             creates_keys: form.creates_keys,
@@ -80,10 +80,11 @@ pub(crate) async fn import_users(
         Ok(written)
     };
     let Json(mut result) = forms::submit(&admin, uri.query(), &operator, &write).await?;
-    let Outcome { mut users, new_teams, left_behind } =
+    let Outcome { mut users, new_teams, spelling_warnings, left_behind } =
         last.into_inner().unwrap_or_else(PoisonError::into_inner);
 
     result.change.warnings.extend(file.warnings);
+    result.change.warnings.extend(spelling_warnings.into_iter().take(MAX_NAMED));
     result.change.warnings.extend(warning_about(&new_teams, "new teams without a Team resource"));
     result
         .change
@@ -144,13 +145,8 @@ impl Importer<'_> {
         let mut written = Written::default();
         let mut outcome = Outcome::default();
         let mut bad_rows = Vec::new();
-        for row in rows {
-            let requested = row.team.as_deref().or(self.default_team);
-            let known = requested.and_then(|name| self.teams.find(name));
-            if known.is_none() {
-                outcome.new_teams.extend(requested.map(str::to_owned));
-            }
-            match self.import_user(row, known.or(requested)) {
+        for row in &self.resolve_names(rows, &mut outcome, &mut bad_rows) {
+            match self.import_user(row) {
                 Ok((user, manifest)) => {
                     let others =
                         self.consumers_of(&row.user).iter().filter(|one| one.full_name != user.consumer);
@@ -165,19 +161,45 @@ impl Importer<'_> {
         if bad_rows.is_empty() { Ok((written, outcome)) } else { Err(refused(&FileError::Rows(bad_rows))) }
     }
 
+    /// Returns the rows with the spellings to use, and with the default team. Of the rows that then have the same user,
+    /// only the first is kept.
+    fn resolve_names(&self, rows: &[Row], outcome: &mut Outcome, bad_rows: &mut Vec<BadRow>) -> Vec<Row> {
+        let mut teams = KnownNames::new(self.snapshot, Kind::Team);
+        let mut users = KnownNames::new(self.snapshot, Kind::User);
+        let mut resolved: Vec<Row> = Vec::new();
+        let mut positions: BTreeMap<String, usize> = BTreeMap::new();
+        for row in rows {
+            let user = users.resolve(&row.user);
+            outcome.spelling_warnings.extend(user.spelling_warning());
+            let team = row.team.as_deref().or(self.default_team).map(|typed| teams.resolve(typed));
+            if let Some(team) = &team {
+                outcome.spelling_warnings.extend(team.spelling_warning());
+                if !team.is_known {
+                    outcome.new_teams.insert(team.name.clone());
+                }
+            }
+
+            let row = Row { line: row.line, user: user.name, team: team.map(|team| team.name) };
+            if let Some(&position) = positions.get(&row.user) {
+                bad_rows.extend(row.contradicts(&resolved[position]));
+                continue;
+            }
+            positions.insert(row.user.clone(), resolved.len());
+            resolved.push(row);
+        }
+        resolved
+    }
+
     /// Returns what happens to a user, and their Consumer if it changes. Without a `team`, an existing user stays in
     /// theirs.
-    fn import_user(
-        &self,
-        Row { line, user, .. }: &Row,
-        team: Option<&str>,
-    ) -> Result<(ImportedUser, Option<Value>), BadRow> {
+    fn import_user(&self, Row { line, user, team }: &Row) -> Result<(ImportedUser, Option<Value>), BadRow> {
         let bad = |reason: String| BadRow { line: *line, reason };
         if self.people.check_user(user).is_err() {
             return Err(bad(format!("{user} is offboarded")));
         }
-        let name = person::consumer_name(user);
-        let consumer = person::full_consumer_name(user);
+        let resource_name = keys::personal_consumer(user, self.snapshot);
+        let consumer = resource_name.to_string();
+        let name = resource_name.name;
         let stored = self.resources.get(&forms::key("Consumer", person::NAMESPACE, &name));
         let existing = self.snapshot.consumers.by_name(&consumer);
         if stored.is_some() && existing.is_none_or(|existing| existing.user.as_ref() != Some(user)) {
@@ -185,7 +207,7 @@ impl Importer<'_> {
         }
 
         let old_team = existing.and_then(|existing| existing.team.as_deref());
-        let team = team.or(old_team);
+        let team = team.as_deref().or(old_team);
         let action = match existing {
             None => "created",
             Some(_) if team != old_team => "moved",

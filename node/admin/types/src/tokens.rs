@@ -33,6 +33,9 @@ pub struct NewToken {
     /// The token. The cluster stores only its hash.
     pub token: String,
     pub not_after: Option<String>,
+    /// Names the organization, team or user that is unknown, or that was read in another spelling.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// The tokens that the caller can see.

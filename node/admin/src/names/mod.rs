@@ -1,8 +1,13 @@
-//! Reads the names of teams and users as people type them.
+//! Reads the names of organizations, teams and users as people type them.
+//!
+//! Policies compare names exactly, so `Search` would be a new team without the limits of `search`. Every form and
+//! command therefore passes a typed name through [`resolve`]. Manifests, buckets and ledger rows keep their spelling.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod known;
+mod resolve;
 
-use tollgate_crds::Snapshot;
+pub(super) use self::known::{KnownNames, declared_teams, resolve_in};
+pub(super) use self::resolve::{Kind, Resolved, resolve};
 
 /// The limit of a Consumer's `team` and `user`.
 const MAX_CHARS: usize = 128;
@@ -20,38 +25,14 @@ pub(super) enum NameError {
     NotAnAddress(String),
 }
 
-/// The teams that have a Team or a Consumer.
-pub(super) struct KnownTeams<'a> {
-    exact: BTreeSet<&'a str>,
-    by_lower_case: BTreeMap<String, &'a str>,
-}
-
-impl<'a> KnownTeams<'a> {
-    pub(super) fn new(snapshot: &'a Snapshot) -> Self {
-        let of_consumers = snapshot.consumers.all().filter_map(|consumer| consumer.team.as_deref());
-        let of_teams = snapshot.teams.all().map(|(name, _)| name.as_str());
-        let exact: BTreeSet<&str> = of_consumers.chain(of_teams).collect();
-        let by_lower_case = exact.iter().map(|name| (name.to_lowercase(), *name)).collect();
-        Self { exact, by_lower_case }
-    }
-
-    /// The known team with this name, ignoring case if none matches exactly. Otherwise `Search` would become a new
-    /// team, to which the limits of `search` do not apply.
-    pub(super) fn find(&self, name: &str) -> Option<&'a str> {
-        self.exact.get(name).or_else(|| self.by_lower_case.get(&name.to_lowercase())).copied()
-    }
-}
-
 /// Removes the invisible characters and the outer spaces that come with pasted text.
 pub(super) fn clean(text: &str) -> String {
-    let is_invisible = |letter: char| {
-        matches!(
-            letter,
-            '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'
-                ..='\u{202e}' | '\u{2060}' | '\u{feff}'
-        )
-    };
     text.replace(is_invisible, "").replace(['\u{a0}', '\u{202f}'], " ").trim().to_owned()
+}
+
+const fn is_invisible(letter: char) -> bool {
+    let is_direction_mark = matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}');
+    is_direction_mark || matches!(letter, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')
 }
 
 /// Reads a team's name.
