@@ -85,6 +85,10 @@ fn budget(rng: &mut Rng) -> String {
     let fields = [
         (6, "onExhausted: NextPriority,"),
         (6, "per: [endUser],"),
+        (
+            4,
+            "per: [apiKey], overrides: [{for: {apiKey: $/two}, limit: 3}, {for: {apiKey: $/one}, limit: 4}],",
+        ),
         (6, "per: ['header:h'],"),
         (6, "enforcement: shadow,"),
         (12, "typo: 1,"),
@@ -138,8 +142,10 @@ fn resource(rng: &mut Rng) -> Arc<Loaded> {
     let is_common = ["Consumer", "Budget", "Secret"].contains(&kind);
     let namespace = NAMESPACES[rng.below(5) % 3 * rng.below(2)];
     let name = rng.pick(&NAMES[..if is_common { 4 } else { 2 }]);
+    let successors = rng.pick(&["", "two=one", "two=old", "one=old,two=old", "two=old,one=old"]);
+    let annotations = format!("annotations: {{tollgate.dev/key-successors: '{successors}'}}");
     let metadata = format!(
-        "{{namespace: {namespace}, name: {name}, creationTimestamp: '2026-01-0{}T00:00:00Z'}}",
+        "{{namespace: {namespace}, name: {name}, {annotations}, creationTimestamp: '2026-01-0{}T00:00:00Z'}}",
         1 + rng.below(2)
     );
     let text = format!("{{apiVersion: {version}, kind: {kind}, metadata: {metadata}, {content}}}");
@@ -153,6 +159,9 @@ fn describe(snapshot: &Snapshot, problems: &[Problem]) -> String {
     let budgets = &snapshot.quota.budgets;
     let flags = (consumers.allows_anonymous(), budgets.uses_end_user(), budgets.uses_request_attributes());
     let mut text = format!("{snapshot}{problems:#?}\n{:?}\n{flags:?}\n", snapshot.references);
+    for budget in budgets.all() {
+        writeln!(text, "{:?}", budget.overrides).unwrap();
+    }
     for (key, subject) in KEYS.iter().zip(NAMES) {
         writeln!(
             text,

@@ -84,7 +84,7 @@ pub use roles::{AdminToken, AdminTokenTable, Grant, Role};
 pub use security::{
     Access, AccessRequest, AccessRules, Allowlist, ApiKeyAccess, ClaimHeader, Consumer, ConsumerTable, Cors,
     Csrf, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection,
-    KeySource, Team, TeamTable,
+    KeySource, KeySuccessors, Successor, Team, TeamTable,
 };
 pub use sign_in::{Authorization, Person, SignIn};
 pub use table::RouteTable;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tollgate_crds::{Loaded, Problem, ResourceSource};
+use tollgate_crds::{KeySuccessors, Loaded, Problem, ResourceSource};
 
 use super::edit::ApplyRequest;
 use super::entry::{ResourceMap, key_of};
@@ -50,6 +50,8 @@ pub struct ConsumerManifest {
     pub created: BTreeSet<String>,
     /// The origin of each created key, by its name.
     pub origins: BTreeMap<String, KeyOrigin>,
+    /// The keys that continue the buckets of those that they have replaced.
+    pub successors: KeySuccessors,
     source: ResourceSource,
 }
 
@@ -65,6 +67,7 @@ impl ConsumerManifest {
             keys: Vec::new(),
             created: BTreeSet::new(),
             origins: BTreeMap::new(),
+            successors: KeySuccessors::default(),
             source: ResourceSource::plain("api", ""),
         }
     }
@@ -89,7 +92,8 @@ impl ConsumerManifest {
         let created = created.filter(|name| !name.is_empty()).map(str::to_owned).collect();
         let origins = object["metadata"]["annotations"][ORIGINS].as_str();
         let origins = origins.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-        Some(Self { object, keys, created, origins, source: loaded.source().clone() })
+        let successors = KeySuccessors::of(loaded);
+        Some(Self { object, keys, created, origins, successors, source: loaded.source().clone() })
     }
 
     pub fn key(&self, name: &str) -> Option<&Value> {
@@ -119,8 +123,18 @@ impl ConsumerManifest {
         // A `$` in a user's name must not become a variable.
         let text = json!(origins).to_string().replace('$', r"\u0024");
         self.annotate(ORIGINS, if origins.is_empty() { String::new() } else { text });
+
+        self.forget_ended_chains();
+        self.annotate(KeySuccessors::ANNOTATION, self.successors.to_string());
         self.object["spec"]["apiKeys"] = self.keys.into();
         self.source.with_text(&self.object.to_string())
+    }
+
+    /// Forgets each chain of replacements whose successors are all deleted.
+    fn forget_ended_chains(&mut self) {
+        let existing = self.successors.0.iter().filter(|successor| self.key(&successor.key).is_some());
+        let continued: BTreeSet<String> = existing.map(|successor| successor.bucket.clone()).collect();
+        self.successors.0.retain(|successor| continued.contains(&successor.bucket));
     }
 }
 
@@ -135,10 +149,7 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
 
         let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
         let Some(stored) = stored else { continue };
-        // There is nothing to merge if the manifest is unchanged, or if the stored Consumer has no created keys.
-        if stored.source() == loaded.source()
-            || stored.to_json()["metadata"]["annotations"][ANNOTATION].is_null()
-        {
+        if stored.source() == loaded.source() || !has_key_annotations(stored) {
             continue;
         }
         match merge(loaded, stored) {
@@ -154,6 +165,12 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
         }
     }
     warnings
+}
+
+/// Whether a stored Consumer has created keys or successors, which a manifest may lack.
+fn has_key_annotations(stored: &Loaded) -> bool {
+    let annotations = &stored.to_json()["metadata"]["annotations"];
+    !annotations[ANNOTATION].is_null() || !annotations[KeySuccessors::ANNOTATION].is_null()
 }
 
 /// Adds a warning for each key of the Consumer `loaded` whose hash is in `revoked`.
@@ -177,7 +194,7 @@ fn warn_of_revoked_keys(loaded: &Loaded, revoked: &BTreeSet<&str>, warnings: &mu
     }
 }
 
-/// Adds the created keys of `stored` to `applied`. Returns `None` if there is nothing to add.
+/// Adds the created keys and the successors of `stored` to `applied`. Returns `None` if there is nothing to add.
 fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Box<Problem>> {
     let (Some(mut manifest), Some(stored)) =
         (ConsumerManifest::read(applied), ConsumerManifest::read(stored))
@@ -186,6 +203,11 @@ fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Bo
     };
 
     let count = manifest.keys.len();
+    let written = manifest.successors.clone();
+    let is_listed = |key: &str| written.0.iter().any(|successor| successor.key == key);
+    let kept = stored.successors.0.iter().filter(|successor| !is_listed(&successor.key));
+    manifest.successors.0.extend(kept.cloned());
+
     // A created key that the manifest's own annotation lists is left to the manifest, which may have removed it.
     for name in stored.created.difference(&manifest.created.clone()) {
         let Some(key) = stored.key(name) else { continue };
@@ -205,5 +227,7 @@ fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Bo
             }
         }
     }
-    Ok((manifest.keys.len() > count).then(|| manifest.into_source()))
+    manifest.forget_ended_chains();
+    let is_changed = manifest.keys.len() > count || manifest.successors != written;
+    Ok(is_changed.then(|| manifest.into_source()))
 }

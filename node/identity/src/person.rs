@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
-use tollgate_crds::{Allowlist, Authorization, Consumer, Person, ResourceName, SignIn, Snapshot};
+use tollgate_crds::{
+    Allowlist, Authorization, Consumer, KeySuccessors, Person, ResourceName, SignIn, Snapshot,
+};
 
 /// The namespace of the resources that people create.
 pub const NAMESPACE: &str = "default";
@@ -72,6 +74,7 @@ pub fn consumer(
         model_aliases: [].into(),
         allowlist: own.map_or_else(Allowlist::default, |own| own.allowlist.clone()),
         bound_by: None,
+        key_successors: KeySuccessors::default(),
         end_user: None,
         // No stored Consumer stands behind this value, so it has no identity number.
         identity: 0,

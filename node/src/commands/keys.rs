@@ -70,7 +70,7 @@ fn create(
 fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, String> {
     let (consumer, name) = split_key_name(old)?;
     let (key, hash) = secret::generate(secret::KEY_PREFIX);
-    // `like` makes the node copy the old key's limits (`limitedTo`) to the new one.
+    // `like` makes the node give the new key the old one's limits (`limitedTo`) and buckets.
     let spec = Map::from_iter([("hash".to_owned(), hash.into()), ("like".to_owned(), name.into())]);
     let end = KeyExpiry { name: name.to_owned(), not_after: until.to_string() };
     let request =

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{RoundMode, Span, Timestamp, TimestampRound, Zoned};
 
 use super::{AdminArgs, QueryArgs};
 
@@ -12,12 +12,12 @@ pub(crate) enum KeyCommand {
     List(QueryArgs),
     /// Create an API key, and its consumer if needed. The key is printed only once: the cluster stores only its hash.
     Create(CreateKeyArgs),
-    /// Replace an API key with a new one. The old key stays valid for a grace period.
+    /// Replace an API key with a new one, which continues its budgets. The old key stays valid for a grace period.
     Replace {
         /// The key to replace, as CONSUMER/KEY (see `key list`).
         key: String,
-        /// When the old key expires: a duration from now (90m, 24h, 7d), a UTC date or an RFC 3339 timestamp.
-        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_expiry)]
+        /// When the old key expires: a duration from now (0s, 24h, 7d), a UTC date or an RFC 3339 timestamp.
+        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_grace_end)]
         until: Timestamp,
         #[command(flatten)]
         target: AdminArgs,
@@ -64,21 +64,41 @@ pub(super) fn parse_expiry(text: &str) -> Result<Timestamp, String> {
     parse_expiry_at(text, &Timestamp::now().to_zoned(TimeZone::UTC))
 }
 
+/// Like `parse_expiry`, and also accepts the present, which ends a key at once.
+fn parse_grace_end(text: &str) -> Result<Timestamp, String> {
+    parse_grace_end_at(text, &Timestamp::now().to_zoned(TimeZone::UTC))
+}
+
 fn parse_expiry_at(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+    let at = parse_grace_end_at(text, now)?;
+    if at <= now.timestamp() { Err(format!("{at} is in the past")) } else { Ok(at) }
+}
+
+fn parse_grace_end_at(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     let expected = "expected a duration (12h, 90d), date (2027-01-31) or timestamp (2027-01-31T12:00:00Z)";
     let day = || text.parse::<jiff::civil::Date>().ok()?.to_zoned(TimeZone::UTC).ok();
     let exact = || text.parse::<Timestamp>().ok();
     let span = || now.checked_add(text.parse::<Span>().ok()?).ok();
     let at = exact().or_else(|| Some(day()?.timestamp())).or_else(|| Some(span()?.timestamp()));
     let at = at.ok_or_else(|| expected.to_owned())?;
-    // Whole seconds are precise enough and easier to read.
-    let at = at.round(jiff::Unit::Second).unwrap_or(at);
-    if at <= now.timestamp() { Err(format!("{at} is in the past")) } else { Ok(at) }
+    // Whole seconds are precise enough and easier to read. The present is rounded down, so that it has passed.
+    let mode = if at <= now.timestamp() { RoundMode::Floor } else { RoundMode::HalfExpand };
+    let at = at.round(TimestampRound::new().smallest(jiff::Unit::Second).mode(mode)).unwrap_or(at);
+    if at.as_second() < now.timestamp().as_second() { Err(format!("{at} is in the past")) } else { Ok(at) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_grace_period_of_zero_has_always_ended() {
+        for fraction in ["0", "499", "5", "999"] {
+            let now: Zoned = format!("2026-12-22T10:00:00.{fraction}+00:00[UTC]").parse().unwrap();
+            assert_eq!(parse_grace_end_at("0s", &now).unwrap().to_string(), "2026-12-22T10:00:00Z");
+            assert!(parse_grace_end_at("-1s", &now).is_err() && parse_expiry_at("0s", &now).is_err());
+        }
+    }
 
     #[test]
     fn expiry_accepts_durations_dates_and_timestamps() {

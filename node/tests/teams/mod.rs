@@ -10,6 +10,7 @@ mod leavers;
 mod limits;
 mod names;
 mod providers;
+mod replaced_keys;
 mod roles;
 mod sessions;
 mod team_forms;

@@ -21,7 +21,7 @@ use crate::resources::{ApiKey, CertificateSubject, ConsumerSpec, JwtSubject, Lim
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
     Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerTable, Digest, DuplicateCredential,
-    IssuerTable, KeyRecord, ReservationMode, TeamTable,
+    IssuerTable, KeyRecord, KeySuccessors, ReservationMode, TeamTable,
 };
 
 /// The time over which the concurrency slots of a crashed node become available again.
@@ -96,6 +96,7 @@ pub(in crate::compile) fn prepare(
         allowlist: allowed(loaded, "spec", limited_to, problems),
         model_aliases: aliases(loaded, model_aliases, problems),
         bound_by: None,
+        key_successors: KeySuccessors::with_full_names(loaded),
         end_user: None,
         is_tenant: index.is_tenant(loaded),
     };
@@ -262,17 +263,42 @@ pub(super) fn allowed(
 /// Compiles `requestsAtOnce` into cluster-wide budgets. Each request reserves one slot and releases it when it ends.
 pub(super) fn concurrency_limits(
     Entry { loaded, spec }: Entry<'_, ConsumerSpec>,
+    successors: &KeySuccessors,
     problems: &mut Vec<Problem>,
 ) -> BudgetBuilder {
     let mut budgets = BudgetBuilder::default();
-    // The Consumer and each of its keys can have a limit. Each becomes a budget that matches only that name.
-    let consumer = (Dimension::Consumer, loaded.name.to_string(), &spec.limited_to);
-    let keys = spec.api_keys.iter();
-    let keys = keys.map(|key| (Dimension::ApiKey, format!("{}/{}", loaded.name, key.name), &key.limited_to));
-    for (dimension, name, limited_to) in [consumer].into_iter().chain(keys) {
-        if let Some(max) = limited_to.requests_at_once {
-            add_concurrency_limit(loaded, &name, (dimension, name.clone()), max, &mut budgets, problems);
-        }
+    if let Some(max) = spec.limited_to.requests_at_once {
+        let name = loaded.name.to_string();
+        add_concurrency_limit(
+            loaded,
+            &name,
+            (Dimension::Consumer, name.clone()),
+            max,
+            &mut budgets,
+            problems,
+        );
+    }
+
+    // A key and its successors share their slots: the budget of each covers them all, with the newest one's limit.
+    let mut limits = Vec::new();
+    for key in &spec.api_keys {
+        limits.extend(
+            key.limited_to.requests_at_once.map(|max| (format!("{}/{}", loaded.name, key.name), max)),
+        );
+    }
+    for (name, own_max) in &limits {
+        let bucket = successors.bucket_name(name);
+        let sharing = limits.iter().filter(|(other, _)| successors.bucket_name(other) == bucket);
+        let newest = sharing.max_by_key(|(other, _)| successors.generation(other));
+        let max = newest.map_or(*own_max, |(_, max)| *max);
+        add_concurrency_limit(
+            loaded,
+            name,
+            (Dimension::ApiKey, bucket.to_owned()),
+            max,
+            &mut budgets,
+            problems,
+        );
     }
     budgets
 }

@@ -22,7 +22,9 @@ use crate::compile::served_names::{KnownNames, NameIndex};
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{ConsumerSpec, Resource};
-use crate::snapshot::{BudgetTable, CompiledBudget, Consumer, ConsumerTable, Position, ResourceName, Tier};
+use crate::snapshot::{
+    BudgetTable, CompiledBudget, Consumer, ConsumerTable, Position, ResourceName, Successor, Tier,
+};
 
 /// An attribute of a Consumer, such as its team, with a value or with a pattern for values.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +36,11 @@ pub(in crate::compile) struct Attribute {
 impl Attribute {
     pub(in crate::compile) fn new(dimension: Dimension, value: impl Into<Box<str>>) -> Self {
         Self { dimension, value: value.into() }
+    }
+
+    /// The attribute that says that a key continues the buckets of another. `bucket` may be `*`.
+    pub(in crate::compile) fn of_successor(key: &str, bucket: &str) -> Self {
+        Self::new(Dimension::ApiKey, format!("{key}={bucket}"))
     }
 
     /// Whether the value is a pattern with a wildcard.
@@ -264,6 +271,7 @@ impl ConsumerSet {
 
         let Some(consumer) = self.table.remove(name) else { return };
         toggle(toggled, Attribute::new(Dimension::Consumer, &**name));
+        toggle_successors(toggled, &consumer);
         for attribute in attributes(&consumer) {
             match self.attribute_counts.get_mut(&attribute) {
                 Some(count) if *count > 1 => *count -= 1,
@@ -286,6 +294,7 @@ impl ConsumerSet {
         {
             self.limit_names.add(&name, &loaded);
             toggle(toggled, Attribute::new(Dimension::Consumer, &*name));
+            toggle_successors(toggled, &prepared.consumer);
             for attribute in attributes(&prepared.consumer) {
                 if let Some(count) = self.attribute_counts.get_mut(&attribute) {
                     *count += 1;
@@ -295,12 +304,13 @@ impl ConsumerSet {
                 }
             }
 
+            let registered = Arc::clone(&prepared.consumer);
             let issuers = &base.snapshot.issuers;
             for taken in prepared.register(entry, issuers, &mut self.table, &mut problems) {
                 self.losers.entry(taken).or_default().insert(Arc::clone(&name));
             }
-            budgets =
-                consumer::concurrency_limits(entry, &mut problems).build(&Tier::Consumer(position.clone()));
+            let limits = consumer::concurrency_limits(entry, &registered.key_successors, &mut problems);
+            budgets = limits.build(&Tier::Consumer(position.clone()));
         }
 
         for secret in secrets(&loaded) {
@@ -351,6 +361,14 @@ pub(in crate::compile) fn attributes(
     let fixed = fixed.into_iter().filter_map(|(dimension, value)| Some((dimension, value.as_ref()?)));
     let labels = labels.iter().map(|(name, value)| (Dimension::Label(name.clone()), value));
     fixed.chain(labels).map(|(dimension, value)| Attribute::new(dimension, value.as_str())).collect()
+}
+
+/// Toggles the attributes on which the overrides for a Consumer's keys depend. They include each successor's position,
+/// because that decides between overrides for the same bucket.
+fn toggle_successors(toggled: &mut BTreeSet<Attribute>, consumer: &Consumer) {
+    for (position, Successor { key, bucket }) in consumer.key_successors.0.iter().enumerate() {
+        toggle(toggled, Attribute::of_successor(key, &format!("{bucket} {position}")));
+    }
 }
 
 /// Records in `toggled` that an attribute appeared or disappeared. If it does both within one update, nothing has

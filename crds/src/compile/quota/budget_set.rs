@@ -150,12 +150,11 @@ impl BudgetSet {
                 old.as_ref().zip(loaded.as_ref()).is_some_and(|(old, new)| Arc::ptr_eq(&old.loaded, new));
             let old_budget = old.and_then(|old| old.budget);
             let new_budget = loaded.as_ref().and_then(|loaded| self.compile(&name, loaded, context));
-            let has_same_rules =
-                old_budget.as_ref().map(|old| &old.rules) == new_budget.as_ref().map(|new| &new.rules);
 
-            // Other resources affect only a Budget's problems and the route rules that it applies to. If the rules are
-            // the same, the table keeps the old value, so that the budget does not count as changed.
-            let budget = if is_same_resource && has_same_rules {
+            // If other resources have changed only its problems, the table keeps the old value, so that the budget does
+            // not count as changed.
+            let budget = if is_same_resource && has_same_effect(old_budget.as_deref(), new_budget.as_deref())
+            {
                 old_budget
             } else {
                 table.replace(old_budget.as_slice(), new_budget.as_slice());
@@ -222,12 +221,21 @@ impl BudgetSet {
     }
 }
 
-/// What the problems of a Budget depend on.
+/// Whether two compilations of one Budget agree in all that other resources affect: the route rules that it applies to,
+/// and the buckets of its overrides.
+fn has_same_effect(old: Option<&CompiledBudget>, new: Option<&CompiledBudget>) -> bool {
+    let (Some(old), Some(new)) = (old, new) else { return old.is_none() && new.is_none() };
+    old.rules == new.rules
+        && old.overrides == new.overrides
+        && old.temporary_overrides == new.temporary_overrides
+}
+
+/// What a Budget depends on.
 #[derive(Default)]
 pub(in crate::compile) struct Dependencies {
     /// The patterns in `match` that should match a Consumer.
     pub(in crate::compile) patterns: Vec<Attribute>,
-    /// The values in `overrides` that a Consumer should have.
+    /// The values in `overrides` that a Consumer should have, and the keys in them that may be successors.
     overridden: Vec<Attribute>,
     /// Whether the Budget depends on the routes and backends.
     is_routed: bool,
@@ -251,6 +259,8 @@ impl Dependencies {
             found.is_routed |= matches!(dimension, Dimension::Route | Dimension::Backend);
             if is_consumer_attribute(&dimension) {
                 found.overridden.push(Attribute::new(dimension, value));
+            } else if dimension == Dimension::ApiKey {
+                found.overridden.push(Attribute::of_successor(&value, "*"));
             }
         }
         found

@@ -212,7 +212,7 @@ fn read(
         unit,
     };
     let reserved = read_reserved(reserved, &budget)?;
-    let overrides = overrides::read(context.index, loaded, overrides, &budget, reserved.values().sum())?;
+    let overrides = overrides::read(context, loaded, overrides, &budget, reserved.values().sum())?;
     let compiled = CompiledBudget {
         reserved,
         overrides: Arc::new(overrides.lasting),

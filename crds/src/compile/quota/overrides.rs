@@ -2,7 +2,7 @@
 //!
 //! An override gives one bucket, such as that of one user, a limit other than the Budget's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::overrides::{BucketLimit, Overrides};
@@ -30,45 +30,61 @@ pub(super) struct CompiledOverrides {
     pub(super) temporary: BTreeMap<Key, TemporaryOverride>,
 }
 
+/// The bucket that an override names.
+struct Bucket {
+    /// The key with the values as they are written.
+    written: Key,
+    /// The key that requests have. It differs from `written` for an API key that has replaced another.
+    key: Key,
+    /// The generation of that API key, or else 0.
+    generation: usize,
+}
+
 /// Compiles the overrides of `budget`, whose regional reserves total `reserved`. An error's field path is relative
 /// to `spec`.
 pub(super) fn read(
-    index: &Index<'_>,
+    context: &BudgetContext<'_>,
     loaded: &Loaded,
     specs: &[BudgetOverride],
     budget: &Budget,
     reserved: Amount,
 ) -> Result<CompiledOverrides, FieldError> {
-    let mut overrides = CompiledOverrides::default();
+    let mut written = BTreeSet::new();
+    let mut entries = Vec::new();
     for (position, spec) in specs.iter().enumerate() {
         let in_override = |error: FieldError| FieldError {
             field: format!("overrides[{position}].{}", error.field),
             ..error
         };
-        let key = bucket_key(index, loaded, spec, &budget.per)
+        let bucket = read_bucket(context, loaded, spec, &budget.per)
             .map_err(|expected| in_override(invalid_bucket(spec, expected)))?;
         let limit = read_limit(spec, budget, reserved).map_err(in_override)?;
-        overrides.insert(key, limit, spec).map_err(in_override)?;
+        let until_s = read_end(spec).map_err(in_override)?;
+        if !written.insert((bucket.written.clone(), until_s.is_some())) {
+            return Err(in_override(invalid_bucket(spec, "one override per bucket")));
+        }
+        entries.push((bucket, limit, until_s));
+    }
+
+    // An API key and its successors have one bucket. The override for the newest of them applies.
+    entries.sort_by_key(|(bucket, ..)| bucket.generation);
+    let mut overrides = CompiledOverrides::default();
+    for (bucket, limit, until_s) in entries {
+        if let Some(until_s) = until_s {
+            overrides.temporary.insert(bucket.key, TemporaryOverride { limit, until_s });
+        } else {
+            overrides.lasting.insert(bucket.key, limit);
+        }
     }
     Ok(overrides)
 }
 
-impl CompiledOverrides {
-    /// Adds an override, which is temporary if it has `until`. Fails if the bucket already has one of that kind.
-    fn insert(&mut self, key: Key, limit: BucketLimit, spec: &BudgetOverride) -> Result<(), FieldError> {
-        let is_repeated = match &spec.until {
-            Some(until) => {
-                let Some(until_s) = parse_unix_seconds(until) else {
-                    return Err(invalid("until", until, "an RFC 3339 time after 1970"));
-                };
-                self.temporary.insert(key, TemporaryOverride { limit, until_s }).is_some()
-            }
-            None => self.lasting.insert(key, limit).is_some(),
-        };
-        if is_repeated {
-            return Err(invalid_bucket(spec, "one override per bucket"));
-        }
-        Ok(())
+/// Reads an override's `until` as a Unix time in seconds.
+fn read_end(spec: &BudgetOverride) -> Result<Option<u64>, FieldError> {
+    let Some(until) = &spec.until else { return Ok(None) };
+    match parse_unix_seconds(until) {
+        Some(until_s) => Ok(Some(until_s)),
+        None => Err(invalid("until", until, "an RFC 3339 time after 1970")),
     }
 }
 
@@ -122,19 +138,19 @@ fn scaled_burst(burst: Amount, limit: Amount, default_limit: Amount) -> Amount {
     Amount::try_from(scaled).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
 }
 
-/// The key of the bucket that the override names. An error describes what was expected.
-fn bucket_key(
-    index: &Index<'_>,
+/// Reads an override's `for`. An error describes what was expected.
+fn read_bucket(
+    context: &BudgetContext<'_>,
     loaded: &Loaded,
     spec: &BudgetOverride,
     per: &[Dimension],
-) -> Result<Key, String> {
+) -> Result<Bucket, String> {
     if per.is_empty() {
         return Err("no overrides in a Budget without `per`".to_owned());
     }
-    let values = match per
+    let mut values = match per
         .iter()
-        .map(|dimension| value_of(index, loaded, spec, dimension))
+        .map(|dimension| value_of(context.index, loaded, spec, dimension))
         .collect::<Option<Vec<_>>>()
     {
         Some(values) if spec.bucket.len() == per.len() => values,
@@ -146,7 +162,20 @@ fn bucket_key(
     if values.iter().any(|value| value.contains('*')) {
         return Err("exact values, without wildcards".to_owned());
     }
-    Key::from_values(values.iter().map(String::as_str)).map_err(|error| format!("shorter values ({error})"))
+    let written = Key::from_values(values.iter().map(String::as_str));
+    let written = written.map_err(|error| format!("shorter values ({error})"))?;
+
+    let mut generation = 0;
+    if let Some(position) = per.iter().position(|dimension| *dimension == Dimension::ApiKey)
+        && let Some(consumer) = context.consumers.table.by_key_name(&values[position])
+    {
+        let api_key = std::mem::take(&mut values[position]);
+        generation = consumer.key_successors.generation(&api_key);
+        values[position].push_str(consumer.key_successors.bucket_name(&api_key));
+    }
+    // A Consumer must not make a Budget invalid. If the key gets too long, the bucket's requests are refused anyway.
+    let key = Key::from_values(values.iter().map(String::as_str)).unwrap_or_else(|_| written.clone());
+    Ok(Bucket { written, key, generation })
 }
 
 /// The override's value for a dimension, with the namespace prefix that the values of requests have.

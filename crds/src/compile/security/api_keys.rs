@@ -86,6 +86,7 @@ fn key_record(index: &Index<'_>, loaded: &Loaded, client: &str) -> KeyRecord {
         model_aliases: [].into(),
         allowlist: Allowlist::default(),
         bound_by: None,
+        key_successors: crate::KeySuccessors::default(),
         end_user: None,
         // `identity` tells a Consumer resource from a deleted one of the same name. This client has no resource.
         identity: 0,

@@ -107,6 +107,7 @@ fn alice() -> Arc<Consumer> {
         labels: BTreeMap::from([("tier".to_owned(), "gold".to_owned())]),
         trusted_for_end_users: true,
         model_aliases: [].into(),
+        key_successors: crate::KeySuccessors::default(),
         end_user: None,
         identity: 0,
         bound_by: None,

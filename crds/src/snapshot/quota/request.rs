@@ -60,6 +60,12 @@ impl<'a> BudgetRequest<'a> {
         self.headers.get(name)?.to_str().ok()
     }
 
+    /// The name by which budgets know the request's API key. For a replacement, it is that of its first predecessor.
+    fn key_bucket_name(&self) -> Option<&'a str> {
+        let key = self.api_key?;
+        Some(self.consumer.map_or(key, |consumer| consumer.key_successors.bucket_name(key)))
+    }
+
     pub(super) fn label(&self, name: &str) -> Option<&'a str> {
         self.consumer?.labels.get(name).map(String::as_str)
     }
@@ -90,7 +96,7 @@ pub(super) fn to_limiter_attributes<'f>(
         // A consumer that names no end user counts as its own end user.
         end_user: identity.map(|consumer| consumer.end_user.as_ref().unwrap_or(&consumer.full_name).as_str()),
         session: request.session,
-        api_key: request.api_key,
+        api_key: request.key_bucket_name(),
         model: Some(request.model),
         route: Some(names.route),
         backend: Some(names.backend),

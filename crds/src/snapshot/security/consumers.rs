@@ -10,7 +10,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use ring::digest::{SHA256, digest};
 
-use super::{Allowlist, Team};
+use super::{Allowlist, KeySuccessors, Team};
 use crate::snapshot::ResourceName;
 
 /// An authenticated client, as identified in budgets and the ledger.
@@ -39,6 +39,8 @@ pub struct Consumer {
     pub bound_by: Option<Arc<Team>>,
     /// The model that each of the consumer's own model names stands for.
     pub model_aliases: BTreeMap<String, String>,
+    /// The keys that continue the buckets of those that they have replaced, by their full names.
+    pub key_successors: KeySuccessors,
     /// The end user of the current request. If `None`, the consumer acts for itself.
     pub end_user: Option<String>,
     /// Whether the consumer belongs to a tenant. Its organization, team, user, label values and end users then start
@@ -138,6 +140,11 @@ impl ConsumerTable {
     /// Looks up a consumer by `namespace/name`.
     pub fn by_name(&self, full_name: &str) -> Option<&Arc<Consumer>> {
         self.by_name.get(full_name)
+    }
+
+    /// Looks up the consumer of the key named `namespace/consumer/key`. The key need not exist.
+    pub(crate) fn by_key_name(&self, key: &str) -> Option<&Arc<Consumer>> {
+        self.by_name(key.rsplit_once('/')?.0)
     }
 
     /// Whether a token or a certificate can authenticate the consumer. Scans all subjects.
@@ -329,6 +336,7 @@ mod tests {
             model_aliases: [].into(),
             allowlist: Allowlist::default(),
             bound_by: None,
+            key_successors: KeySuccessors::default(),
             end_user: None,
             identity: 0,
             is_tenant: false,

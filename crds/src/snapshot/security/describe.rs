@@ -23,6 +23,7 @@ fn write_consumer(f: &mut fmt::Formatter<'_>, consumer: &Consumer, keys: usize) 
     let Consumer {
         is_tenant: _,
         identity: _,
+        key_successors: _,
         name: _,
         full_name,
         organization,

@@ -14,6 +14,7 @@ mod cors;
 mod csrf;
 pub(super) mod describe;
 mod ext_auth;
+mod key_successors;
 mod teams;
 
 pub use access::{Access, ApiKeyAccess, ClaimHeader, Issuer, IssuerTable, Jwks, JwtAccess, KeySource};
@@ -23,6 +24,7 @@ pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
 pub use cors::Cors;
 pub use csrf::Csrf;
 pub use ext_auth::{ExtAuth, ExtAuthProtocol};
+pub use key_successors::{KeySuccessors, Successor};
 pub use teams::{Team, TeamTable};
 
 pub(crate) use access_rules::{AccessRule, TokenCondition};

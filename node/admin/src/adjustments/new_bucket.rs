@@ -62,7 +62,13 @@ fn known(operator: Operator<'_>, dimension: &Dimension, text: &str) -> Option<St
 
     let mut found: BTreeSet<&str> = of_callers.filter(is_match).collect();
     if *dimension == Dimension::ApiKey {
-        found.extend(operator.snapshot.consumers.keys().map(|record| &*record.key).filter(is_match));
+        for record in operator.snapshot.consumers.keys() {
+            // A key that has replaced another has that one's bucket, which can be given by either name.
+            let bucket = record.consumer.key_successors.bucket_name(&record.key);
+            if is_match(&&*record.key) || is_match(&bucket) {
+                found.insert(bucket);
+            }
+        }
     }
     if found.len() == 1 { found.first().map(|name| (*name).to_owned()) } else { None }
 }

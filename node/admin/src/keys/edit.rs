@@ -25,6 +25,7 @@ use tollgate_runtime::clock;
 
 use super::inheritance::Creator;
 use super::replacement::Replacement;
+use super::successors;
 use super::target::{Target, is_bound_to, own_consumer};
 use crate::principal::{Principal, has_self_service};
 use crate::tokens::bounded_expiry;
@@ -103,8 +104,13 @@ pub(super) fn apply(
         }
         None => None,
     };
+    let replaced = successors::replaced_key(request);
+    if let (Some(old), Some(new)) = (replaced, &added) {
+        successors::prune(&mut manifest, &editor.target.name, resources);
+        successors::record(&mut manifest, old, &new.name)?;
+    }
     if let Some(expiry) = &request.end {
-        editor.expire(&mut manifest, expiry)?;
+        editor.expire(&mut manifest, expiry, replaced)?;
     }
 
     let deletion = request.remove.as_ref().and_then(|name| editor.deletion_record(&manifest, name));
@@ -334,11 +340,12 @@ impl Editor<'_> {
         Ok(())
     }
 
-    /// Sets the expiry of a key.
+    /// Sets the expiry of a key. `replaced` is the key that the same change replaces.
     fn expire(
         &self,
         manifest: &mut ConsumerManifest,
         KeyExpiry { name, not_after }: &KeyExpiry,
+        replaced: Option<&str>,
     ) -> Result<(), ApiError> {
         let at = self.position(manifest, name)?;
         let parse_time = |text: &str| text.parse::<Timestamp>().ok();
@@ -347,9 +354,10 @@ impl Editor<'_> {
             return Err(ApiError::bad_request("end.notAfter: expected an RFC 3339 time"));
         }
 
-        // Only admins can extend a key. For others, a time after the current expiry is silently ignored.
+        // Only admins can extend a key, and not by replacing it. Otherwise a time after the current expiry is ignored.
+        let may_extend = self.is_admin() && replaced != Some(name);
         let current = &mut manifest.keys[at]["notAfter"];
-        if self.is_admin() || current.as_str().is_none_or(|current| requested < parse_time(current)) {
+        if may_extend || current.as_str().is_none_or(|current| requested < parse_time(current)) {
             *current = json!(not_after);
             // Remember that somebody other than the owner has ended the key. `deletion_record` reads this.
             if manifest.created.contains(name)
@@ -372,7 +380,9 @@ fn unused_name(
     let stem = like.unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit() || c == '-');
     let stem = if stem.is_empty() { "key" } else { stem };
     let mut names = (1..=u32::MAX).map(|number| format!("{stem}-{number}"));
-    names.find(|name| !used_names.contains(name) && manifest.key(name).is_none())
+    names.find(|name| {
+        !used_names.contains(name) && manifest.key(name).is_none() && !manifest.successors.mentions(name)
+    })
 }
 
 /// Checks a new key of a caller who is not an admin.

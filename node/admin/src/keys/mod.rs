@@ -7,6 +7,7 @@ mod edit;
 mod inheritance;
 mod list;
 mod replacement;
+mod successors;
 mod target;
 
 use std::collections::BTreeSet;

@@ -11,6 +11,8 @@ use tollgate_crds::{CompiledBudget, KeyRecord, ResourceName, Snapshot};
 use tollgate_ratelimit::selector::Dimension;
 use tollgate_runtime::clock;
 
+use crate::selection;
+
 /// How long the old key may stay valid: 7 days, and 5 minutes for a client whose clock is ahead.
 const MAX_GRACE: SignedDuration = SignedDuration::from_mins(7 * 24 * 60 + 5);
 
@@ -72,16 +74,14 @@ impl Replacement<'_> {
         self.enabled_key(name).is_some_and(|key| expiry(key).is_none_or(|end| end > clock::now()))
     }
 
-    /// Whether the budget has an override for the key, which a key with another name would escape.
+    /// Whether the budget has an override for the key's bucket. A node of an earlier release would not apply it to the
+    /// replacement.
     fn has_override(&self, budget: &CompiledBudget, name: &str) -> bool {
-        let key = format!("{}/{name}", self.consumer);
-        // The name must end where the match ends, so that `ci` does not match `ci-2`.
-        let names_key = |bucket: &str| {
-            let mut rests = bucket.split(&key).skip(1);
-            rests.any(|rest| !rest.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '-'))
-        };
+        let key = format!("{}/{}", self.consumer, self.manifest.successors.bucket_name(name));
         let mut buckets = budget.overrides.keys().chain(budget.temporary_overrides.keys());
-        budget.budget.per.contains(&Dimension::ApiKey) && buckets.any(|bucket| names_key(&bucket.0))
+        buckets.any(|bucket| {
+            selection::only_value(&budget.budget, bucket, &Dimension::ApiKey).as_ref() == Some(&key)
+        })
     }
 }
 

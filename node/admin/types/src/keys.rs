@@ -18,6 +18,7 @@ pub struct KeyChange {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub team: Option<String>,
     /// A key to add, in the same format as in manifests. If `like` names an existing key, its `limitedTo` is copied.
+    /// If `end` or `remove` names that key too, the new one replaces it, and continues its buckets and overrides.
     /// Without a `name`, the next free one is used. Without a value, a key is generated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub add: Option<Map<String, Value>>,

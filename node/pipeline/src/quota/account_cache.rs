@@ -165,6 +165,7 @@ spec:
             trusted_for_end_users: true,
             model_aliases: [].into(),
             allowlist: tollgate_crds::Allowlist::default(),
+            key_successors: tollgate_crds::KeySuccessors::default(),
             end_user: None,
             identity: 0,
             bound_by: None,

@@ -178,6 +178,7 @@ fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> Ke
         model_aliases: [].into(),
         allowlist: Allowlist::default(),
         bound_by: None,
+        key_successors: tollgate_crds::KeySuccessors::default(),
         end_user: None,
         // This number tells a Consumer from a deleted one of the same name. 0 means that none is assigned.
         identity: 0,
