@@ -250,6 +250,9 @@ impl Loaded {
         }
 
         let stored = stored.map(Self::to_json).unwrap_or_default();
+        if self.kind == "Consumer" {
+            restore_inline_keys(&mut value, &stored).map_err(|field| not_stored(&field))?;
+        }
         let restorer = Restorer { has_variables: self.source.variables.is_some() };
         restorer
             .restore(String::new(), &mut value, &stored, shape, None)
@@ -277,6 +280,29 @@ fn restore_inline_url(value: &mut Value, stored: Option<&Loaded>) -> bool {
     urls.iter().filter_map(Value::as_str).all(|url| !url.contains(REDACTED))
 }
 
+/// Replaces each redacted `key` of a Consumer with the hash of the stored key. The error is the path of a key that
+/// `stored` does not have.
+fn restore_inline_keys(value: &mut Value, stored: &Value) -> Result<(), String> {
+    let Some(keys) = value.pointer_mut("/spec/apiKeys").and_then(Value::as_array_mut) else { return Ok(()) };
+    let stored = stored["spec"]["apiKeys"].as_array().map_or(&[][..], Vec::as_slice);
+    // A key without a name is known only by its position, which shifts if another key is added or removed.
+    let has_same_positions = keys.len() == stored.len();
+    for (i, key) in keys.iter_mut().enumerate().filter(|(_, key)| key["key"] == REDACTED) {
+        let original = if key["name"].is_null() {
+            stored.get(i).filter(|_| has_same_positions)
+        } else {
+            stored.iter().find(|original| original["name"] == key["name"])
+        };
+        let original = original.filter(|original| original["hash"].is_string());
+        let (Some(original), Some(fields)) = (original, key.as_object_mut()) else {
+            return Err(format!("spec.apiKeys[{i}].key"));
+        };
+        fields.remove("key");
+        fields.extend(["name", "hash"].map(|field| (field.to_owned(), original[field].clone())));
+    }
+    Ok(())
+}
+
 /// Replaces the redacted values in a resource with the stored secrets.
 #[derive(Clone, Copy)]
 struct Restorer {
@@ -295,20 +321,29 @@ impl Restorer {
         inherited: Option<Secrecy>,
     ) -> Result<(), String> {
         let secrecy = shape.secrecy.or(inherited);
+        // A secret of any type has no schema for its parts, and all of them are hidden.
+        let is_untyped_secret = secrecy.is_some() && matches!(shape.kind, ShapeKind::Any);
+        let child = |name: &str| if is_untyped_secret { Some(shape) } else { shape.child(name) };
         match value {
             Value::Object(fields) => fields.iter_mut().try_for_each(|(name, field)| {
-                let Some(child) = shape.child(name) else { return Ok(()) };
+                let Some(child) = child(name) else { return Ok(()) };
                 let mut path = path.clone();
                 push_key(&mut path, name);
                 self.restore(path, field, &stored[name], child, secrecy)
             }),
             Value::Array(items) => items.iter_mut().enumerate().try_for_each(|(i, item)| {
-                let Some(child) = shape.child(LIST_ITEM) else { return Ok(()) };
+                let Some(child) = child(LIST_ITEM) else { return Ok(()) };
                 let mut path = path.clone();
                 push_index(&mut path, i);
-                let stored = counterpart(item, i, stored);
+                let stored = if is_untyped_secret { &stored[i] } else { counterpart(item, i, stored) };
                 self.restore(path, item, stored, child, secrecy)
             }),
+            Value::String(text)
+                if is_untyped_secret && text == REDACTED && (stored.is_number() || stored.is_boolean()) =>
+            {
+                value.clone_from(stored);
+                Ok(())
+            }
             Value::String(text)
                 if let Some(secrecy) = secrecy
                     && text.contains(REDACTED) =>

@@ -22,6 +22,7 @@ pub struct BillingAccountSpec {
     pub(crate) backends: Option<Vec<Pattern>>,
     /// The address of the API, without `/v1`. Defaults to the provider's own.
     #[schemars(length(min = 1, max = 253))]
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) url: Option<String>,
     /// Makes the leader compare the last seven closed days once a day.
     pub(crate) daily: Option<DailyCheck>,

@@ -167,6 +167,7 @@ pub(crate) struct GuardrailServiceSpec {
     pub(crate) api: ServiceApi,
     /// Its base URL.
     #[schemars(length(min = 1, max = 2048))]
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) url: Option<String>,
     /// The Secret with the key for `url`. It is sent as `x-api-key` to a Generic service, and otherwise as a bearer token.
     pub(crate) api_key_ref: Option<KeyReference>,
@@ -183,6 +184,7 @@ pub(crate) struct GuardrailServiceSpec {
     pub(crate) fail_open: bool,
     /// Generic: sent as `additional_provider_specific_params`.
     #[serde(default)]
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) parameters: BTreeMap<String, Untyped>,
     /// Presidio: the language. Defaults to `en`.
     pub(crate) language: Option<NameText>,

@@ -61,6 +61,11 @@ impl AdminTokenTable {
         if crate::is_unexpanded_variable(presented) { None } else { Some(token) }
     }
 
+    /// Looks up a token by its hash, which is `sha256:` followed by 64 hex digits.
+    pub fn by_hash(&self, hash: &str) -> Option<&AdminToken> {
+        self.0.get(&Digest::parse(hash)?)
+    }
+
     /// Returns all tokens in arbitrary order.
     pub fn all(&self) -> impl Iterator<Item = &AdminToken> {
         self.0.values()

@@ -6,6 +6,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
 use tollgate_identity::extract::CredentialFinder;
+use tollgate_identity::secret::TOKEN_PREFIX;
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_pipeline::session_token::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_ratelimit::quota_state::rows::Column;
@@ -16,8 +17,6 @@ use super::stored_token::{self, Creator};
 use super::{Admin, shared_token};
 
 pub(super) const SESSION_COOKIE: &str = "tollgate_session";
-/// The text that tokens from `tollgate token create` start with.
-pub(super) const TOKEN_PREFIX: &str = "tollgate-admin-";
 /// Protects cookie sessions against CSRF. Another site cannot make a browser send this header, because the admin API
 /// allows no cross-origin requests.
 const CSRF_HEADER: &str = "x-requested-with";

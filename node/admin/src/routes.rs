@@ -92,7 +92,7 @@ fn authentication() -> Vec<Route> {
         Route::new(Method::GET, "/v1/tokens", AllRoles, tokens::list, "List the tokens that have a role."),
         Route::new(Method::POST, "/v1/tokens", Writers, tokens::create, "Create a token that has a role.")
             .body([Content::of::<TokenSpec>(JSON)]),
-        Route::new(Method::DELETE, "/v1/tokens/{name}", Writers, tokens::delete, "Delete a token."),
+        Route::new(Method::DELETE, "/v1/tokens/{name}", Writers, tokens::delete, "Delete a token, by its name or by its hash (`sha256:…`)."),
         Route::new(Method::POST, offboard::PATH, Admins, offboard::offboard, "End a person's sessions, tokens and keys, and list the service keys that they created.")
             .body([Content::of::<OffboardRequest>(JSON)]),
     ]

@@ -12,7 +12,7 @@ use tollgate_identity::{person, secret};
 use super::admin_request::AdminRequest;
 use super::change::{ChangeOptions, ChangeRequest, change};
 use super::names::{self, Kind};
-use super::principal::{Credential, Principal, TOKEN_PREFIX};
+use super::principal::{Credential, Principal};
 use super::reply::{Json, JsonResult};
 use super::stored_token::{CREATED_BY, CREATOR, KIND, key, short_name};
 
@@ -39,7 +39,7 @@ pub(super) async fn create(
     let warnings = resolve_names(&mut spec, &principal, &config.snapshot);
     let spec = limit(spec, &principal, &config.snapshot)?;
     let TokenSpec { name, role, organization, team, user, read_content, not_after } = spec;
-    let (token, hash) = secret::generate(TOKEN_PREFIX);
+    let (token, hash) = secret::generate(secret::TOKEN_PREFIX);
     let mut spec = json!({"role": role, "hash": hash});
     for (field, value) in
         [("organization", &organization), ("team", &team), ("user", &user), ("notAfter", &not_after)]
@@ -81,15 +81,29 @@ pub(super) async fn delete(
     AdminRequest { admin, principal, operator, path, .. }: AdminRequest,
 ) -> JsonResult<ChangeResult> {
     let config = admin.gateway.config.latest();
-    let name = &path[0];
-    // A person's token is stored with their name as a prefix, which they may leave out.
-    let names = [name.clone(), personal_name(&principal, name)];
-    let found = names.iter().find_map(|name| {
-        visible(&config.snapshot, &principal).find(|token| short_name(&token.name) == *name)
-    });
-    let token = found
-        .ok_or_else(|| ApiError::not_found(format!("there is no token {name}; see `tollgate token list`")))?;
+    let token = find(&config.snapshot, &principal, &path[0])?;
     change(&admin, &ChangeRequest::Revoke(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
+}
+
+/// Finds a token that the caller can see, by its name or its hash.
+fn find<'a>(
+    snapshot: &'a Snapshot,
+    principal: &'a Principal,
+    name: &str,
+) -> Result<&'a AdminToken, ApiError> {
+    if name.starts_with(secret::HASH_PREFIX) {
+        let hashed = snapshot.admin_tokens.by_hash(name);
+        let found =
+            visible(snapshot, principal).find(|token| hashed.is_some_and(|hashed| hashed.name == token.name));
+        return found
+            .ok_or_else(|| ApiError::not_found("no token has this value; see `tollgate token list`"));
+    }
+    // A person's token is stored with their name as a prefix, which they may leave out.
+    let names = [name.to_owned(), personal_name(principal, name)];
+    let found = names
+        .iter()
+        .find_map(|name| visible(snapshot, principal).find(|token| short_name(&token.name) == *name));
+    found.ok_or_else(|| ApiError::not_found(format!("there is no token {name}; see `tollgate token list`")))
 }
 
 /// Gives the organization, team and user of a token their known spellings. Returns the warnings.

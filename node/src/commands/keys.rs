@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use serde_json::{Map, json};
 use tollgate_admin_types::error::ErrorResponse;
 use tollgate_admin_types::keys::{AddedKey, KeyChange, KeyChangeResult, KeyExpiry, KeyList};
-use tollgate_identity::secret;
+use tollgate_identity::{person, secret};
 
-use super::admin_client::{RequestBody, post_json, send_request};
+use super::admin_client::{AdminResponse, RequestBody, post_json, send_request};
 use super::fail;
 use super::output::{align, parse_response, print_result, print_warning, show};
 use super::times::format_time;
@@ -68,7 +68,10 @@ fn create(
 }
 
 fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, String> {
-    let (consumer, name) = split_key_name(old)?;
+    // The error does not quote the text, which may be a key's value.
+    let (consumer, name) = split_key_name(old).ok_or(
+        "expected CONSUMER/KEY, as shown by `tollgate key list`. Only `tollgate key delete` takes a key's value",
+    )?;
     let (key, hash) = secret::generate(secret::KEY_PREFIX);
     // `like` makes the node give the new key the old one's limits (`limitedTo`) and buckets.
     let spec = Map::from_iter([("hash".to_owned(), hash.into()), ("like".to_owned(), name.into())]);
@@ -95,20 +98,17 @@ fn add_key(target: &AdminArgs, request: &KeyChange) -> Result<String, String> {
 }
 
 fn delete(target: &AdminArgs, key: &str) -> Result<ExitCode, String> {
-    let (consumer, name) = split_key_name(key)?;
-    let request =
-        KeyChange { consumer: consumer.to_owned(), remove: Some(name.to_owned()), ..KeyChange::default() };
-    let response = send_request(target, Method::POST, PATH, Some(RequestBody::json(&request)))?;
+    let response = request_removal(target, key)?;
 
     // The body is either an error or a result. Both are parsed first, because `into_text` consumes the response.
-    let is_partly_revoked =
-        response.json::<ErrorResponse>().is_some_and(|body| body.error.revocation.is_some());
+    let is_partly_revoked = is_partly_revoked(&response);
     let result: KeyChangeResult = response.json().unwrap_or_default();
     if let Err(message) = response.into_text(target) {
         let failure = fail(&message);
         return Ok(if is_partly_revoked { PARTLY_REVOKED.into() } else { failure });
     }
 
+    // An older node does not say which key it has removed, but it takes only names.
     let key = result.removed.as_deref().map_or(key, without_default_namespace);
     match &result.revocation {
         // An older node does not ask for confirmations.
@@ -124,14 +124,35 @@ fn delete(target: &AdminArgs, key: &str) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Asks the node to remove the key with this name or value. Of a value, only the hash is sent.
+fn request_removal(target: &AdminArgs, key: &str) -> Result<AdminResponse, String> {
+    let remove = |consumer: &str, key: String| {
+        let request = KeyChange { consumer: consumer.to_owned(), remove: Some(key), ..KeyChange::default() };
+        send_request(target, Method::POST, PATH, Some(RequestBody::json(&request)))
+    };
+    let by_value = || remove("", secret::hash(key.trim()));
+    let Some((consumer, name)) = split_key_name(key) else { return by_value() };
+
+    let by_name = remove(consumer, name.to_owned())?;
+    if !by_name.status.is_client_error() {
+        return Ok(by_name);
+    }
+    // A value from a manifest can look like a name.
+    let by_value = by_value()?;
+    Ok(if by_value.status.is_success() || is_partly_revoked(&by_value) { by_value } else { by_name })
+}
+
+fn is_partly_revoked(response: &AdminResponse) -> bool {
+    response.json::<ErrorResponse>().is_some_and(|body| body.error.revocation.is_some())
+}
+
 fn without_default_namespace(name: &str) -> &str {
     name.strip_prefix("default/").unwrap_or(name)
 }
 
 /// Splits `CONSUMER/KEY`. The consumer may include its namespace.
-fn split_key_name(key: &str) -> Result<(&str, &str), String> {
-    let named = key.rsplit_once('/').filter(|(consumer, name)| !consumer.is_empty() && !name.is_empty());
-    named.ok_or_else(|| format!("expected CONSUMER/KEY, as shown by `tollgate key list`, got `{key}`"))
+fn split_key_name(key: &str) -> Option<(&str, &str)> {
+    key.rsplit_once('/').filter(|(consumer, name)| !consumer.is_empty() && person::is_label(name))
 }
 
 fn format_keys(list: &KeyList) -> String {

@@ -5,7 +5,9 @@ use std::process::ExitCode;
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
+use tollgate_admin_types::resources::ChangeResult;
 use tollgate_admin_types::tokens::{NewToken, TokenList, TokenSpec, TokenStatus};
+use tollgate_identity::secret;
 
 use super::admin_client::{call_admin, post_json};
 use super::output::{align, parse_response, print_result, print_warning, show};
@@ -20,10 +22,7 @@ pub(crate) fn run(TokenArgs { command, target }: &TokenArgs) -> ExitCode {
         None => print_result(model_token(target)),
         Some(TokenCommand::Create(args)) => print_result(create(args)),
         Some(TokenCommand::List(query_args)) => show(query_args, PATH, format_tokens),
-        Some(TokenCommand::Delete { name, target }) => {
-            let path = format!("{PATH}/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
-            print_result(call_admin(target, Method::DELETE, &path).map(|_| format!("{name} is deleted\n")))
-        }
+        Some(TokenCommand::Delete { name, target }) => print_result(delete(target, name)),
     }
 }
 
@@ -63,6 +62,20 @@ fn create(
     let expiry = not_after.map(|at| format!(" (valid until {at})")).unwrap_or_default();
     eprintln!("{name}{expiry} is created. The token is not shown again:");
     Ok(token + "\n")
+}
+
+/// Deletes a token by its name or by its value. A value is neither sent nor printed.
+fn delete(target: &AdminArgs, token: &str) -> Result<String, String> {
+    let send = |name: &str| {
+        call_admin(target, Method::DELETE, &format!("{PATH}/{}", utf8_percent_encode(name, NON_ALPHANUMERIC)))
+    };
+    if !secret::is_generated(secret::TOKEN_PREFIX, token.trim()) {
+        send(token)?;
+        return Ok(format!("{token} is deleted\n"));
+    }
+    let result: ChangeResult = parse_response(&send(&secret::hash(token.trim()))?)?;
+    let deleted = result.resources.first().map_or("the token", |change| &change.resource);
+    Ok(format!("{deleted} is deleted\n"))
 }
 
 fn format_tokens(list: &TokenList) -> String {

@@ -26,7 +26,7 @@ pub(crate) enum KeyCommand {
     ///
     /// If the cluster leader is unreachable, the key is revoked only on the reachable nodes, and the exit code is 3.
     Delete {
-        /// The key to revoke, as CONSUMER/KEY (see `key list`).
+        /// The key to revoke, as CONSUMER/KEY (see `key list`), or the key itself.
         key: String,
         #[command(flatten)]
         target: AdminArgs,

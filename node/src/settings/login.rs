@@ -37,7 +37,7 @@ pub(crate) enum TokenCommand {
     List(QueryArgs),
     /// Delete a token.
     Delete {
-        /// The token's name (see `token list`).
+        /// The token's name (see `token list`), or the token itself.
         name: String,
         #[command(flatten)]
         target: AdminArgs,

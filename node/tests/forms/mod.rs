@@ -4,4 +4,5 @@ mod clouds;
 mod lists;
 mod providers;
 mod routing;
+mod secrets;
 mod site;

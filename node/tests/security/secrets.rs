@@ -46,6 +46,7 @@ fn failing_requests() -> Vec<TestRequest> {
         TestRequest::get("/asked"),
         TestRequest::post("/mcp", initialize.to_string())
             .header("accept", "application/json, text/event-stream"),
+        TestRequest::chat("checked"),
         TestRequest::chat("exchanged"),
         TestRequest::chat("federated"),
     ];

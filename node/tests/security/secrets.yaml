@@ -73,7 +73,7 @@ metadata:
 spec:
   parentRefs: [{name: tollgate}]
   rules:
-  - models: [gpt]
+  - models: [gpt, checked]
     backendRefs: [{name: keyed, headerMutation: {set: [{name: x-route-token, value: Bearer PLANTED-route-header}]}}]
   - {models: [exchanged], backendRefs: [{name: exchanged}]}
   - {models: [federated], backendRefs: [{name: federated}]}
@@ -151,6 +151,21 @@ spec:
     kind: Backend
     name: server
     securityPolicy: {tokenExchange: {stsEndpoint: "http://127.0.0.1:9999/sts?key=PLANTED-sts"}}
+---
+kind: Guardrail
+metadata: {name: checked}
+spec:
+  match: {models: [checked]}
+  rules:
+  - name: check
+    service:
+      type: Generic
+      url: http://127.0.0.1:9999/0123456789-PLANTED-hook
+      parameters: {api_key: PLANTED-parameter, nested: [{token: PLANTED-nested}]}
+---
+kind: BillingAccount
+metadata: {name: bills}
+spec: {provider: OpenAI, adminKeyRef: {name: keys, key: token}, url: "http://127.0.0.1:9999/0123456789-PLANTED-bills"}
 ---
 # An invalid resource keeps its secret too.
 kind: AIServiceBackend

@@ -178,3 +178,41 @@ async fn a_permission_for_a_teams_content_does_not_grow_with_another_role() {
         world.run(&lead, "token create script --role member --read-content", 1).await.contains("only admins")
     );
 }
+
+#[tokio::test]
+async fn a_leaked_value_is_revoked_and_never_printed() {
+    let world = World::start().await;
+    let declared = "kind: Consumer\nmetadata: {name: app}\n\
+        spec: {apiKeys: [{key: Zm9v/YmFy+w==}, {key: looks/like-a-name}, {key: sk-stays}]}";
+    world.apply(declared, 0).await;
+    let created = secret(&world.run(ADMIN, "key create indexer", 0).await);
+    let (member, _) = world.sign_in("mia", &["team-search"]).await;
+    let own = secret(&world.run(&member, "key create", 0).await);
+
+    let foreign = world.run(&member, &format!("key delete {created}"), 1).await;
+    assert_eq!(
+        foreign,
+        world.run(&member, "key delete sk-unknown", 1).await,
+        "a foreign key is an unknown one"
+    );
+    assert!(!world.run(ADMIN, &format!("key replace {created}"), 1).await.contains(&created));
+    for (token, key, name) in [
+        (ADMIN, &*created, "indexer/key-1"),
+        (ADMIN, "Zm9v/YmFy+w==", "app/key-1"),
+        (ADMIN, "looks/like-a-name", "app/key-2"),
+        (&*member, &*own, "mia-at-example.com/key-1"),
+    ] {
+        assert_eq!(world.chat(key, "small").await, 200, "{name}");
+        let output = world.run(token, &format!("key delete {key}"), 0).await;
+        assert!(output.contains(name) && !output.contains(key), "{output}");
+        assert_eq!(world.chat(key, "small").await, 401, "{name}");
+    }
+    assert!(!world.run(ADMIN, &format!("key delete {created}"), 1).await.contains(&created));
+    assert_eq!(world.chat("sk-stays", "small").await, 200);
+
+    let token = secret(&world.run(ADMIN, "token create script --role admin", 0).await);
+    assert!(!world.run(&member, &format!("token delete {token}"), 1).await.contains(&token));
+    let output = world.run(ADMIN, &format!("token delete {token}"), 0).await;
+    assert!(output.contains("script") && !output.contains(&token), "{output}");
+    assert!(!world.is_signed_in(&token).await);
+}

@@ -105,8 +105,9 @@ impl ConsumerTable {
     /// Looks up an API key and checks its expiry against the Unix time `now_s`.
     pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&KeyRecord, KeyRejection> {
         // If a manifest's `$ALICE_KEY` was never substituted, that text became the key. Anyone who can read the
-        // manifest knows it, so such keys are never accepted.
-        if str::from_utf8(presented).is_ok_and(crate::is_unexpanded_variable) {
+        // manifest knows it, so such keys are never accepted. The same goes for the placeholder of a hidden key.
+        let is_public = |text: &str| crate::is_unexpanded_variable(text) || text == crate::REDACTED;
+        if str::from_utf8(presented).is_ok_and(is_public) {
             return Err(KeyRejection::Unknown);
         }
         let record = self.enabled(&Digest::of(presented)).ok_or(KeyRejection::Unknown)?;

@@ -50,6 +50,7 @@ pub(super) async fn edit(
     AdminRequest { admin, principal, operator, body, .. }: AdminRequest,
 ) -> JsonResult<KeyChangeResult> {
     let mut request: KeyChange = body.json().await?;
+    let removed_hash = name_hashed_key(&mut request, &admin, &principal).await?;
     let removal = removal(&request, &admin, &principal, &operator)?;
     if let Some(Removal { key, local }) = &removal
         && revocation::is_partitioned(&admin).await
@@ -70,6 +71,11 @@ pub(super) async fn edit(
     let last = Mutex::new(Outcome::default());
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
         principal.check_active(&admin.gateway.config.latest())?;
+        if let Some((hash, Removal { key, .. })) = removed_hash.as_ref().zip(removal.as_ref())
+            && snapshot.consumers.hash_of(key).as_ref() != Some(hash)
+        {
+            return Err(ApiError::conflict(format!("nothing was changed: {key} has just been changed")));
+        }
         let (sources, outcome) =
             edit::apply(&request, &principal, &used_names, Current { resources, snapshot })?;
         *last.lock().unwrap_or_else(PoisonError::into_inner) = outcome;
@@ -116,6 +122,41 @@ pub(super) async fn delete(
 /// The key's name within its Consumer.
 pub(super) fn short_name(KeyRecord { consumer, key, .. }: &KeyRecord) -> &str {
     key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/')
+}
+
+/// If the request only removes a key by its hash, makes it name that key, and returns the hash. A key outside the
+/// caller's scope counts as unknown.
+async fn name_hashed_key(
+    request: &mut KeyChange,
+    admin: &Admin,
+    principal: &Principal,
+) -> Result<Option<String>, ApiError> {
+    let KeyChange { consumer, remove: Some(hash), add: None, end: None, .. } = &*request else {
+        return Ok(None);
+    };
+    if !consumer.is_empty() || !hash.starts_with(secret::HASH_PREFIX) {
+        return Ok(None);
+    }
+    let hash = hash.to_ascii_lowercase();
+
+    let config = admin.gateway.config.latest();
+    let record = config.snapshot.consumers.by_hash(&hash).filter(|KeyRecord { consumer, .. }| {
+        let user = consumer.user.as_deref();
+        principal.sees(consumer.team.as_deref(), user) || principal.is_user(user)
+    });
+    let Some(record) = record else {
+        if revocation::is_partitioned(admin).await {
+            return Err(ApiError::unavailable(
+                "nothing was revoked: this node has no key with this value, and cannot reach the cluster leader",
+            ));
+        }
+        return Err(ApiError::not_found(
+            "no key has this value. To name a key, use CONSUMER/KEY, as shown by `tollgate key list`",
+        ));
+    };
+    request.consumer.clone_from(&record.consumer.full_name);
+    request.remove = Some(short_name(record).to_owned());
+    Ok(Some(hash))
 }
 
 /// Returns `None` unless the change only removes a key.

@@ -11,7 +11,7 @@ use http::{HeaderValue, Uri};
 use serde_json::{Value, json};
 use tollgate_admin_types::providers::FieldValues;
 use tollgate_crds::providers::Provider;
-use tollgate_crds::{AwsKeys, Backend, ResourceName, Sensitive, ServiceAccount};
+use tollgate_crds::{AwsKeys, Backend, REDACTED, ResourceName, Sensitive, ServiceAccount};
 
 use super::failure::{Cause, Failure};
 use super::presets::{
@@ -36,6 +36,7 @@ pub(super) enum Credential {
 }
 
 /// The resources of one provider.
+#[derive(Clone)]
 pub(super) struct Draft {
     /// The spec of the AIServiceBackend.
     pub(super) spec: Value,
@@ -186,6 +187,9 @@ impl BaseUrl {
     /// Errors do not quote the URL, which may hold a key.
     fn parse(text: &str) -> Result<Self, Failure> {
         let invalid = |message: &str| Cause::InvalidUrl.because(message);
+        if text.contains(REDACTED) {
+            return Err(invalid("The URL has a hidden part, shown as REDACTED. Enter the whole URL."));
+        }
         let (scheme, rest) = text.split_once("://").unwrap_or_default();
         let scheme = scheme.to_ascii_lowercase();
         if scheme != "http" && scheme != "https" {
@@ -340,6 +344,10 @@ fn credential_field(values: &FieldValues, field: &str) -> Result<Option<String>,
     if !value.is_ascii() || HeaderValue::from_str(value).is_err() {
         let message =
             format!("The field {field} has a line break or a character that no key has. Copy it again.");
+        return Err(Cause::Credential.because(message));
+    }
+    if value.contains(REDACTED) {
+        let message = format!("The field {field} has the placeholder {REDACTED}. Enter the secret itself.");
         return Err(Cause::Credential.because(message));
     }
     Ok(Some(value.to_owned()))

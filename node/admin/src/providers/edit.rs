@@ -4,6 +4,7 @@
 //! that targets the backend and usually names a Secret. Several backends can share a policy or a Secret.
 //!
 //! A saved credential is never sent to a new address: a change of any other field needs the credential entered again.
+//! For the secrets that a form cannot show, see [`mutations`].
 
 use serde_json::Value;
 use tollgate_admin_types::error::ApiError;
@@ -14,6 +15,7 @@ use tollgate_config::resource_map::of_kind;
 use tollgate_crds::{Backend, GoogleAccount, ResourceName, Snapshot};
 
 use super::draft::{BACKEND, Credential, Draft, POLICY, SECRET, filled, is_same_url};
+use super::mutations;
 use super::presets::{self, Preset, URL, is_credential};
 use crate::forms::{self, Written};
 use crate::routing::Editor;
@@ -80,6 +82,7 @@ pub(super) fn update(
     };
 
     let draft = Draft::new(preset, name, &values)?;
+    mutations::check_address(current.resources, backend, &draft)?;
     let mut spec = object["spec"].as_object().cloned().unwrap_or_default();
     spec.retain(|field, _| !CONNECTION_FIELDS.contains(&field.as_str()));
     spec.extend(draft.spec.as_object().cloned().unwrap_or_default());
@@ -181,9 +184,15 @@ pub(super) fn new_settings(
     let saved_preset = Preset::of(backend);
     let preset = preset.map(Preset::named).transpose()?.or(saved_preset);
     let mut saved = presets::settings(backend);
+    let mut values = values.clone();
     // The form shows the URL redacted, and may send it back like that.
+    if let (Some(url), Some(old)) = (values.get_mut(URL), saved.get(URL))
+        && tollgate_crds::redact_url(old) == *url
+    {
+        url.clone_from(old);
+    }
     let is_saved = |field: &str, value: &str| match saved.get(field) {
-        Some(old) if field == URL => is_same_url(old, value) || tollgate_crds::redact_url(old) == value,
+        Some(old) if field == URL => is_same_url(old, value),
         old => old.is_some_and(|old| old == value),
     };
     let mut changed = values.clone();
@@ -206,7 +215,7 @@ pub(super) fn new_settings(
     if is_cloud && saved.get(URL).is_some_and(is_public) {
         saved.remove(URL);
     }
-    let mut all = if is_same_preset { saved } else { values.clone() };
+    let mut all = if is_same_preset { saved } else { values };
     all.extend(changed);
     Ok(Some(NewSettings { preset, values: all }))
 }

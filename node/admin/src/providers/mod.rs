@@ -10,6 +10,7 @@ mod client;
 mod draft;
 mod edit;
 mod failure;
+mod mutations;
 mod presets;
 mod probe;
 

@@ -26,7 +26,8 @@ pub struct KeyChange {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<KeyExpiry>,
     /// The name of a key to revoke immediately. If this is the only change and the cluster leader is unreachable, the
-    /// key is revoked on the reachable nodes, and the response is a 503 with `error.revocation`.
+    /// key is revoked on the reachable nodes, and the response is a 503 with `error.revocation`. Without `consumer`,
+    /// it can be the key's hash instead, as `sha256:` followed by 64 hex digits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remove: Option<String>,
 }

@@ -95,8 +95,12 @@ fn mark_usage_without_key(account: &BillingAccount, invoice: &mut Invoice) {
     }
 }
 
+/// Hides the admin key, and the possible keys in the path of the account's URL.
 fn redact(account: &BillingAccount, text: &str) -> String {
-    text.replace(account.admin_key.expose(), "[redacted]")
+    // The scheme, an empty segment and the host come before the path.
+    let in_path = account.url.split('/').skip(3).filter(|segment| tollgate_crds::may_be_key(segment));
+    let secrets = in_path.chain([account.admin_key.expose()]);
+    secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "[redacted]"))
 }
 
 /// The note that the report shows if the provider's API keys cannot be listed. The amounts do not depend on them.
