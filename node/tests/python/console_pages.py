@@ -59,7 +59,9 @@ def enter_with_token(page, node, token):
 
 def click(page, label):
     """Clicks a button of the open dialog, or else of the page."""
-    scope = page.locator("dialog") if page.locator("dialog").count() else page
+    # A closed dialog stays in the document until its `close` event is handled.
+    dialog = page.locator("dialog[open]")
+    scope = dialog if dialog.count() else page
     scope.get_by_role("button", name=label, exact=True).click()
 
 
