@@ -25,6 +25,8 @@ pub(crate) struct DiskProbe {
 struct TestWrite {
     ended: Instant,
     succeeded: bool,
+    /// Whether the file system reported too little free space at that time.
+    looked_full: bool,
 }
 
 impl DiskProbe {
@@ -32,19 +34,25 @@ impl DiskProbe {
         Self { directory, last_write: Mutex::default() }
     }
 
-    /// Whether the disk has room and takes writes. While the disk is full, this is cheap and writes nothing.
+    /// Whether the disk has room and takes writes. This is cheap enough to poll.
     pub(crate) fn has_room(&self) -> bool {
+        let looks_full = free_bytes(&self.directory).is_some_and(|free| free < FILE_BYTES as u64);
+        self.takes_writes(looks_full)
+    }
+
+    /// Repeats the test write if its result is old, or if space has been freed since. The write is tried even if the
+    /// disk looks full, because the reported free space leaves out the blocks that are reserved for root.
+    fn takes_writes(&self, looks_full: bool) -> bool {
         let mut last_write = lock(&self.last_write);
-        if free_bytes(&self.directory).is_some_and(|free| free < FILE_BYTES as u64) {
-            return false;
-        }
-        if let Some(write) = *last_write
-            && write.ended.elapsed() < RESULT_LIFETIME
-        {
-            return write.succeeded;
+        if let Some(write) = *last_write {
+            let is_recent = write.ended.elapsed() < RESULT_LIFETIME;
+            let is_space_freed = write.looked_full && !looks_full;
+            if is_recent && !is_space_freed {
+                return write.succeeded;
+            }
         }
         let succeeded = self.write_test_file();
-        *last_write = Some(TestWrite { ended: Instant::now(), succeeded });
+        *last_write = Some(TestWrite { ended: Instant::now(), succeeded, looked_full: looks_full });
         succeeded
     }
 
@@ -71,6 +79,24 @@ mod tests {
             }
         });
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_disk_that_looks_full_but_takes_writes_has_room() {
+        let directory = tempfile::tempdir().unwrap();
+        let looks_full = true;
+        assert!(DiskProbe::new(directory.path().to_owned()).takes_writes(looks_full));
+    }
+
+    #[test]
+    fn freed_space_is_tested_at_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let probe = DiskProbe::new(directory.path().to_owned());
+        let obstacle = directory.path().join("room");
+        fs::create_dir(&obstacle).unwrap();
+        assert!(!probe.takes_writes(true));
+        fs::remove_dir(&obstacle).unwrap();
+        assert!(probe.takes_writes(false));
     }
 
     #[test]
