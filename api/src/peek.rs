@@ -26,14 +26,13 @@ use crate::terms::{BillingTerms, TermValue};
 const DEFAULT_MODERATION_MODEL: &str = "omni-moderation-latest";
 
 /// The request fields that routing and admission need, read in one pass. Later steps add what the body does not show:
-/// `alias`, `as_list`, `keeps_vectors`, `is_adapted` and `dropped`.
+/// `as_list`, `keeps_vectors`, `is_adapted` and `dropped`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Peek {
-    /// The requested model, never empty. If the request has only a prompt stored at OpenAI, this is the prompt's ID.
-    pub model: String,
-    /// The name that the client wrote, if it is an alias for `model`.
-    pub alias: Option<Box<str>>,
+    /// The model as the client wrote it, which may be an alias. Never empty. If the request has only a prompt stored at
+    /// OpenAI, this is the prompt's ID.
+    pub written_model: String,
     /// The client requests a streamed response.
     pub stream: bool,
     /// The client's output token cap: `max_output_tokens`, or the larger of `max_tokens` and `max_completion_tokens`.
@@ -73,11 +72,6 @@ pub struct Peek {
 }
 
 impl Peek {
-    /// The model as the client named it.
-    pub fn written_model(&self) -> &str {
-        self.alias.as_deref().unwrap_or(&self.model)
-    }
-
     /// Finds the fields of a form again after their values were changed.
     pub fn reread_form(&mut self, content_type: &str, body: &[u8]) -> Result<(), Malformed> {
         if self.form.is_some() {
@@ -136,7 +130,7 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
     };
     let stream = stream && supports_stream(endpoint);
     let end_user = form.text(body, "user")?.map(|user| scan::range(body, user.as_bytes()));
-    Ok(Peek { model, stream, end_user, form: Some(form), ..Peek::default() })
+    Ok(Peek { written_model: model, stream, end_user, form: Some(form), ..Peek::default() })
 }
 
 /// Validates that `body` is one complete JSON object and extracts the fields. Duplicates of these fields are refused.
@@ -179,8 +173,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     }
     let end_user = fields.end_user(endpoint, body);
     Ok(Peek {
-        model,
-        alias: None,
+        written_model: model,
         stream,
         output_cap,
         has_output_cap_field,

@@ -9,7 +9,7 @@ use crate::endpoint::Endpoint::{
 fn peeked(stream: bool, output_cap: Option<u64>, asks_usage: bool) -> Peek {
     let names_output_cap = output_cap.is_some();
     Peek {
-        model: "m".to_owned(),
+        written_model: "m".to_owned(),
         stream,
         output_cap,
         has_output_cap_field: names_output_cap,
@@ -110,7 +110,8 @@ fn gemini_model_and_stream_come_from_the_path() {
     for (body, expected) in rows {
         match (cap(body), expected) {
             (Ok(peek), Ok(output_cap)) => {
-                let whole = Peek { model: "m".to_owned(), stream: true, output_cap, ..Peek::default() };
+                let whole =
+                    Peek { written_model: "m".to_owned(), stream: true, output_cap, ..Peek::default() };
                 assert_eq!(peek, whole, "{body}");
             }
             (Err(refused), Err(param)) => assert_eq!(refused.param.as_deref().unwrap_or(""), param, "{body}"),
@@ -150,7 +151,7 @@ fn reads_multipart_form_fields() {
         match (peek_by_content_type(endpoint, content_type, body(fields).as_bytes()), expected) {
             (Ok(peek), Ok(stream)) => {
                 assert_eq!(
-                    (peek.stream, &*peek.model, peek.form.is_some()),
+                    (peek.stream, &*peek.written_model, peek.form.is_some()),
                     (stream, "m", true),
                     "{fields:?}"
                 );

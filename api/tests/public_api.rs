@@ -16,7 +16,7 @@ use tollgate_api::providers::provider;
 fn stream_is_metered_when_the_client_did_not_request_usage() {
     let body = Bytes::from(r#"{"model":"cheap","stream":true,"messages":[]}"#);
     let peeked = peek(Endpoint::ChatCompletions, &body).unwrap();
-    assert_eq!((&*peeked.model, peeked.stream, peeked.output_cap), ("cheap", true, None));
+    assert_eq!((&*peeked.written_model, peeked.stream, peeked.output_cap), ("cheap", true, None));
 
     let target = Target {
         schema: Schema::OpenAi,

@@ -90,7 +90,7 @@ pub(super) fn translate(
         if is_intermediate { ChatFields::for_gateway(target.chat_fields()) } else { target.chat_fields() };
     Some((from.decode_request)(body).and_then(|request| {
         // Some dialects have the model and the stream flag in the path instead of the body.
-        let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
+        let mut request = Request { model: peek.written_model.clone(), stream: peek.stream, ..request };
         // Hints are optional settings. Note them now, to report those that are missing from the encoded body.
         let requested_hints = dropped_hints::requested(&request);
 

@@ -11,7 +11,7 @@ use crate::wire::Wire;
 
 /// Whether the client named the model itself, possibly after a prefix such as `openai/`.
 pub(super) fn names_model(peek: &Peek, model: &str) -> bool {
-    peek.written_model().strip_suffix(model).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
+    peek.written_model.strip_suffix(model).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
 }
 
 /// Fits the settings of a body in the format `wire`. Returns the fields that this added.

@@ -329,7 +329,7 @@ fn passthrough_draft(
     target: &Target<'_>,
 ) -> Result<Draft, Untranslatable> {
     let mut draft = Draft::read(body.clone());
-    if peek.written_model() != target.model {
+    if peek.written_model != target.model {
         let field = if is_for_agent(&draft, wire) { AGENT } else { "model" };
         draft.set(field, json_string(target.model));
     }
@@ -426,7 +426,7 @@ fn pass_form(
     let wire = (provider.wire)(endpoint).ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
     let address = Address { client: Some(client_headers), ..target.address(wire, peek) };
     let mut draft = FormDraft::new(form, body);
-    if peek.written_model() != target.model {
+    if peek.written_model != target.model {
         draft.set("model", Bytes::from(target.model.to_owned()));
     }
     draft.mutate(target.edits);

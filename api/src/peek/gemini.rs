@@ -47,7 +47,15 @@ pub(super) fn peek(PathParams { model, stream }: &PathParams, body: &[u8]) -> Re
         ..BillingTerms::default()
     };
     let reasoning = config.map_or(0, |config| reasoning::checksum(CONFIG[0], config));
-    Ok(Peek { model: model.clone(), stream: *stream, output_cap, reasoning, terms, index, ..Peek::default() })
+    Ok(Peek {
+        written_model: model.clone(),
+        stream: *stream,
+        output_cap,
+        reasoning,
+        terms,
+        index,
+        ..Peek::default()
+    })
 }
 
 fn output_cap(config: &str) -> Result<Option<u64>, Malformed> {

@@ -32,7 +32,7 @@ pub(crate) fn all() -> Vec<(Endpoint, Schema, ResponseContext)> {
 
 fn replies(endpoint: Endpoint, schema: Schema, body: &Value) -> Option<ResponseContext> {
     let body = Bytes::from(body.to_string());
-    let named = Peek { model: "m".to_owned(), stream: true, ..Peek::default() };
+    let named = Peek { written_model: "m".to_owned(), stream: true, ..Peek::default() };
     let peeked = peek(endpoint, &body).unwrap_or(named);
     let edits = BodyEdits::default();
     let target = target(schema, &edits, None);

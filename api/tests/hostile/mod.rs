@@ -82,7 +82,7 @@ fn requests() {
         let body = mutate::structure(rng, &body);
         let body = Bytes::from(if rng.below(2) == 0 { mutate::bytes(rng, &body, &other) } else { body });
         for endpoint in Endpoint::ALL {
-            let named = Peek { model: "m".to_owned(), stream: true, ..Peek::default() };
+            let named = Peek { written_model: "m".to_owned(), stream: true, ..Peek::default() };
             let peeked = peek(endpoint, &body);
             // `peek` must reject invalid JSON.
             assert!(peeked.is_err() || serde_json::from_slice::<IgnoredAny>(&body).is_ok(), "{endpoint:?}");

@@ -54,7 +54,7 @@ fn tools_calls_and_schemas_are_translated_in_linear_time() {
         (Endpoint::GenerateContent, calls),
     ] {
         let edits = BodyEdits::default();
-        let peek = Peek { model: "m".to_owned(), ..Peek::default() };
+        let peek = Peek { written_model: "m".to_owned(), ..Peek::default() };
         let target = exchanges::target(Schema::Anthropic, &edits, Some(9));
         prepare(endpoint, &HeaderMap::new(), &Bytes::from(body), &peek, &target).unwrap();
     }

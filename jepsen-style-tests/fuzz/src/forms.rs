@@ -48,7 +48,10 @@ fn check_rewriting(endpoint: Endpoint, content_type: &str, body: &Bytes) -> bool
     let Ok(request) = prepare(endpoint, &headers, body, &peeked, &target) else { return false };
 
     let sent = peek_by_content_type(endpoint, content_type, &request.body.concat());
-    assert_eq!(sent.map(|peeked| peeked.model).map_err(|error| error.message), Ok(target.model.to_owned()));
+    assert_eq!(
+        sent.map(|peeked| peeked.written_model).map_err(|error| error.message),
+        Ok(target.model.to_owned())
+    );
     true
 }
 

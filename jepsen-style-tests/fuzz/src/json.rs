@@ -45,7 +45,7 @@ fn check_request(variant: u8, body: &Bytes) -> bool {
         peek(endpoint, body).inspect(|peeked| {
             // Otherwise a request could be billed as one model and served as another.
             if let Some(model) = value.as_ref().and_then(|value| value["model"].as_str()) {
-                assert_eq!(peeked.model, model);
+                assert_eq!(peeked.written_model, model);
             }
         })
     };

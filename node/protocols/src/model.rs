@@ -47,7 +47,7 @@ pub async fn serve(
         return Err(refusal);
     }
 
-    context.original_model.clone_from(&call.peek.model);
+    context.original_model.clone_from(&call.peek.written_model);
     context.streamed = call.peek.stream;
     let authorized = ingress.authorize(call, context).await?;
     authorized.admit(context).await?.call_model(context).await

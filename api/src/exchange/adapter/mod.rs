@@ -183,7 +183,7 @@ impl Adapter {
         body: &Bytes,
         dropped: &mut Dropped,
     ) -> Result<Bytes, Untranslatable> {
-        let peek = Peek { model: self.model.clone(), stream: self.stream, ..Peek::default() };
+        let peek = Peek { written_model: self.model.clone(), stream: self.stream, ..Peek::default() };
         let target = Target {
             schema: if self.endpoint == Endpoint::Messages { Schema::AwsAnthropic } else { Schema::OpenAi },
             version: None,

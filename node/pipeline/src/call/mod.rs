@@ -8,6 +8,7 @@ pub mod client;
 pub mod connection;
 pub mod headers;
 pub mod kind;
+pub mod model;
 pub mod plan;
 pub(crate) mod preference;
 pub mod response;
@@ -25,7 +26,6 @@ use http_body_util::{Either, Full};
 use hyper::body::Body as _;
 use hyper::body::Incoming as IncomingBody;
 use hyper::upgrade::OnUpgrade;
-use tollgate_api::error::Malformed;
 use tollgate_api::peek::Peek;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{InboundPort, ListenerId};
@@ -37,6 +37,7 @@ use crate::state::gateway::Gateway;
 use client::Remote;
 use connection::Connection;
 use kind::Kind;
+use model::Model;
 
 /// The header by which rules match the model. It is set from the body and replaces any value that the client sent.
 pub const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
@@ -84,8 +85,10 @@ pub struct Call {
     pub(crate) unread_body: Option<IncomingBody>,
     /// Set if the client asks to switch protocols, for example to WebSocket.
     pub(crate) upgrade: Option<Upgrade>,
-    /// The fields of `body` that routing and admission need, such as the model.
+    /// The fields of `body` that routing and admission need.
     pub peek: Peek,
+    /// Empty until the call enters the driver.
+    pub model: Model,
     /// For a turn of a Realtime session, the max input tokens. The provider keeps the conversation, so the body does
     /// not show its size.
     pub(crate) session_tokens: Option<u64>,
@@ -149,6 +152,7 @@ impl Call {
             unread_body: None,
             upgrade: None,
             peek: Peek::default(),
+            model: Model::default(),
             session_tokens: None,
             memory: ingress.gateway.body_memory.empty_permit(),
             connection: None,
@@ -162,7 +166,7 @@ impl Call {
         Self { kind, ..self }
     }
 
-    /// Copies the call without its body, upgrade and connection. The copy has an empty memory permit for the same
+    /// Copies the call without its body, model, upgrade and connection. The copy has an empty memory permit for the same
     /// consumer.
     #[must_use]
     pub fn without_body(&self) -> Self {
@@ -173,6 +177,7 @@ impl Call {
             host: self.host.clone(),
             remote: self.remote.clone(),
             peek: Peek::default(),
+            model: Model::default(),
             body: Bytes::new(),
             unread_body: None,
             upgrade: None,
@@ -182,7 +187,12 @@ impl Call {
         }
     }
 
-    /// Replaces the body, and routes the call by its model. The previous body's memory is released.
+    /// Like [`Call::without_body`], but the copy has the same model.
+    pub(crate) fn of_same_model(&self) -> Self {
+        Self { model: self.model.clone(), ..self.without_body() }
+    }
+
+    /// Replaces the body, but not [`Call::model`]. The previous body's memory is released.
     pub fn set_content(&mut self, CallContent { body, peek }: CallContent) -> Result<(), Refusal> {
         self.memory.shrink_to(0);
         self.memory.grow(body.len())?;
@@ -198,35 +208,11 @@ impl Call {
         self.body = body;
     }
 
-    /// Stores the fields that were read from the body, and copies the model into [`MODEL_HEADER`] for routing. A name
-    /// that is not a valid header value cannot match any rule, so it is refused as unknown.
+    /// Stores the fields that were read from the body.
     pub fn set_peek(&mut self, peek: Peek) -> Result<(), Refusal> {
-        let model = &peek.model;
-        if model.len() > MAX_MODEL_BYTES {
-            let message = format!("`model` has {} bytes; the limit is {MAX_MODEL_BYTES}", model.len());
-            return Err(Refusal::Malformed(Malformed::at("model", message)));
-        }
-        let unknown = |_| Refusal::UnknownModel { model: model.escape_default().to_string() };
-        self.headers.insert(MODEL_HEADER, HeaderValue::from_str(model).map_err(unknown)?);
+        model::header_value(&peek.written_model)?;
         self.peek = peek;
         Ok(())
-    }
-
-    /// If the call's model is one of the consumer's aliases, replaces it with the real model. Returns whether it did.
-    pub(crate) fn resolve_alias(&mut self, consumer: &tollgate_crds::Consumer) -> Result<bool, Refusal> {
-        let Some(model) = self.alias_target(consumer) else { return Ok(false) };
-        let peek = std::mem::take(&mut self.peek);
-        self.set_peek(Peek { model: model.clone(), alias: Some(peek.model.into()), ..peek })?;
-        Ok(true)
-    }
-
-    /// The model that the call's model stands for, if that is one of the consumer's aliases. An alias is resolved only
-    /// once, and only for a call to a model.
-    pub(crate) fn alias_target<'c>(&self, consumer: &'c tollgate_crds::Consumer) -> Option<&'c String> {
-        if self.kind.endpoint().is_none() || self.peek.alias.is_some() {
-            return None;
-        }
-        consumer.model_aliases.get(&self.peek.model)
     }
 
     /// The URL by which the client has reached the gateway.

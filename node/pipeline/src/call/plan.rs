@@ -97,7 +97,7 @@ impl<'a> Routed<'a> {
     /// Looks up what a candidate's model accepts. A reservation's account has the result cached.
     pub(crate) fn model_rules(self, candidate: usize) -> ModelRules {
         let candidate = &self.plan.rule.candidates[candidate];
-        let model = candidate.model(&self.call.peek.model);
+        let model = candidate.model(self.call.model.name());
         self.plan.config.snapshot.quota.prices.rules(&candidate.backend, &model, clock::stamp().day())
     }
 
@@ -108,7 +108,7 @@ impl<'a> Routed<'a> {
             consumer: plan.caller.consumer.authenticated(),
             api_key: plan.caller.api_key.as_deref(),
             session: plan.caller.session.as_deref(),
-            model: &call.peek.model,
+            model: call.model.name(),
             rule: &plan.rule,
             candidate: &plan.rule.candidates[candidate],
             headers: &call.headers,

@@ -22,7 +22,7 @@ pub(crate) fn health_name<'a>(plan: &Plan, call: &'a Call, candidate: &'a Candid
     if let Some(name) = call.kind.health_name() {
         return Cow::Borrowed(name);
     }
-    let model = candidate.model(&call.peek.model);
+    let model = candidate.model(call.model.name());
     match separate_tier(plan.terms) {
         Some(tier) => Cow::Owned(format!("{model} ({tier})")),
         None => model,

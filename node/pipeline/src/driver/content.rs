@@ -46,7 +46,7 @@ impl State {
             user,
             end_user,
             key,
-            model: call.peek.model.clone(),
+            model: call.model.name().to_owned(),
             endpoint: endpoint.map(Endpoint::path).unwrap_or_default().to_owned(),
             ..Header::default()
         };

@@ -122,7 +122,7 @@ impl DryRun {
         self.caller = Some((caller.consumer.clone(), caller.api_key.clone()));
         self.session.clone_from(&caller.session);
         self.headers.clone_from(&call.headers);
-        self.model.clone_from(&call.peek.model);
+        call.model.name().clone_into(&mut self.model);
 
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;
@@ -158,7 +158,7 @@ fn arrive<'a>(
     for port in config.snapshot.listeners.iter().filter_map(tollgate_crds::Listener::inbound) {
         let ingress =
             Ingress { gateway, config, listener: config.snapshot.find_listener(port, &sample.host) };
-        arrivals.push((ingress, sample.accept(ingress, port)?));
+        arrivals.push((ingress, sample.accept(ingress, port)?.read_model()?));
     }
     // `false` sorts before `true`, and the first of equal keys wins.
     let best = arrivals

@@ -100,7 +100,7 @@ impl State {
         let consumer = &plan.caller.consumer;
         let owner = call.memory.owner();
         let services = has_services.then(|| {
-            Services::new(gateway, &plan.config, consumer, &call.peek.model, context.request_id())
+            Services::new(gateway, &plan.config, consumer, call.model.name(), context.request_id())
                 .with_owner(owner)
         });
         let masks = Masks::new(&gateway.cipher().mask_secret(), &consumer.owner());

@@ -44,7 +44,7 @@ pub(super) async fn caller(
         && call.resolve_alias(&record.consumer)?
     {
         (auth, matched) = Box::pin(authenticate_for_rule(ingress, call)).await?;
-        context.original_model.clone_from(&call.peek.model);
+        call.model.name().clone_into(&mut context.original_model);
     }
 
     let consumer = auth.identity.as_ref().map(|record| &record.consumer);

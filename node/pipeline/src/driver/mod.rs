@@ -113,11 +113,8 @@ impl Ingress<'_> {
     /// Authenticates the client, asks the external authorization service, checks the client's permissions, and routes
     /// the call. A model call or batch line also passes its Guardrails and ContentLogs here. Any other call passes its
     /// Guardrails in [`Authorized::admit`].
-    pub async fn authorize(
-        self,
-        mut call: Call,
-        context: &mut RequestContext,
-    ) -> Result<Authorized, Refusal> {
+    pub async fn authorize(self, call: Call, context: &mut RequestContext) -> Result<Authorized, Refusal> {
+        let mut call = call.read_model()?;
         let identified = identify::caller(self, &mut call, context).await?;
         let mut authorized = self.plan(identified, call, context).await?;
         let state = &mut *authorized.0;
@@ -168,15 +165,12 @@ impl Authorized {
         let State { call, plan, .. } = &mut *self.0;
         // `new` has no alias resolved yet, so it is compared with the model as the client wrote it.
         let is_same_route =
-            Arc::ptr_eq(&plan.config, ingress.config) && new.peek.model == call.peek.written_model();
+            Arc::ptr_eq(&plan.config, ingress.config) && new.peek.written_model == call.model.written();
         let ext_auth_reads_body = ext_auth::max_body_bytes(plan.rule.access.as_ref()).is_some();
         // With the same configuration and model, authentication and routing would have the same result, so only the
         // checks of the content are repeated.
         if is_same_route && !ext_auth_reads_body {
             call.set_content(new)?;
-            if let Some(consumer) = plan.caller.consumer.authenticated() {
-                call.resolve_alias(consumer)?;
-            }
             plan.terms = call.peek.terms;
             plan.caller.read_end_user(call);
             if plan.caller.end_user.is_some() {
@@ -201,7 +195,7 @@ impl Authorized {
     #[must_use]
     pub fn fork(&self) -> Self {
         let State { gateway, call, plan, http, granted, guarding: _, recorder: _ } = &*self.0;
-        let call = Call { peek: call.peek.clone(), ..call.without_body() };
+        let call = Call { peek: call.peek.clone(), ..call.of_same_model() };
         Self(Box::new(State {
             gateway: Arc::clone(gateway),
             call,

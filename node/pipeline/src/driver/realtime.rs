@@ -80,12 +80,12 @@ pub struct LinkLost;
 impl RealtimeLink {
     /// The model's name that the client used.
     pub fn model(&self) -> &str {
-        self.authorized.call().peek.written_model()
+        self.authorized.call().model.written()
     }
 
     /// The model's name after the consumer's aliases are resolved.
     pub fn routed_model(&self) -> &str {
-        &self.authorized.call().peek.model
+        self.authorized.call().model.name()
     }
 
     pub fn backend_model(&self) -> &str {
@@ -167,7 +167,7 @@ impl RealtimeLink {
         if let Some(budget) = scarce_budget {
             admission.cap_at_reserved_output(budget);
         }
-        context.begin_attempt(&state.plan.rule, index, &state.call.peek.model);
+        context.begin_attempt(&state.plan.rule, index, state.call.model.name());
         Ok(RealtimeTurn { settlement: SettlementGuard::new(admission, None, context.take()) })
     }
 
@@ -225,7 +225,7 @@ impl RealtimeLink {
     fn pin_backend(&mut self) -> Result<usize, Refusal> {
         let State { call, plan, .. } = &mut *self.authorized.0;
         plan.pinned = plan.rule.candidates.iter().position(|candidate| {
-            candidate.backend.name == self.backend && candidate.model(&call.peek.model) == self.backend_model
+            candidate.backend.name == self.backend && candidate.model(call.model.name()) == self.backend_model
         });
         let Some(pinned) = plan.pinned else {
             let reason = "the route no longer has it; open a new connection";
@@ -244,5 +244,8 @@ fn grow_to_fit(buffer: &mut Permit, message_bytes: usize) {
 
 /// Wraps a session's event as the content of a call to `model`, so that it can be routed and authorized.
 pub fn session_content(model: &str, event: Bytes) -> CallContent {
-    CallContent { body: event, peek: Peek { model: model.to_owned(), stream: true, ..Peek::default() } }
+    CallContent {
+        body: event,
+        peek: Peek { written_model: model.to_owned(), stream: true, ..Peek::default() },
+    }
 }

@@ -41,7 +41,7 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
         }
 
         let (counting_endpoint, body) = bound::counting_request(endpoint, &routed.call.body)?;
-        let mut call = routed.call.without_body().of_kind(Kind::Model(counting_endpoint));
+        let mut call = routed.call.of_same_model().of_kind(Kind::Model(counting_endpoint));
         let peek = tollgate_api::peek::peek(counting_endpoint, &body).ok()?;
         call.set_content(CallContent { body, peek }).ok()?;
 

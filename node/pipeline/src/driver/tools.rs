@@ -6,7 +6,6 @@ use std::sync::Arc;
 use tollgate_crds::McpEndpoint;
 
 use super::{Authorized, State};
-use crate::call::kind::Kind;
 use crate::steps::send::tool_server::ToolServers;
 
 impl Authorized {
@@ -16,12 +15,10 @@ impl Authorized {
         Some(ToolServers(Arc::clone(route)))
     }
 
-    /// Turns the message into a call of `tool` at server number `index`. Budgets and prices match the tool's name as
-    /// they match a model's.
+    /// Turns the message into a call of `tool` at server number `index`.
     pub fn select_tool(&mut self, servers: &ToolServers, index: usize, tool: &str) {
         let State { call, plan, .. } = &mut *self.0;
         plan.rule = Arc::clone(&servers.route().rules[index]);
-        call.kind = Kind::ToolCall;
-        tool.clone_into(&mut call.peek.model);
+        call.select_tool(tool);
     }
 }

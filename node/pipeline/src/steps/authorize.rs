@@ -14,7 +14,7 @@ pub(crate) fn check(caller: &Caller, rule: &Rule, call: &Call) -> Result<(), Ref
         return caller.authorize_route(rule);
     }
 
-    caller.authorize_alias(rule, call.peek.written_model(), &call.peek.model)?;
+    caller.authorize_alias(rule, call.model.written(), call.model.name())?;
 
     // The body can name further models, such as fallbacks.
     if let Kind::Model(endpoint) | Kind::BatchLine(endpoint) = call.kind

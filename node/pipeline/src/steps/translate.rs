@@ -33,7 +33,7 @@ pub(crate) async fn prepare(
     model_rules: &ModelRules,
     options: RequestOptions,
 ) -> Result<PreparedRequest, Refusal> {
-    let model = candidate.model(&call.peek.model);
+    let model = candidate.model(call.model.name());
     let target = target(candidate, &model, model_rules, options);
     // A translation parses the whole body, which counts toward the node's memory limit.
     let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);

@@ -66,7 +66,7 @@ impl Client {
         call.listener = ingress.listener;
         let peek = tollgate_api::peek::peek(Endpoint::Responses, &body).map_err(Refusal::Malformed)?;
         call.set_content(CallContent { body, peek })?;
-        context.original_model.clone_from(&call.peek.model);
+        context.original_model.clone_from(&call.peek.written_model);
         context.span = self.gateway.telemetry.begin_span(&mut call.headers);
         ingress.authorize(call, context).await
     }

@@ -231,7 +231,7 @@ impl<'a> ModelCall<'a> {
             picker_headers = entered?;
         }
 
-        self.context.begin_attempt(&plan.rule, index, &call.peek.model);
+        self.context.begin_attempt(&plan.rule, index, call.model.name());
         self.admission.start_attempt();
         // A background response continues without the client, and can be polled only by its ID.
         let needs_final_usage = self.admission.needs_final_usage() || call.peek.background;
@@ -347,7 +347,7 @@ impl Exchange for ModelCall<'_> {
 
     /// The client gets the error of an earlier attempt, so the log must name that attempt's backend.
     fn report_earlier(&mut self, candidate: usize, error: &AttemptError) {
-        self.context.set_candidate(&self.routed.plan.rule, candidate, &self.routed.call.peek.model);
+        self.context.set_candidate(&self.routed.plan.rule, candidate, self.routed.call.model.name());
         self.context.upstream_request_id = if let Refusal::Upstream { headers, .. } = &error.refusal {
             upstream_request_id(headers)
         } else {

@@ -65,7 +65,7 @@ impl Authorized {
 
         // `admission` now names the candidate and the key whose handshake succeeded.
         let candidate = &state.plan.rule.candidates[admission.candidate];
-        let backend_model = candidate.model(&state.call.peek.model).into_owned();
+        let backend_model = candidate.model(state.call.model.name()).into_owned();
         let mut guarding = SessionGuard::default();
         guarding.update(&state, context)?;
         context.has_content = guarding.recorder.is_some();
@@ -109,9 +109,9 @@ impl<'a> Connecting<'a> {
         let rule = &plan.rule;
         let candidate = &rule.candidates[index];
         admit::switch_candidate(self.admission, self.state.routed(), index, token_count::count_input).await?;
-        self.context.begin_attempt(rule, index, &call.peek.model);
+        self.context.begin_attempt(rule, index, call.model.name());
 
-        let model = candidate.model(&call.peek.model);
+        let model = candidate.model(call.model.name());
         let path = objects::api(&candidate.backend).realtime_path(&model, self.protocol);
         // The pool skips keys that are paused for a model. A key may lack the Realtime API and still work for model
         // calls, so Realtime pauses are recorded under the name `REALTIME` instead of the model's.
@@ -170,6 +170,6 @@ impl Exchange for Connecting<'_> {
 
     /// The client gets the error of an earlier attempt, so the log must name that attempt's backend.
     fn report_earlier(&mut self, candidate: usize, _: &AttemptError) {
-        self.context.set_candidate(&self.state.plan.rule, candidate, &self.state.call.peek.model);
+        self.context.set_candidate(&self.state.plan.rule, candidate, self.state.call.model.name());
     }
 }

@@ -86,7 +86,7 @@ impl<'a> CostEstimate<'a> {
         let mut estimate = Self {
             routed,
             candidate,
-            model: routed.plan.rule.candidates[candidate].model(&routed.call.peek.model),
+            model: routed.plan.rule.candidates[candidate].model(routed.call.model.name()),
             is_full: account.buckets.iter().any(|bucket| bill::reserves_in_full(&bucket.budget)),
             account,
             prompt,

@@ -107,7 +107,7 @@ pub(crate) async fn add_to_job(
     let estimate = reserve::estimate(routed, candidate).await?;
     // A line reserves its longest response. `parts` has its cost in each budget, and `intent` its usage and price.
     let (length, cap) = estimate.longest();
-    let requested = &routed.call.peek.model;
+    let requested = routed.call.model.name();
     let upstream = routed.plan.rule.candidates[candidate].model(requested);
     let parts = estimate.account.buckets.iter().zip(estimate.amounts(length)?);
     cost.add_request(requested, &upstream, parts, &estimate.intent(length));

@@ -98,7 +98,7 @@ pub(crate) async fn enter(
     let routed @ Routed { plan, call, .. } = entry.routed;
     let turn_at_origin = returning.take();
     let candidate = &plan.rule.candidates[admission.candidate];
-    let model = candidate.model(&call.peek.model);
+    let model = candidate.model(call.model.name());
     let destination = Destination { candidate, model: &model, tier: separate_tier(plan.terms) };
     let mut gates = open_gates(routed, admission.candidate, destination)?;
     let Some(first) = gates.first() else { return Ok(None) };
@@ -216,7 +216,7 @@ pub(crate) fn preview(
 ) -> Result<Vec<Preview>, Refusal> {
     let quota = &plan.config.snapshot.quota;
     let candidate = &plan.rule.candidates[index];
-    let model = candidate.model(&call.peek.model);
+    let model = candidate.model(call.model.name());
     let destination = Destination { candidate, model: &model, tier: separate_tier(plan.terms) };
     let preview = |claim: Claim<'_>| {
         let capacity = claim.capacity;

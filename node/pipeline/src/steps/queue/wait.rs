@@ -67,7 +67,7 @@ impl Waiter<'_> {
         let Origin { candidate: index, delay } = self.entry.origin?;
         let routed @ Routed { plan, call, .. } = self.entry.routed;
         let candidate = &plan.rule.candidates[index];
-        let model = candidate.model(&call.peek.model);
+        let model = candidate.model(call.model.name());
         let destination = Destination { candidate, model: &model, tier: self.destination.tier };
         if is_out_of_service(routed, destination) {
             return None;

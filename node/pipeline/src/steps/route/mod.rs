@@ -20,14 +20,14 @@ use crate::refusal::Refusal;
 
 /// Finds the rule for a request. Authenticate the client before using it.
 pub(crate) fn find(config: &ActiveConfig, call: &Call) -> Option<Matched> {
-    let Call { kind, host, listener, peek, method, uri, headers, .. } = call;
+    let Call { kind, host, listener, model, method, uri, headers, .. } = call;
     let listener = (*listener)?;
     // The call already names its rule, as those for stored objects do.
     if let Some(index) = call.rule {
         return config.snapshot.routes.rules().get(index).cloned().map(Matched::Object);
     }
     if kind.endpoint().is_some() {
-        let rule = config.snapshot.routes.find_including_protected(listener, host, &peek.model, headers)?;
+        let rule = config.snapshot.routes.find_including_protected(listener, host, model.name(), headers)?;
         return Some(Matched::Model(Arc::clone(rule)));
     }
 
@@ -102,8 +102,8 @@ pub(crate) async fn plan(
 pub(crate) fn not_found(call: &Call) -> Refusal {
     let lacks_http_listener = call.listener.is_none() && call.inbound_port.protocol == Protocol::Http;
     match call.kind.endpoint() {
-        Some(_) if lacks_http_listener => Refusal::NoHttpListener { model: call.peek.model.clone() },
-        Some(_) => Refusal::UnknownModel { model: call.peek.model.clone() },
+        Some(_) if lacks_http_listener => Refusal::NoHttpListener { model: call.model.name().to_owned() },
+        Some(_) => Refusal::UnknownModel { model: call.model.name().to_owned() },
         None => Refusal::UnknownPath { path: call.uri.path().to_owned() },
     }
 }

@@ -51,7 +51,7 @@ impl Attempt<'_> {
     /// Whether the operator expects the backend to serve this call's model, so that a denial says something about the
     /// backend. If a rule passes any model name on, the denial may be due to the client's typo.
     pub(crate) fn is_configured_model(&self) -> bool {
-        let is_named = !self.plan.rule.any_model || *self.model != *self.call.peek.model;
+        let is_named = !self.plan.rule.any_model || *self.model != *self.call.model.name();
         is_named && !self.endpoint.only_counts() && !self.has_own_account()
     }
 

@@ -127,7 +127,7 @@ impl<'a> Attempt<'a> {
     ) -> Self {
         let Routed { gateway, plan, call } = failover.routed;
         let index = failover.index;
-        let model = plan.rule.candidates[index].model(&call.peek.model);
+        let model = plan.rule.candidates[index].model(call.model.name());
         let timeout = plan.rule.retry_policy.first_output_timeout;
         // The timeout for the first output applies only to a stream that could go elsewhere.
         let first_output_deadline = if let Some(timeout) = timeout

@@ -100,10 +100,11 @@ impl<'a> Checker<'a> {
         let peek = self.call.memory.owner().run_sized(Effort::Skim, body.len(), || self.peek(&body)).await?;
         let request = CallContent { body, peek };
         let end_user = request.peek.end_user(&request.body).map(Cow::into_owned);
-        // `written_model` is the name as the client wrote it, before aliases. A later line of a known model reuses the
-        // authentication and routing of the previous one where it can.
-        let known =
-            self.models.iter().position(|model| model.line.call().peek.written_model() == request.peek.model);
+        // A later line of a known model reuses the authentication and routing of the previous one where it can.
+        let known = self
+            .models
+            .iter()
+            .position(|model| model.line.call().model.written() == request.peek.written_model);
         let index = if let Some(index) = known {
             self.models[index].line.authorize_next(self.ingress, self.call, request, context).await?;
             index
@@ -152,7 +153,7 @@ impl<'a> Checker<'a> {
         let mut call = self.call.without_body().of_kind(Kind::BatchLine(self.endpoint));
         call.set_content(request)?;
         let line = self.ingress.authorize(call, context).await?;
-        let model = &line.call().peek.model;
+        let model = line.call().model.name();
         let upstream = line.rule().candidates[self.candidate(&line)?].model(model).into_owned();
 
         if self.models.len() == MAX_MODELS {
@@ -160,7 +161,7 @@ impl<'a> Checker<'a> {
         }
         if let Some(other) = self.models.iter().find(|other| other.upstream == upstream) {
             // The results of the two models could not be told apart.
-            let other = &other.line.call().peek.model;
+            let other = other.line.call().model.name();
             return Err(invalid(format!(
                 "`{other}` and `{model}` are the same model; use one name in a batch"
             )));
@@ -171,7 +172,7 @@ impl<'a> Checker<'a> {
     /// The index of the backend, among the candidates of the line's rule, that uses the batch's provider account.
     fn candidate(&self, line: &Authorized) -> Result<usize, Refusal> {
         objects::candidate_of(self.ingress.gateway.cipher(), line.rule(), self.account).ok_or_else(|| {
-            let model = &line.call().peek.model;
+            let model = line.call().model.name();
             invalid(format!(
                 "another backend serves the model `{model}`; use one backend per batch, and upload a batch's \
                  file with `?model=`"

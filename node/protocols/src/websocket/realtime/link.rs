@@ -22,7 +22,7 @@ pub(crate) async fn open(
 ) -> Result<RealtimeLink, Refusal> {
     let mut call = client.handshake.without_body();
     call.set_content(session_content(&requested_model(&client.handshake)?, Bytes::new()))?;
-    context.original_model.clone_from(&call.peek.model);
+    context.original_model.clone_from(&call.peek.written_model);
     ingress.authorize(call, context).await?.connect(protocol(&client.handshake), context).await
 }
 

@@ -130,7 +130,7 @@ impl<'a> Turn<'a> {
         let authorized = self.client.authorize(body, context).await?;
         if is_warmup {
             context.operation = "responses_warmup";
-            return Ok(warmup_response(&authorized.call().peek.model));
+            return Ok(warmup_response(authorized.call().model.name()));
         }
         let response = authorized.admit(context).await?.call_model(context).await;
         response.map_err(|refusal| match stored_id {
