@@ -26,6 +26,7 @@ use memchr::memmem::Finder;
 use crate::cursor::JsonCursor;
 use crate::edit::Draft;
 use crate::endpoint::Endpoint;
+use crate::error::Malformed;
 use crate::peek::Peek;
 use crate::scan::index::LongValue;
 use crate::scan::unescape;
@@ -90,6 +91,15 @@ impl Bound {
     /// The models that the request uses besides its main model.
     pub fn other_models(&self) -> impl Iterator<Item = &str> {
         self.hosted.iter().filter_map(|tool| tool.kind.model())
+    }
+
+    /// Fails if the request has so many hosted tools that [`Bound::other_models`] may leave a model out.
+    pub fn check_models_are_listed(&self) -> Result<(), Malformed> {
+        if self.other_models().any(|model| model == tools::TOO_MANY_MODELS) {
+            let message = format!("a request can have at most {} different hosted tools", tools::MAX_TOOLS);
+            return Err(Malformed::at("tools", message));
+        }
+        Ok(())
     }
 
     /// The input tokens as providers estimate them for their rate limits: from the text, without the JSON around it.

@@ -1,7 +1,11 @@
 //! A Consumer's `modelAliases` apply wherever a request names a model, and only to that consumer.
 
+use serde_json::json;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, MockProvider, TestRequest};
+
+use crate::every_route::upstream::Upstream;
+use crate::every_route::{consumer, resource, routes, signed};
 
 const CONSUMERS: &str = "---
 kind: Consumer
@@ -57,4 +61,29 @@ async fn an_alias_stands_for_its_model() {
     assert_eq!(names, ["fast", "granted", "other", "small"]);
     send("ann", TestRequest::get("/v1/models/fast")).await.expect(200);
     send("bob", TestRequest::get("/v1/models/fast")).await.expect(404);
+}
+
+#[tokio::test]
+async fn an_alias_does_not_allow_its_name_inside_a_request() {
+    let upstream = Upstream::start().await;
+    let limits = "modelAliases: {claude-large: claude-small}, limitedTo: {models: ['claude-*']}";
+    let gateway = Gateway::start(&(routes(&upstream) + &consumer("ann", limits))).await;
+    for (fallback, status) in [("claude-large", 403), ("claude-other", 200)] {
+        let request = TestRequest::messages("claude-large").with("fallbacks", json!([{"model": fallback}]));
+        gateway.send(&signed("ann", request)).await.expect(status);
+    }
+    assert!(!upstream.has_received("claude-large"));
+}
+
+#[tokio::test]
+async fn the_provider_counts_a_prompt_for_the_real_model() {
+    let upstream = Upstream::start().await;
+    let budget = resource("Budget", "small", "unit: totalTokens, limit: 5000, window: {every: day}");
+    let ann = consumer("ann", "modelAliases: {claude-large: claude-small}");
+    let gateway = Gateway::start(&(routes(&upstream) + &ann + &budget)).await;
+    let document = json!({"type": "document", "source": {"type": "url", "url": "https://example.com/a.pdf"}});
+    let request = TestRequest::messages("claude-large")
+        .with("messages", json!([{"role": "user", "content": [document]}]));
+    gateway.send(&signed("ann", request)).await.expect(200);
+    assert!(upstream.has_received("count_tokens") && !upstream.has_received("claude-large"));
 }

@@ -18,8 +18,8 @@ const PREDEFINED_TOOL_TOKENS: u64 = 2_000;
 const TOOLSET_TOKENS: u64 = 8_000;
 /// The max number of different tools to track. Further tools are recorded as calls to the placeholder model
 /// `TOO_MANY_MODELS`, which has no price and is never allowed.
-const MAX_TOOLS: usize = 32;
-const TOO_MANY_MODELS: &str = "(too many hosted tools)";
+pub(super) const MAX_TOOLS: usize = 32;
+pub(super) const TOO_MANY_MODELS: &str = "(too many hosted tools)";
 
 /// Work that the provider may do for a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -301,12 +301,24 @@ impl Snapshot {
             || self.guardrails.iter().any(|guardrail| guardrail.coverage.uses_end_user())
             || self.content_logs.iter().any(|log| log.coverage.uses_end_user())
     }
+
+    /// Whether a Guardrail or a ContentLog covers only some models.
+    pub fn covers_content_by_model(&self) -> bool {
+        self.guardrails.iter().any(|guardrail| guardrail.coverage.uses_model())
+            || self.content_logs.iter().any(|log| log.coverage.uses_model())
+    }
 }
 
 impl Candidate {
     /// Returns the model name to send to the backend for the client's `requested` model.
     pub fn model<'a>(&'a self, requested: &'a str) -> Cow<'a, str> {
         self.model_override.as_ref().map_or(Cow::Borrowed(requested), |name| name.apply(requested))
+    }
+
+    /// The candidate as it serves a model that is named inside a request. Such a name reaches the backend unchanged.
+    #[must_use]
+    pub fn without_override(&self) -> Self {
+        Self { model_override: None, ..self.clone() }
     }
 
     /// Returns the overriding model name if it does not depend on the request.

@@ -7,6 +7,7 @@ use tollgate_harness::request::form;
 use tollgate_harness::{Gateway, Process, TestRequest, until};
 
 use super::{KEY, totals};
+use crate::every_route::resource;
 
 const CATALOG: &str = r#"
 ---
@@ -209,6 +210,45 @@ async fn other_models_and_searches_have_their_own_rows() {
     assert_eq!(rows(&gateway, 1).await, expected);
     gateway.admin.send(&TestRequest::post("/v1/volumes/close", "")).await.expect(200);
     assert_eq!(rows(&gateway, 1).await, expected, "in a volume");
+}
+
+#[tokio::test]
+async fn the_budget_of_a_model_inside_a_request_pays_only_for_its_work() {
+    let budgets = ["new", "old"].map(|model| {
+        let spec = format!("match: {{models: [{model}]}}, limit: 1000 USD, window: {{lifetime: true}}");
+        resource("Budget", model, &spec)
+    });
+    let iteration =
+        |kind, model| json!({"type": kind, "model": model, "input_tokens": 1_000, "output_tokens": 100});
+    let advisor = (
+        "tools",
+        json!([{"type": "advisor_20260301", "name": "advisor", "model": "new", "max_tokens": 100}]),
+    );
+    let fallback = ("fallbacks", json!([{"model": "new"}]));
+    #[rustfmt::skip]
+    let rows = [
+        // request  responder  further iteration                          microdollars of `new` and `old`
+        (&advisor,  "old",     Some(iteration("advisor_message", "new")), [12_000, 13_200]),
+        (&advisor,  "old",     None,                                      [0, 1_200]),
+        (&fallback, "new",     None,                                      [12_000, 12_000]),
+        (&fallback, "old",     None,                                      [0, 1_200]),
+    ];
+    for ((field, value), responder, further, expected) in rows {
+        let iterations: Vec<_> = [iteration("message", responder)].into_iter().chain(further).collect();
+        let usage = json!({"input_tokens": 1_000, "output_tokens": 100, "iterations": iterations});
+        let reply = json!({
+            "id": "m", "type": "message", "role": "assistant", "model": responder, "content": [],
+            "stop_reason": "end_turn", "usage": usage,
+        });
+        let script = Script::json(200, reply.to_string());
+        let (gateway, _mock) = start(("claude", "{name: Anthropic}"), script, &budgets.concat()).await;
+        gateway.send(&TestRequest::messages("old").with(field, value.clone())).await.expect(200);
+        until("the ledger row", async || (totals(&gateway).await.0 == 1).then_some(())).await;
+        let listed = gateway.admin_json("/v1/budgets").await;
+        let spent =
+            [0, 1].map(|index| listed["budgets"][index]["buckets"][0]["spent"].as_u64().unwrap_or(0) / 1_000);
+        assert_eq!(spent, expected, "{field}, answered by {responder}");
+    }
 }
 
 #[tokio::test]

@@ -166,6 +166,19 @@ async fn a_transcription_is_charged_at_its_own_price() {
 }
 
 #[tokio::test]
+async fn the_budget_of_a_transcription_model_binds_only_sessions_that_use_it() {
+    let closed = "---\nkind: Budget\nmetadata: {name: closed}\n\
+                  spec: {match: {models: [scribe]}, limit: 0 USD, window: {every: day}}\n";
+    let (_provider, gateway) = start(closed).await;
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    respond(&mut client, create("")).await;
+    client.send(transcribe("scribe")).await;
+    client.expect("session.updated").await;
+    client.send(audio("speech")).await;
+    client.error(429).await;
+}
+
+#[tokio::test]
 async fn a_model_may_be_priced_by_duration() {
     let timed = price_list("timed", r#"{backends: [one], models: [voice], perAudioMinute: "0.06"}"#);
     let (provider, gateway) = start(&timed).await;

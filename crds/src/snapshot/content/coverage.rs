@@ -2,6 +2,7 @@
 
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 
+use crate::snapshot::quota::is_model;
 use crate::snapshot::{BudgetRequest, Condition, Quota};
 
 /// A compiled `match`.
@@ -23,6 +24,10 @@ impl Coverage {
             self.tenant.as_ref().is_none_or(|tenant| tenant.matches(request, attributes))
                 && selector.matches(attributes)
         })
+    }
+
+    pub(in crate::snapshot) fn uses_model(&self) -> bool {
+        self.selector.matchers.iter().any(|matcher| is_model(&matcher.dimension))
     }
 
     /// Whether the coverage depends on a request's end user.

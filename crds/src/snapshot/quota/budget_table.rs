@@ -33,6 +33,8 @@ pub struct BudgetTable {
     attribute_budget_count: usize,
     /// The number of budgets that depend on the end user.
     end_user_budget_count: usize,
+    /// The number of budgets that depend on the model.
+    model_budget_count: usize,
     /// The number of budgets that depend on the session.
     session_budget_count: usize,
     /// The model patterns of the valid budgets, and how often each occurs.
@@ -119,6 +121,11 @@ impl BudgetTable {
         self.end_user_budget_count > 0
     }
 
+    /// Whether any budget depends on the model. If none does, the models inside a request select no further budgets.
+    pub const fn uses_model(&self) -> bool {
+        self.model_budget_count > 0
+    }
+
     pub(super) const fn uses_sessions(&self) -> bool {
         self.session_budget_count > 0
     }
@@ -194,6 +201,7 @@ impl BudgetTable {
 
     fn insert(&mut self, budget: &Arc<CompiledBudget>) {
         self.attribute_budget_count += usize::from(budget.uses_request_attributes());
+        self.model_budget_count += usize::from(budget.depends_on_model());
         self.session_budget_count += usize::from(is_per_session(budget));
         self.end_user_budget_count += usize::from(depends_on_end_user(budget));
         if budget.is_invalid {
@@ -214,6 +222,7 @@ impl BudgetTable {
 
     fn remove(&mut self, budget: &Arc<CompiledBudget>) {
         self.attribute_budget_count -= usize::from(budget.uses_request_attributes());
+        self.model_budget_count -= usize::from(budget.depends_on_model());
         self.session_budget_count -= usize::from(is_per_session(budget));
         self.end_user_budget_count -= usize::from(depends_on_end_user(budget));
         if budget.is_invalid {

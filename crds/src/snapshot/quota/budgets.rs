@@ -11,7 +11,7 @@ use tollgate_ratelimit::selector::{Dimension, RequestAttributes};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{self, Fixed, Window};
 
-use super::condition::Condition;
+use super::condition::{Condition, is_model};
 use super::rank::{Rank, Tier};
 use super::request::BudgetRequest;
 use crate::snapshot::Cost;
@@ -137,6 +137,11 @@ impl CompiledBudget {
             || self.dimensions().any(|dimension| {
                 matches!(dimension, Dimension::Header(_) | Dimension::Source | Dimension::Session { .. })
             })
+    }
+
+    /// Whether the budget matches on the model, or has a bucket for each one.
+    pub(super) fn depends_on_model(&self) -> bool {
+        self.dimensions().any(is_model) || self.conditions.iter().any(Condition::depends_on_model)
     }
 
     /// Whether the budget applies to a request. `attributes` is the same request in the form that selectors match.

@@ -10,7 +10,7 @@ use regex::Regex;
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, RequestAttributes};
 
 use super::BudgetRequest;
-use crate::snapshot::{HeaderMatch, Network};
+use crate::snapshot::{HeaderMatch, MODEL_HEADER, Network};
 
 /// A condition on a request.
 #[derive(Clone, Debug)]
@@ -48,6 +48,11 @@ pub(crate) enum PathMatch {
     Pattern(Regex),
 }
 
+/// Whether a dimension's value is the model. Envoy's policies refer to the model by its header.
+pub(in crate::snapshot) fn is_model(dimension: &Dimension) -> bool {
+    *dimension == Dimension::Model || matches!(dimension, Dimension::Header(name) if name == MODEL_HEADER)
+}
+
 impl Condition {
     /// Whether the condition depends on more than the consumer, model, rule and candidate.
     pub(super) fn uses_request_attributes(&self) -> bool {
@@ -58,6 +63,18 @@ impl Condition {
             | Self::Source { .. }
             | Self::Unless(..) => true,
             Self::UpstreamModel(_) | Self::Namespace(_) => false,
+        }
+    }
+
+    pub(in crate::snapshot) fn depends_on_model(&self) -> bool {
+        match self {
+            Self::Header { matched, .. } => matched.name == MODEL_HEADER,
+            Self::UpstreamModel(_) => true,
+            Self::Unless(selector, conditions, _) => {
+                selector.matchers.iter().any(|matcher| is_model(&matcher.dimension))
+                    || conditions.iter().any(Self::depends_on_model)
+            }
+            Self::Methods(_) | Self::Path { .. } | Self::Source { .. } | Self::Namespace(_) => false,
         }
     }
 

@@ -38,6 +38,7 @@ pub use request::{BudgetRequest, NO_SESSION};
 
 pub(crate) use budgets::{BudgetBuilder, MissingDimension};
 pub(crate) use capacity::{ClassSelector, short_name};
+pub(super) use condition::is_model;
 pub(crate) use condition::{Condition, PathMatch};
 pub(crate) use price::{OffPeak, PriceOverride};
 pub(crate) use price_change::{Discount, Patch, PriceChange};

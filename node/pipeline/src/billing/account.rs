@@ -10,8 +10,13 @@ use crate::quota::{self, Account, LocalBucketError};
 use crate::refusal::Refusal;
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 
-/// Looks up the budgets and the price that currently apply to the request at `candidate`.
-pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Account>, Refusal> {
+/// Looks up the budgets and the price that currently apply to the request at `candidate`, and the budgets of the
+/// `other_models` that it names.
+pub(crate) fn account(
+    routed: Routed<'_>,
+    candidate: usize,
+    other_models: &[String],
+) -> Result<Arc<Account>, Refusal> {
     let Routed { gateway, plan, call } = routed;
     let facts = routed.budget_request(candidate);
     let hour = unix_hour(unix_ms());
@@ -23,7 +28,8 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
         config: &plan.config,
         usage_stats: &gateway.usage_stats,
     };
-    let account = quota::account(source, &facts, row).map_err(refusal_for)?;
+    let request = quota::AccountRequest { request: &facts, other_models };
+    let account = quota::account(source, request, row).map_err(refusal_for)?;
 
     let backend = &facts.candidate.backend;
     // If the client brings its own provider credential, the ledger attributes the usage to that credential.

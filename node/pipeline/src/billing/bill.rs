@@ -26,7 +26,7 @@ use tollgate_ratelimit::{Row, Usage};
 pub(crate) use self::charge::{Charge, Outcome};
 use super::meter;
 use super::usage_bound::{OtherModels, UsageBound};
-use crate::quota::Account;
+use crate::quota::{Account, RequestBucket};
 
 /// The name prefixes of the models for which OpenAI and Anthropic give discounts. Other servers with the same APIs may
 /// give none.
@@ -180,15 +180,17 @@ impl<'a> Bill<'a> {
         price.terms().map(|tier| cost(BillingTerms { tier, ..self.terms })).fold(expected, Amount::max)
     }
 
-    /// The amount to reserve from `budget` for a request within `bound` that writes `output` tokens, over all its
+    /// The amount to reserve from a bucket for a request within `bound` that writes `output` tokens, over all its
     /// choices.
     pub(crate) fn max_charge(
         &self,
-        budget: &CompiledBudget,
+        RequestBucket { budget, other_models, .. }: &RequestBucket,
         bound: &UsageBound,
         output: u64,
     ) -> Result<Amount, AmountError> {
-        let max_usage = &bound.total_usage(output);
+        // A batch charges each of its buckets for whole lines.
+        let is_for_other_models = other_models.is_some() && !self.is_batch;
+        let max_usage = &if is_for_other_models { bound.other_usage } else { bound.total_usage(output) };
         // Concurrency limits and budgets in one-unit mode reserve 1. A batch always reserves its max cost.
         if budget.reservation_mode != ReservationMode::MaxCost && !self.is_batch {
             return Ok(1);
@@ -198,6 +200,7 @@ impl<'a> Bill<'a> {
             Unit::InputTokens | Unit::CachedInputTokens => max_usage.input,
             Unit::OutputTokens | Unit::ReasoningTokens => max_usage.output,
             Unit::TotalTokens => max_usage.total,
+            Unit::Cost if is_for_other_models => bound.other_cost,
             Unit::Cost => match self.max_cost(bound, output) {
                 Some(cost) => cost,
                 // A request without tokens is free, so it needs no price.
@@ -300,8 +303,13 @@ pub(crate) fn counts_usage(budget: &CompiledBudget) -> bool {
     budget.reservation_mode == ReservationMode::MaxCost && budget.budget.unit != Unit::Requests
 }
 
+/// Whether the bucket limits the length of the main model's response.
+pub(crate) fn limits_output(RequestBucket { budget, other_models, .. }: &RequestBucket) -> bool {
+    other_models.is_none() && is_enforced(budget) && counts_output(budget)
+}
+
 /// Whether a longer response needs a larger reservation.
-pub(crate) fn counts_output(budget: &CompiledBudget) -> bool {
+fn counts_output(budget: &CompiledBudget) -> bool {
     if !counts_usage(budget) {
         return false;
     }

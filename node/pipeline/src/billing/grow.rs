@@ -86,8 +86,7 @@ impl OutputCosts<'_> {
     /// What each budget must add to the reservation to go from `reserved` to `tokens` output tokens.
     fn between(&self, reserved: u64, tokens: u64) -> Vec<Amount> {
         let amounts = self.account.buckets.iter().map(|bucket| {
-            let amount =
-                |output| self.bill.max_charge(&bucket.budget, self.bound, output).unwrap_or_default();
+            let amount = |output| self.bill.max_charge(bucket, self.bound, output).unwrap_or_default();
             amount(tokens).saturating_sub(amount(reserved))
         });
         amounts.collect()

@@ -381,12 +381,17 @@ impl Admission {
 
         let is_worst_case = features.is_full && counted.certainty == Certainty::Unknown;
         let mut actual = Charges::with_capacity(account.buckets.len());
-        for (index, quota::RequestBucket { budget, .. }) in account.buckets.iter().enumerate() {
+        for (index, quota::RequestBucket { budget, other_models, .. }) in account.buckets.iter().enumerate() {
             let reserved = reservation.amount(index);
             let amount = if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
                 0 // The request is counted once, with its last attempt.
             } else if is_worst_case && bill::reserves_in_full(budget) {
                 reserved
+            } else if let Some(models) = other_models {
+                // Without usage from the provider, nothing shows that the other models were idle.
+                let share =
+                    if counted.certainty == Certainty::Unknown { Some(row) } else { charge.total_of(models) };
+                share.map_or(0, |share| charge_for_usage(&bill, budget, &share, reserved))
             } else {
                 charge_for_usage(&bill, budget, &row, reserved)
             };
@@ -444,6 +449,7 @@ impl Admission {
         let is_request_limit = |bucket: &quota::RequestBucket| {
             bucket.budget.budget.unit == Unit::Requests
                 && bucket.budget.reservation_mode != ReservationMode::Concurrency
+                && bucket.other_models.is_none()
         };
         if account.buckets.iter().any(is_request_limit) {
             // Each request limit is charged 1, and every other budget 0.

@@ -53,6 +53,14 @@ impl Caller {
         self.refuse_if(self.allowlists().find_map(|allowed| check(allowed).err()), alias)
     }
 
+    /// Like `authorize`, for a model that is named inside a request. That name reaches the provider as it is, so an
+    /// allowlist that has it as an alias for another model does not allow it.
+    pub(crate) fn authorize_other_model(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
+        self.authorize(rule, model)?;
+        let is_alias = self.resolve(model) != model;
+        self.refuse_if((is_alias && self.limits_models()).then_some(Forbidden::Model), model)
+    }
+
     /// Takes the end user from a call whose body has not been masked yet.
     pub(crate) fn read_end_user(&mut self, call: &Call) {
         let known = self.consumer.authenticated().filter(|known| known.trusted_for_end_users);

@@ -42,6 +42,9 @@ pub(crate) struct Plan {
     /// Set for a request of the Responses API. If the backend stores no responses, the gateway stores this turn of the
     /// conversation itself.
     pub(crate) turn: Option<Box<NewTurn>>,
+    /// The models that the call names besides its own, such as an advisor. They are looked for only if an allowlist, a
+    /// Guardrail or a ContentLog depends on them. Admission finds those of a body by itself.
+    pub(crate) other_models: Vec<String>,
 }
 
 impl Plan {
@@ -74,6 +77,7 @@ impl Plan {
             draw: rand::random(),
             objects: None,
             turn: None,
+            other_models: Vec::new(),
         }
     }
 

@@ -48,7 +48,7 @@ impl State {
         !self.plan.config.snapshot.guardrails.is_empty() && matches!(self.guarding, Guarding::Unselected)
     }
 
-    /// Whether a policy with this `coverage` applies to the call at any backend that could serve it.
+    /// Whether a policy with this `coverage` applies to any of the call's models, at any backend that could serve it.
     pub(super) fn is_within(&self, coverage: &Coverage) -> bool {
         let Self { call, plan, http, .. } = self;
         // An MCP message may go to any server of its route, and each server has a rule of its own.
@@ -65,7 +65,10 @@ impl State {
                 // Policies select requests by the same attributes as budgets. The candidate index 0 has no effect,
                 // because the rule and the candidate are replaced.
                 let request = BudgetRequest { rule, candidate, ..self.routed().budget_request(0) };
-                if coverage.includes(&plan.config.snapshot.quota, &request) {
+                let includes = |model| {
+                    coverage.includes(&plan.config.snapshot.quota, &BudgetRequest { model, ..request })
+                };
+                if includes(request.model) || plan.other_models.iter().any(|model| includes(model)) {
                     return true;
                 }
             }

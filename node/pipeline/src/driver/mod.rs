@@ -136,7 +136,9 @@ impl Ingress<'_> {
         let matched = matched.ok_or_else(|| route::not_found(&call))?;
         context.set_rule(matched.rule());
         authorize::check(&caller, matched.rule(), &call)?;
-        let plan = route::plan(self, caller, &matched, &mut call).await?;
+        let mut plan = route::plan(self, caller, &matched, &mut call).await?;
+        // Routing has added the items that the body refers to, which may name models too.
+        plan.other_models = authorize::other_models(&plan, &call).await?;
         let http = if let Matched::Http(found) = matched { Some(found) } else { None };
         let state = State { http, ..State::new(self.gateway, call, plan) };
         Ok(Authorized(Box::new(state)))
@@ -162,7 +164,7 @@ impl Authorized {
         new: CallContent,
         context: &mut RequestContext,
     ) -> Result<(), Refusal> {
-        let State { call, plan, .. } = &mut *self.0;
+        let State { call, plan, guarding, .. } = &mut *self.0;
         // `new` has no alias resolved yet, so it is compared with the model as the client wrote it.
         let is_same_route =
             Arc::ptr_eq(&plan.config, ingress.config) && new.peek.written_model == call.model.written();
@@ -177,6 +179,11 @@ impl Authorized {
                 context.end_user.clone_from(&plan.caller.end_user);
             }
             authorize::check(&plan.caller, &plan.rule, call)?;
+            let other_models = authorize::other_models(plan, call).await?;
+            if other_models != plan.other_models {
+                plan.other_models = other_models;
+                *guarding = Guarding::Unselected;
+            }
             // A Realtime session passes its events through Guardrails of its own.
             if call.kind != Kind::Realtime {
                 Box::pin(self.0.pass_prompt(context)).await?;

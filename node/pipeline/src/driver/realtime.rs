@@ -47,6 +47,8 @@ pub struct RealtimeLink {
     authorized: Authorized,
     /// The model's name at the backend.
     backend_model: String,
+    /// The models that the session's settings have last named for transcription.
+    transcription_models: Vec<String>,
     backend: ResourceName,
     /// The API key that opened the session. Every turn is billed to it.
     delivery: Delivery,
@@ -92,9 +94,13 @@ impl RealtimeLink {
         &self.backend_model
     }
 
-    /// Checks that the client may use another model within the session.
-    pub fn authorize_model(&self, model: &str) -> Result<(), Refusal> {
-        self.authorized.caller().authorize(self.authorized.rule(), model)
+    /// Checks that the client may transcribe its input with these models. Later turns come under their budgets too.
+    pub fn set_transcription_models(&mut self, models: Vec<String>) -> Result<(), Refusal> {
+        for model in &models {
+            self.authorized.caller().authorize_other_model(self.authorized.rule(), model)?;
+        }
+        self.transcription_models = models;
+        Ok(())
     }
 
     /// Checks the IDs of stored objects (such as files) in a JSON document, and replaces them with the provider's IDs.
@@ -155,6 +161,7 @@ impl RealtimeLink {
         let index = self.pin_backend()?;
         let mut turn = self.authorized.fork();
         size.apply(&mut turn.0.call);
+        turn.0.plan.other_models.clone_from(&self.transcription_models);
 
         // Without an output limit from the client, the model's longest response would be reserved. If a budget is too
         // low for that (`scarce_budget` is its index), reserve only `MAX_CAP` tokens and limit the response to them.

@@ -29,7 +29,7 @@ use super::account_cache::AccountCache;
 use super::bucket_balance::BucketBalance;
 use super::eviction::{self, Stamp, Stamps};
 use super::fail_open;
-use super::request_buckets::{CachedBalance, RequestBucket, RequestBuckets};
+use super::request_buckets::{CachedBalance, RequestBucket, RequestBuckets, add_for_other_model};
 use super::usage_stats::UsageStatsRegistry;
 use crate::quota::account::Pricing;
 
@@ -148,10 +148,17 @@ pub(crate) struct AccountSource<'a> {
     pub(crate) usage_stats: &'a UsageStatsRegistry,
 }
 
-/// Returns the account for a request in the given hour, with its buckets in all budgets that cover the request.
+/// A request, and the models that it names besides its own.
+#[derive(Clone, Copy)]
+pub(crate) struct AccountRequest<'a> {
+    pub(crate) request: &'a BudgetRequest<'a>,
+    pub(crate) other_models: &'a [String],
+}
+
+/// Returns the account for a request in the given hour, with its buckets in all budgets that cover any of its models.
 pub(crate) fn account(
     source: AccountSource<'_>,
-    request: &BudgetRequest<'_>,
+    request: AccountRequest<'_>,
     row: RowContext<'_>,
 ) -> Result<Arc<Account>, LocalBucketError> {
     eviction::start_sweeper(sweep);
@@ -286,7 +293,7 @@ impl WorkerCache {
     fn account(
         &mut self,
         AccountSource { member, config, usage_stats }: AccountSource<'_>,
-        request: &BudgetRequest<'_>,
+        AccountRequest { request, other_models }: AccountRequest<'_>,
         row: RowContext<'_>,
         wallet: Option<NodeWallet>,
     ) -> Result<Arc<Account>, LocalBucketError> {
@@ -317,7 +324,8 @@ impl WorkerCache {
             let buckets = if has_per_request_buckets {
                 Arc::default()
             } else {
-                Arc::new(self.buckets(member, &quota.budgets, request)?)
+                let buckets = self.buckets(member, &quota.budgets, request)?;
+                Arc::new(RequestBuckets::new(buckets, self.wallet.clone()))
             };
             let account = Arc::new(Account::new(buckets, pricing, request, row));
             if is_cacheable {
@@ -325,10 +333,18 @@ impl WorkerCache {
             }
             account
         };
-        if !has_per_request_buckets {
+        if !has_per_request_buckets && other_models.is_empty() {
             return Ok(account);
         }
-        let buckets = Arc::new(self.buckets(member, &quota.budgets, request)?);
+
+        let mut buckets = self.buckets(member, &quota.budgets, request)?;
+        for model in other_models {
+            let candidate = &request.candidate.without_override();
+            let found =
+                self.buckets(member, &quota.budgets, &BudgetRequest { model, candidate, ..*request })?;
+            add_for_other_model(&mut buckets, found, model);
+        }
+        let buckets = Arc::new(RequestBuckets::new(buckets, self.wallet.clone()));
         Ok(Arc::new(Arc::unwrap_or_clone(account).covered_by(buckets)))
     }
 
@@ -381,7 +397,7 @@ impl WorkerCache {
         member: &Member,
         table: &BudgetTable,
         request: &BudgetRequest<'_>,
-    ) -> Result<RequestBuckets, LocalBucketError> {
+    ) -> Result<Vec<RequestBucket>, LocalBucketError> {
         if let Some(budget) = table.find_invalid(request) {
             return Err(LocalBucketError::InvalidBudget { budget: budget.to_owned() });
         }
@@ -410,10 +426,7 @@ impl WorkerCache {
                 Err(error) => failed = Some(error),
             }
         });
-        match failed {
-            Some(error) => Err(error),
-            None => Ok(RequestBuckets::new(buckets, Some(wallet.clone()))),
-        }
+        failed.map_or(Ok(buckets), Err)
     }
 }
 
@@ -463,7 +476,7 @@ fn find_bucket(
     let local_bucket = wallet
         .local_bucket(&bucket_name, &terms)
         .map_err(|WalletFull { max }| LocalBucketError::TooManyBuckets { max })?;
-    let bucket = RequestBucket { budget, local_bucket, cache: Arc::default() };
+    let bucket = RequestBucket { budget, local_bucket, cache: Arc::default(), other_models: None };
     // A bucket with an idle timeout belongs to an agent session. It is not cached, because the cache would keep it
     // alive after the session has ended.
     if compiled.budget.idle_ms().is_none() {

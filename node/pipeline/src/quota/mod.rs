@@ -21,8 +21,8 @@ pub(crate) use budget_status::BudgetStatus;
 pub use budget_status::budget_status_of_key;
 pub use local_buckets::available;
 pub(crate) use local_buckets::{
-    AccountSource, LocalBucketError, Remaining, account, has_switched, invalidate, remaining_uncached,
-    unspent,
+    AccountRequest, AccountSource, LocalBucketError, Remaining, account, has_switched, invalidate,
+    remaining_uncached, unspent,
 };
 pub(crate) use reporting::reported_budgets;
 pub(crate) use request_buckets::{RequestBucket, RequestBuckets};

@@ -24,6 +24,8 @@ pub struct RequestBucket {
     pub budget: Arc<CompiledBudget>,
     pub(crate) local_bucket: Arc<LocalBucket>,
     pub(super) cache: Arc<BucketCache>,
+    /// Set if the bucket covers only these models that are named inside the request. It then pays only for their work.
+    pub(crate) other_models: Option<Arc<Vec<String>>>,
 }
 
 /// The latest reads of a bucket.
@@ -98,6 +100,22 @@ impl RequestBuckets {
         let all: Box<[RequestBucket]> = buckets.into_iter().collect();
         let local_buckets = all.iter().map(|bucket| Arc::clone(&bucket.local_bucket)).collect();
         Self { all, local_buckets, wallet, scarcest: Mutex::default() }
+    }
+}
+
+/// Adds the buckets that were `found` for a model inside the request. One that covers the request's own model already
+/// pays for all of the request.
+pub(super) fn add_for_other_model(buckets: &mut Vec<RequestBucket>, found: Vec<RequestBucket>, model: &str) {
+    for bucket in found {
+        match buckets.iter_mut().find(|known| known.local_bucket.name() == bucket.local_bucket.name()) {
+            Some(RequestBucket { other_models: Some(models), .. }) => {
+                Arc::make_mut(models).push(model.to_owned())
+            }
+            Some(_) => {}
+            None => {
+                buckets.push(RequestBucket { other_models: Some(Arc::new(vec![model.to_owned()])), ..bucket })
+            }
+        }
     }
 }
 

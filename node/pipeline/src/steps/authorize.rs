@@ -2,28 +2,36 @@
 
 use tollgate_api::bound::{self, ImageRule};
 use tollgate_crds::{Allowlist, Rule, Snapshot};
+use tollgate_runtime::compute::Effort;
 
 use crate::call::Call;
 use crate::call::caller::Caller;
 use crate::call::kind::{Kind, Step};
+use crate::call::plan::Plan;
 use crate::refusal::Refusal;
 
-/// Checks the Gateway, the route, and every model that the call names.
+/// Checks the Gateway, the route and the call's own model.
 pub(crate) fn check(caller: &Caller, rule: &Rule, call: &Call) -> Result<(), Refusal> {
     if !call.kind.passes(Step::ModelLimit) {
         return caller.authorize_route(rule);
     }
+    caller.authorize_alias(rule, call.model.written(), call.model.name())
+}
 
-    caller.authorize_alias(rule, call.model.written(), call.model.name())?;
-
-    // The body can name further models, such as fallbacks.
-    if let Kind::Model(endpoint) | Kind::BatchLine(endpoint) = call.kind
-        && caller.limits_models()
-    {
-        let request = bound::bound_peeked(endpoint, &call.peek, &call.body, ImageRule::UNKNOWN);
-        request.other_models().try_for_each(|model| caller.authorize(rule, model))?;
+/// Checks and returns the models that the body names besides the call's own, such as fallbacks. The body is searched
+/// only if a policy depends on them.
+pub(crate) async fn other_models(plan: &Plan, call: &Call) -> Result<Vec<String>, Refusal> {
+    let (Kind::Model(endpoint) | Kind::BatchLine(endpoint)) = call.kind else { return Ok(Vec::new()) };
+    if !plan.caller.limits_models() && !plan.config.snapshot.covers_content_by_model() {
+        return Ok(Vec::new());
     }
-    Ok(())
+    let search = || bound::bound_peeked(endpoint, &call.peek, &call.body, ImageRule::UNKNOWN);
+    let request = call.memory.owner().run_sized(Effort::Skim, call.body.len(), search).await;
+    for model in request.other_models() {
+        plan.caller.authorize_other_model(&plan.rule, model)?;
+    }
+    request.check_models_are_listed().map_err(Refusal::Malformed)?;
+    Ok(request.other_models().map(str::to_owned).collect())
 }
 
 /// Whether a call that names no model may use `rule`, because the caller may use some model through it.

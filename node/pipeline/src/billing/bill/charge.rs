@@ -12,7 +12,7 @@ use tollgate_api::terms::{BillingTerms, TermValue};
 use tollgate_api::usage_details::UsageDetails;
 use tollgate_crds::Price;
 use tollgate_ratelimit::price::ExtraUsage;
-use tollgate_ratelimit::quota_state::rows::{PriceSource, SEARCH};
+use tollgate_ratelimit::quota_state::rows::{Column, PriceSource, SEARCH};
 use tollgate_ratelimit::searches::Searches;
 use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT};
 use tollgate_ratelimit::{Certainty, Row, RowKey, Usage};
@@ -66,6 +66,27 @@ impl Charge {
             total.merge(row);
         }
         Row { cost_nano_usd: total.cost_nano_usd.min(MAX_AMOUNT), ..total }
+    }
+
+    /// The sum of the rows that `models` may have caused. They are named inside the request. `None` if they did no work.
+    pub(crate) fn total_of(&self, models: &[String]) -> Option<Row> {
+        // A response may add a version to a model's name, so a row belongs to the longest name that it starts with.
+        let matched_bytes =
+            |key: &RowKey, name: &str| key.value(Column::BilledModel).starts_with(name).then_some(name.len());
+        let as_other = |key: &RowKey| models.iter().filter_map(|name| matched_bytes(key, name)).max();
+        let as_main = |key: &RowKey| matched_bytes(key, self.key.value(Column::ServedModel));
+
+        // The main row is that of another model if a fallback has responded.
+        let main = (as_other(&self.key) > as_main(&self.key)).then_some(&self.main);
+        // A further row counts too if its name matches no model.
+        let is_other =
+            |key: &RowKey| key.value(Column::BilledModel) != SEARCH && as_other(key) >= as_main(key);
+        let others = self.others.iter().filter(|(key, _)| is_other(key)).map(|(_, row)| row);
+        let mut total = None;
+        for row in others.chain(main) {
+            total.get_or_insert_with(Row::default).merge(row);
+        }
+        total.map(|total| Row { cost_nano_usd: total.cost_nano_usd.min(MAX_AMOUNT), ..total })
     }
 
     /// Adds usage to the row of `model`, or to the main row if the model cannot have a row of its own.

@@ -75,6 +75,7 @@ impl Authorized {
             guarding,
             backend: candidate.backend.name.clone(),
             backend_model,
+            transcription_models: Vec::new(),
             delivery: admission.delivery,
             is_timed,
             socket,

@@ -78,11 +78,14 @@ pub(crate) struct CostEstimate<'a> {
 
 impl<'a> CostEstimate<'a> {
     pub(super) async fn new(routed: Routed<'a>, candidate: usize) -> Result<Self, Refusal> {
-        let account = account(routed, candidate)?;
+        let own_account = account(routed, candidate, &[])?;
         let call = routed.call;
-        let measure = || Prompt::new(call, &account);
+        let measure = || Prompt::new(routed, &own_account);
         let prompt = call.memory.owner().run_sized(Effort::Skim, call.body.len(), measure).await;
-        let account = account.with_needed_budgets(prompt.uses_other_models());
+        let other_models = budgeted_models(routed, &prompt)?;
+        let account =
+            if other_models.is_empty() { own_account } else { account(routed, candidate, &other_models)? };
+        let account = account.with_needed_budgets(prompt.uses_other_models() || !other_models.is_empty());
         let mut estimate = Self {
             routed,
             candidate,
@@ -103,8 +106,10 @@ impl<'a> CostEstimate<'a> {
 
     /// Looks up the account again, after its budgets or the wallet that pays for them have changed.
     pub(super) fn reload_account(&mut self) -> Result<(), Refusal> {
+        let other_models = budgeted_models(self.routed, &self.prompt)?;
+        let uses_other_models = self.prompt.uses_other_models() || !other_models.is_empty();
         self.account =
-            account(self.routed, self.candidate)?.with_needed_budgets(self.prompt.uses_other_models());
+            account(self.routed, self.candidate, &other_models)?.with_needed_budgets(uses_other_models);
         Ok(())
     }
 
@@ -232,7 +237,7 @@ impl<'a> CostEstimate<'a> {
 
     /// Whether an enforced budget limits the length of the response.
     pub(super) fn limits_output(&self) -> bool {
-        self.generating_endpoint().is_some() && self.enforced().any(bill::counts_output)
+        self.generating_endpoint().is_some() && self.account.buckets.iter().any(bill::limits_output)
     }
 
     /// Whether counting the input tokens could lower the estimate.
@@ -275,7 +280,7 @@ impl<'a> CostEstimate<'a> {
             .filter(|bucket| bill::counts_usage(&bucket.budget) && bill::is_enforced(&bucket.budget));
         enforced.all(|bucket| {
             // The charge with 0 output tokens is the cost of the input.
-            let input_cost = self.bill().max_charge(&bucket.budget, bound, 0).unwrap_or(0);
+            let input_cost = self.bill().max_charge(bucket, bound, 0).unwrap_or(0);
             input_cost <= quota::unspent(&self.routed.gateway.member, bucket) / divisor
         })
     }
@@ -297,8 +302,8 @@ impl<'a> CostEstimate<'a> {
     pub(crate) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
         let bill = self.bill();
         let output = length.saturating_mul(self.bound.outputs);
-        let amount = |RequestBucket { budget, .. }: &RequestBucket| match bill.max_charge(
-            budget,
+        let amount = |bucket @ RequestBucket { budget, .. }: &RequestBucket| match bill.max_charge(
+            bucket,
             &self.bound,
             output,
         ) {
@@ -316,4 +321,18 @@ impl<'a> CostEstimate<'a> {
         let backend = self.bill().candidate.backend.name.to_string();
         BudgetRefusal::NoPrice { budget: budget.resource.clone(), model: model.to_owned(), backend }
     }
+}
+
+/// The models inside the request that may come under budgets of their own.
+fn budgeted_models(Routed { plan, .. }: Routed<'_>, prompt: &Prompt) -> Result<Vec<String>, Refusal> {
+    if !plan.config.snapshot.quota.budgets.uses_model() {
+        return Ok(Vec::new());
+    }
+    prompt.request.check_models_are_listed().map_err(Refusal::Malformed)?;
+    // A Realtime session names its models in earlier events, so they are only in the plan.
+    let mut models: Vec<String> = prompt.request.other_models().map(str::to_owned).collect();
+    models.extend(plan.other_models.iter().cloned());
+    models.sort_unstable();
+    models.dedup();
+    Ok(models)
 }

@@ -201,9 +201,7 @@ pub(crate) async fn scarce_budget(
     let scarce = parts.position(|(bucket, amount)| {
         // The 0 says that this request is not among those that wait for the bucket.
         let available = || quota::available(&routed.gateway.member, bucket, 0);
-        bill::is_enforced(&bucket.budget)
-            && bill::counts_output(&bucket.budget)
-            && !has_headroom(amount, available(), DeliveryMode::NonStreaming)
+        bill::limits_output(bucket) && !has_headroom(amount, available(), DeliveryMode::NonStreaming)
     });
     Ok(if longest > cap { scarce } else { None })
 }

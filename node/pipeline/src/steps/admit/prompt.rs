@@ -57,7 +57,7 @@ pub(super) struct Prompt {
 }
 
 impl Prompt {
-    pub(super) fn new(call: &Call, account: &Account) -> Self {
+    pub(super) fn new(Routed { call, plan, .. }: Routed<'_>, account: &Account) -> Self {
         let Call { peek, body, .. } = call;
         // This is a turn of a Realtime session, which has counted its input itself.
         if let Some(tokens) = call.session_tokens {
@@ -72,9 +72,10 @@ impl Prompt {
             };
         }
         // If no budget covers the request, the body's size is a good enough estimate. The exceptions are forms and
-        // attachments, because the size of a file does not indicate its tokens.
-        let needs_parsing =
-            || !account.covering.is_empty() || peek.form.is_some() || bound::may_have_attachments(body);
+        // attachments, because the size of a file does not indicate its tokens. A budget may also cover a model that
+        // only the body names.
+        let may_be_covered = !account.covering.is_empty() || plan.config.snapshot.quota.budgets.uses_model();
+        let needs_parsing = || may_be_covered || peek.form.is_some() || bound::may_have_attachments(body);
         let request = match call.kind.endpoint() {
             Some(endpoint) if needs_parsing() => {
                 bound::bound_peeked(endpoint, peek, body, account.facts.images())

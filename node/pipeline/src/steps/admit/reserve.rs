@@ -153,7 +153,7 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
 
 /// Whether `bucket` would also pay for the request at `candidate`.
 pub(super) fn covers(bucket: &RequestBucket, routed: Routed<'_>, candidate: usize) -> bool {
-    let account = account(routed, candidate);
+    let account = account(routed, candidate, bucket.other_models.as_deref().map_or(&[], Vec::as_slice));
     account.is_ok_and(|account| {
         account.buckets.iter().any(|other| other.local_bucket.name() == bucket.local_bucket.name())
     })

@@ -154,8 +154,9 @@ impl Session<'_> {
         let session: Value = event
             .get("session")
             .ok_or_else(|| self.refuse(invalid("session", "`session` is nested too deeply")))?;
-        for model in transcription_models(&session) {
-            self.link.authorize_model(model).map_err(|refusal| self.refuse(refusal))?;
+        let models: Vec<String> = transcription_models(&session).map(str::to_owned).collect();
+        if !models.is_empty() {
+            self.link.set_transcription_models(models).map_err(|refusal| self.refuse(refusal))?;
         }
         self.conversation.add_content("", &session);
         Ok(())
