@@ -222,6 +222,15 @@ impl HttpTable {
         rules.filter(|rule| rule.mcp.is_none() && rule.redirect.is_none()).map(|rule| &*rule.rule)
     }
 
+    /// Calls `visit` with each match, after its host pattern and its listeners.
+    pub(super) fn for_each_match(&self, mut visit: impl FnMut(&str, &[ListenerId], &HttpMatch)) {
+        for (host, entries) in self.hosts.patterns() {
+            for entry in entries {
+                visit(&host, &entry.listener_ids, &entry.matches);
+            }
+        }
+    }
+
     /// Formats each match in order of precedence, for [`super::describe`].
     pub(super) fn lines(&self) -> Vec<String> {
         let line = |host: &str, Entry { listener_ids, matches, rule }: &Entry| {

@@ -16,7 +16,7 @@ use super::{HostPattern, Listener, Protocol, Snapshot};
 pub type ListenerId = usize;
 
 /// The port and protocol on which a client connected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct InboundPort {
     /// The port that the client connected to.
     pub port: u16,

@@ -25,7 +25,9 @@ mod model_override;
 mod models;
 mod network;
 mod objects;
+mod policy;
 mod policy_names;
+mod probes;
 mod provider_account;
 mod quota;
 mod references;
@@ -74,6 +76,8 @@ pub use mcp::{
 pub use model_override::ModelOverride;
 pub use network::{AddressDetection, Network};
 pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
+pub use policy::{Caller, Destination, Policy};
+pub use probes::Probe;
 pub use provider_account::{CLIENT_IDENTITY, key_identity};
 pub use quota::{
     BudgetRequest, BudgetTable, Capacity, Claim, CompiledBudget, FoundPrice, ModelFacts, NO_SESSION,

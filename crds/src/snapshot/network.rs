@@ -10,7 +10,7 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 const IPV4_MAPPED_PREFIX_BITS: u8 = 96;
 
 /// An IP address range in CIDR notation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Network {
     address: IpAddr,
     prefix_len: u8,
@@ -71,6 +71,11 @@ impl Network {
     /// Whether all of `other` is in this range.
     pub fn covers(&self, other: &Self) -> bool {
         other.prefix_len >= self.prefix_len && self.contains(other.address)
+    }
+
+    /// Whether all addresses of `other` are in this network.
+    pub(crate) fn includes(self, other: Self) -> bool {
+        self.prefix_len <= other.prefix_len && self.contains(other.address)
     }
 }
 

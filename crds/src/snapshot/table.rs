@@ -238,6 +238,23 @@ impl RouteTable {
         &self.rules
     }
 
+    /// Calls `visit` with each match: its host pattern, its listeners, its exact model and its other conditions.
+    pub(super) fn for_each_match(
+        &self,
+        mut visit: impl FnMut(&str, &[ListenerId], Option<&str>, &[HeaderMatch]),
+    ) {
+        for (host, table) in self.hosts.patterns() {
+            for (model, entries) in &table.by_model {
+                for entry in entries {
+                    visit(&host, &entry.listener_ids, Some(model), &entry.headers);
+                }
+            }
+            for entry in &table.other {
+                visit(&host, &entry.listener_ids, None, &entry.headers);
+            }
+        }
+    }
+
     /// Formats the entries of each host pattern in order, for [`super::describe`].
     pub(super) fn patterns(&self) -> BTreeMap<String, Vec<String>> {
         self.hosts.patterns().into_iter().map(|(host, table)| (host, table.lines())).collect()

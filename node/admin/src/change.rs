@@ -4,6 +4,7 @@
 //! The *store* is the replicated configuration, and each change gives it a new *revision*. A revision is *active* on a
 //! node once the node has compiled it and serves requests with it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -175,17 +176,28 @@ pub(super) async fn change(
             return Ok(Json(result));
         }
 
+        // The warnings about lifted policies compare the compiled configurations before and after the change.
+        wait_until_active(admin, current.revision).await;
+        let before = admin.gateway.config.latest();
         match store.write(&edits.changes, Author { name: by, source: request.source() }, CHANGE_TIMEOUT).await
         {
             Ok(revision) => {
                 // A cluster that an operator has configured was not founded by accident, so that guard ends.
                 admin.gateway.member.node.probation().end();
                 // The change is stored, so it is reported as successful even if this wait times out.
-                if !wait_until_active(admin, revision).await {
+                let after = if wait_until_active(admin, revision).await {
+                    admin.gateway.config.latest()
+                } else {
                     result
                         .warnings
                         .push("the change is stored, but this node is still loading it".to_owned());
-                }
+                    Arc::new(before.after(&edits, store, &current))
+                };
+                result.warnings.extend(effects::lifted_policy_warnings(
+                    &edits,
+                    &before.snapshot,
+                    &after.snapshot,
+                ));
                 return Ok(Json(ChangeResult { revision, ..result }));
             }
             Err(StoreWriteError::Conflict(reason)) => conflict = reason,

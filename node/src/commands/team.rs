@@ -133,6 +133,9 @@ fn import(
         print_warning(warning);
     }
     if form.dry_run {
+        for sentence in result.change.effects.iter().flat_map(|effects| &effects.summary) {
+            report(sentence);
+        }
         report("This is a preview. Nothing was changed.");
     } else if !result.change.resources.is_empty() {
         report(&format!("To undo this, run `tollgate rollback --only {}`.", result.change.revision));

@@ -66,6 +66,7 @@ impl Policy {
         ];
         let access = Access {
             policy: String::new(),
+            resources: Vec::new(),
             jwt: None,
             api_keys: None,
             external: None,
@@ -114,6 +115,7 @@ impl Policy {
     const fn of_access(access: &Access) -> [Self; 2] {
         let Access {
             policy: _only_a_name,
+            resources: _only_names,
             jwt: _checked_where_a_revoked_key_is,
             api_keys: _also_checked_where_a_revoked_key_is,
             external: _has_a_column,

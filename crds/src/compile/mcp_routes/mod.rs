@@ -93,6 +93,9 @@ fn effective_access(
     let Some(mut parent) = inherited.map(Arc::unwrap_or_clone) else { return Some(Arc::new(own)) };
     if spec.security_policy.as_ref().is_none_or(|policy| policy.merge_type.is_none()) {
         // The route replaces the inherited authentication, but not the rules for origins and addresses.
+        if parent.jwt.is_some() || parent.api_keys.is_some() || parent.external.is_some() {
+            parent.resources.clear();
+        }
         parent = Access { jwt: None, api_keys: None, external: None, ..parent };
     }
     Some(Arc::new(own.merged_with(parent)))

@@ -266,6 +266,7 @@ fn access(
     (enforceable && has_settings).then(|| {
         Arc::new(Access {
             policy: loaded.name.to_string(),
+            resources: vec![format!("{} {}", loaded.kind, loaded.name)],
             jwt: jwt_access,
             api_keys,
             external,

@@ -50,6 +50,7 @@ pub(in crate::compile) fn access(
     let has_auth = jwt.is_some() || api_keys.is_some() || external.is_some();
     Ok(has_auth.then_some(Access {
         policy,
+        resources: vec![format!("{} {}", loaded.kind, loaded.name)],
         jwt,
         api_keys,
         external,

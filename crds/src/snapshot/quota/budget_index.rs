@@ -9,6 +9,7 @@ use tollgate_ratelimit::selector::{Dimension, Matcher, RequestAttributes};
 
 use super::budgets::CompiledBudget;
 use super::patterns::PatternIndex;
+use crate::snapshot::policy::is_caller;
 
 /// A budget is in `by_value` if it has a matcher, else in `by_rule` if it is limited to some rules, else in
 /// `unconditional`.
@@ -45,6 +46,19 @@ impl BudgetIndex {
 
         all[first_by_value..].sort_unstable_by(|one, other| one.rank.cmp(&other.rank));
         all.dedup_by(|one, other| Arc::ptr_eq(one, other)); // Several patterns of a budget may match.
+        all
+    }
+
+    /// The budgets with a matcher that may cover some request of a caller. `caller` has only the caller's attributes.
+    pub(super) fn caller_candidates(&self, caller: &RequestAttributes<'_>) -> Vec<&CompiledBudget> {
+        let mut all = Vec::new();
+        for (dimension, index) in &self.by_value {
+            if !is_caller(dimension) {
+                all.extend(index.items().map(Arc::as_ref));
+            } else if let Some(value) = caller.value(dimension) {
+                index.for_each_match(value, |budget| all.push(budget));
+            }
+        }
         all
     }
 

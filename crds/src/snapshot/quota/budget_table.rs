@@ -87,6 +87,14 @@ impl BudgetTable {
         });
     }
 
+    /// See [`BudgetIndex::caller_candidates`].
+    pub(in crate::snapshot) fn caller_candidates(
+        &self,
+        caller: &RequestAttributes<'_>,
+    ) -> Vec<&CompiledBudget> {
+        self.valid.caller_candidates(caller)
+    }
+
     /// Returns the resource name of an invalid budget that applies to the request.
     pub fn find_invalid(&self, request: &BudgetRequest<'_>) -> Option<&str> {
         if self.invalid.is_empty() {

@@ -14,7 +14,7 @@ use tollgate_ratelimit::window::{self, Fixed, Window};
 use super::condition::{Condition, is_model};
 use super::rank::{Rank, Tier};
 use super::request::BudgetRequest;
-use crate::snapshot::Cost;
+use crate::snapshot::{Cost, Rule};
 
 /// A budget with the settings that the gateway needs to enforce it.
 #[derive(Clone, Debug)]
@@ -146,14 +146,16 @@ impl CompiledBudget {
 
     /// Whether the budget applies to a request. `attributes` is the same request in the form that selectors match.
     pub(super) fn covers(&self, request: &BudgetRequest<'_>, attributes: &RequestAttributes<'_>) -> bool {
-        let rule_matches =
-            self.rules.as_ref().is_none_or(|rules| rules.binary_search(&request.rule.index).is_ok());
         let is_skipped =
             self.missing_dimension == MissingDimension::SkipWithoutSession && !request.has_session();
-        rule_matches
+        self.covers_rule(request.rule)
             && !is_skipped
             && self.budget.covers.matches(attributes)
             && self.conditions.iter().all(|condition| condition.matches(request, attributes))
+    }
+
+    pub(in crate::snapshot) fn covers_rule(&self, rule: &Rule) -> bool {
+        self.rules.as_ref().is_none_or(|rules| rules.binary_search(&rule.index).is_ok())
     }
 
     /// Returns the request's bucket key, or `None` if the budget does not apply because a dimension is missing.

@@ -122,7 +122,7 @@ impl Quota {
 }
 
 impl Capacity {
-    fn covers(&self, backend: &Backend, model: &str) -> bool {
+    pub(in crate::snapshot) fn covers(&self, backend: &Backend, model: &str) -> bool {
         self.backends.contains(&backend.name)
             && (self.models.is_empty() || self.models.iter().any(|pattern| matches(pattern, model)))
     }

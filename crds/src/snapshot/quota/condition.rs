@@ -10,7 +10,7 @@ use regex::Regex;
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, RequestAttributes};
 
 use super::BudgetRequest;
-use crate::snapshot::{HeaderMatch, MODEL_HEADER, Network};
+use crate::snapshot::{Candidate, HeaderMatch, MODEL_HEADER, Network};
 
 /// A condition on a request.
 #[derive(Clone, Debug)]
@@ -75,6 +75,29 @@ impl Condition {
                     || conditions.iter().any(Self::depends_on_model)
             }
             Self::Methods(_) | Self::Path { .. } | Self::Source { .. } | Self::Namespace(_) => false,
+        }
+    }
+
+    /// The model that the condition names exactly.
+    pub(in crate::snapshot) fn named_model(&self) -> Option<&str> {
+        if let Self::Header { matched, .. } = self {
+            return matched.exact_model();
+        }
+        if let Self::UpstreamModel(model) = self { Some(model) } else { None }
+    }
+
+    /// Whether some request for `model` at `candidate` can meet the condition.
+    pub(in crate::snapshot) fn allows_model(&self, model: &str, candidate: &Candidate) -> bool {
+        match self {
+            Self::Header { matched, inverted } => {
+                matched.name != MODEL_HEADER || matched.value.matches(model.as_bytes()) != *inverted
+            }
+            Self::UpstreamModel(upstream) => **upstream == *candidate.model(model),
+            Self::Methods(_)
+            | Self::Path { .. }
+            | Self::Source { .. }
+            | Self::Namespace(_)
+            | Self::Unless(..) => true,
         }
     }
 

@@ -49,6 +49,11 @@ impl<T: Clone> PatternIndex<T> {
         }
     }
 
+    /// All items, once for each of their patterns.
+    pub(super) fn items(&self) -> impl Iterator<Item = &T> {
+        self.exact.values().flatten().chain(self.by_prefix.values().flatten().map(|(_, item)| item))
+    }
+
     /// Calls `visit` with each item whose pattern matches `value`.
     pub(super) fn for_each_match<'a>(&'a self, value: &str, mut visit: impl FnMut(&'a T)) {
         self.exact.get(value).into_iter().flatten().for_each(&mut visit);

@@ -17,6 +17,8 @@ use crate::snapshot::{AccessRules, Csrf};
 pub struct Access {
     /// The policy's name, as `namespace/name`.
     pub policy: String,
+    /// The kinds and names of the resources whose settings it has, such as `SecurityPolicy default/office`.
+    pub resources: Vec<String>,
     /// JWT authentication.
     pub jwt: Option<JwtAccess>,
     /// API key authentication.
@@ -37,6 +39,7 @@ impl Access {
     pub(crate) fn merged_with(self, parent: Self) -> Self {
         Self {
             policy: self.policy,
+            resources: [self.resources, parent.resources].concat(),
             jwt: self.jwt.or(parent.jwt),
             api_keys: self.api_keys.or(parent.api_keys),
             external: self.external.or(parent.external),

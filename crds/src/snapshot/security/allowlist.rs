@@ -12,7 +12,7 @@ use tollgate_ratelimit::selector::matches;
 use crate::snapshot::{Backend, GuardrailService, Network, Rule};
 
 /// Lists of allowed patterns. A name must match one pattern of its list. An empty list allows everything.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Allowlist {
     pub(crate) models: Vec<String>,
     /// Patterns for `namespace/name`.
@@ -96,6 +96,30 @@ impl Allowlist {
     /// Whether some models are not allowed.
     pub const fn limits_models(&self) -> bool {
         !self.models.is_empty()
+    }
+
+    /// Whether a caller who must satisfy all of `others` is kept from everything that this list forbids.
+    pub fn is_implied_by(&self, others: &[&Self]) -> bool {
+        let Self { models, routes, gateways, backends, backend_labels, addresses } = self;
+        let is_kept = |own: &[String], field: fn(&Self) -> &[String]| {
+            let is_narrower =
+                |other: &[String]| !other.is_empty() && other.iter().all(|one| is_allowed(own, one));
+            own.is_empty() || others.iter().any(|other| is_narrower(field(other)))
+        };
+        let is_label_kept = |(name, pattern): &(String, String)| {
+            let mut labels = others.iter().flat_map(|other| &other.backend_labels);
+            labels.any(|(other_name, other_pattern)| other_name == name && matches(pattern, other_pattern))
+        };
+        let are_addresses_kept = |own: &Vec<Network>| {
+            let mut lists = others.iter().filter_map(|other| other.addresses.as_ref());
+            lists.any(|list| list.iter().all(|inner| own.iter().any(|outer| outer.includes(*inner))))
+        };
+        is_kept(models, |other| &other.models)
+            && is_kept(routes, |other| &other.routes)
+            && is_kept(gateways, |other| &other.gateways)
+            && is_kept(backends, |other| &other.backends)
+            && backend_labels.iter().all(is_label_kept)
+            && addresses.as_ref().is_none_or(are_addresses_kept)
     }
 
     /// Checks the rule's Gateway, route and backends, and `model`.

@@ -82,7 +82,7 @@ fn write_issuer(f: &mut fmt::Formatter<'_>, provider: &Issuer) -> fmt::Result {
 
 impl Display for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { policy, jwt, api_keys, external, cors, authorization, csrf } = self;
+        let Self { policy, resources: _, jwt, api_keys, external, cors, authorization, csrf } = self;
         write!(f, "by {policy}:")?;
         if let Some(rules) = authorization {
             write!(f, " {} authorization rule(s), else {:?}", rules.rules.len(), rules.default_verdict)?;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Allowlist, Consumer};
+use super::{Allowlist, Consumer, KeySuccessors};
 use crate::snapshot::ResourceName;
 
 const MAX_TYPO_EDITS: usize = 2;
@@ -60,6 +60,26 @@ impl TeamTable {
         let wanted = name.to_lowercase();
         self.all()
             .filter(move |(other, _)| strsim::osa_distance(&other.to_lowercase(), &wanted) <= MAX_TYPO_EDITS)
+    }
+
+    /// A consumer that has nothing but its team. It stands for the members who sign in, and have no Consumer.
+    pub fn member(&self, team: &str) -> Consumer {
+        self.bind(Consumer {
+            name: ResourceName::new("", ""),
+            full_name: String::new(),
+            identity: 0,
+            organization: None,
+            team: Some(team.to_owned()),
+            user: None,
+            labels: BTreeMap::new(),
+            trusted_for_end_users: false,
+            allowlist: Allowlist::default(),
+            bound_by: None,
+            key_successors: KeySuccessors::default(),
+            model_aliases: BTreeMap::new(),
+            end_user: None,
+            is_tenant: false,
+        })
     }
 
     /// The Team that binds the consumers of a team.

@@ -68,18 +68,23 @@ export const budgetEffect = ({ counts, limit_before, limit, buckets, exhausted, 
   ];
 };
 
+/** @type {(result: ChangeResult) => Child} */
+export const effectList = ({ effects }) => {
+  const sentences = (effects?.summary ?? []).map((sentence) => h("li", {}, sentence));
+  return sentences.length > 0 && h("ul", { class: "effects", "aria-label": "Effects" }, sentences);
+};
+
 /**
  * The result of a dry run. Warnings and effects come first, because a diff may be long.
  * @type {(result: ChangeResult) => Child}
  */
 export const preview = (result) => {
-  const { warnings, effects, budgets = [], manual_steps = [] } = result;
+  const { warnings, budgets = [], manual_steps = [] } = result;
   const changes = changesOf(result);
   const omitted = changes.length - MAX_RESOURCES;
-  const sentences = (effects?.summary ?? []).map((sentence) => h("li", {}, sentence));
   return [
     notes(warnings),
-    sentences.length > 0 && h("ul", { class: "effects", "aria-label": "Effects" }, sentences),
+    effectList(result),
     budgets.filter((budget) => budget.buckets > 0).map(budgetEffect),
     fieldDiffs(changes.slice(0, MAX_RESOURCES)),
     omitted > 0 && h("p", {}, faint(`And ${count(omitted)} more.`)),

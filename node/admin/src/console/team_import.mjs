@@ -2,7 +2,7 @@
 /** @import { Child, ImportedUser, ImportResult } from "./types.js" */
 
 import { open } from "./dialog.mjs";
-import { preview } from "./diff.mjs";
+import { effectList, preview } from "./diff.mjs";
 import { badge, button, faint, h, labelled, notes, table } from "./dom.mjs";
 import { csv, saveCsv } from "./download.mjs";
 import { checkbox, hint, input, textOf } from "./fields.mjs";
@@ -70,9 +70,10 @@ const describe = (result) => {
     h("p", { class: "lead" }, `${counted(result.users.length, "user")}: ${totals.join(", ")}`),
     keyCount > 0 && h("p", {}, `${counted(keyCount, "key")} will be created, and shown once.`),
     notes(result.warnings),
+    effectList(result),
     table([["User", "text"], ["Team", "wrap"], "Action", ["Line", "number"]], rows, "The file has no users."),
     omitted(result.users),
-    h("details", {}, h("summary", {}, "Changed resources"), preview({ ...result, warnings: [] })),
+    h("details", {}, h("summary", {}, "Changed resources"), preview({ ...result, warnings: [], effects: undefined })),
   ];
 };
 

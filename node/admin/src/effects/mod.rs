@@ -4,6 +4,7 @@
 mod access;
 mod budgets;
 mod models;
+mod policies;
 mod replay;
 mod spending;
 
@@ -14,9 +15,11 @@ use tollgate_admin_types::resources::{BudgetEffect, ChangeResult};
 use tollgate_config::ActiveConfig;
 use tollgate_config::edit::Edits;
 use tollgate_config::store::StoreView;
+use tollgate_crds::Snapshot;
 use tollgate_identity::consumer::ANONYMOUS;
 
 use super::Admin;
+use policies::Snapshots;
 
 /// How many losses of access a response lists.
 const MAX_LOSSES: usize = 1_000;
@@ -47,6 +50,7 @@ pub(super) async fn predict(admin: &Admin, edits: &Edits, view: &StoreView, resu
         models_removed: models::only_in(&admin.gateway, &old, &new).await,
         lost_access,
         lost_access_total,
+        lifted_policies: policies::lifted(edits, Snapshots { old: &old.snapshot, new: &new.snapshot }),
         replay: replay::last_hour(admin, configs, &changed_budgets).await,
     };
     effects.summary = summarize(&effects, &result.budgets);
@@ -56,8 +60,15 @@ pub(super) async fn predict(admin: &Admin, edits: &Edits, view: &StoreView, resu
     result.effects = Some(effects);
 }
 
+/// Warnings about the policies that a stored change has lifted without editing them.
+pub(super) fn lifted_policy_warnings(edits: &Edits, old: &Snapshot, new: &Snapshot) -> Vec<String> {
+    let mut lifted = policies::lifted(edits, Snapshots { old, new });
+    lifted.retain(|policy| !policy.is_edited);
+    policies::describe(&lifted, "does not apply")
+}
+
 fn summarize(effects: &Effects, budgets: &[BudgetEffect]) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines = policies::describe(&effects.lifted_policies, "would not apply");
     for (verb, models) in [("appear", &effects.models_added), ("disappear", &effects.models_removed)] {
         if !models.is_empty() {
             lines.push(format!("These models would {verb}: {}.", models.join(", ")));

@@ -16,7 +16,23 @@ pub struct Effects {
     pub lost_access: Vec<LostAccess>,
     /// The number of all losses.
     pub lost_access_total: usize,
+    /// The policies that would stop applying to some requests.
+    pub lifted_policies: Vec<LiftedPolicy>,
     pub replay: Replay,
+}
+
+/// A policy that would not apply to requests that it covers now, or to a new model, alias or key that extends them.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct LiftedPolicy {
+    /// Such as `Budget default/monthly`.
+    pub policy: String,
+    /// Whether the change edits or deletes the policy itself.
+    pub is_edited: bool,
+    /// Up to five things that it would not apply to, such as `the key default/bob/laptop`.
+    pub from: Vec<String>,
+    /// The number of all such things.
+    pub total: usize,
 }
 
 /// Something that a caller could no longer do.

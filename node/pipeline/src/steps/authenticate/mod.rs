@@ -130,7 +130,16 @@ pub(crate) async fn verify(
 
     if let Some(access) = access {
         // All fields are listed, so that a new one cannot be overlooked here.
-        let Access { policy: _, jwt, api_keys, external: _, cors: _, authorization: _, csrf: _ } = &**access;
+        let Access {
+            policy: _,
+            resources: _,
+            jwt,
+            api_keys,
+            external: _,
+            cors: _,
+            authorization: _,
+            csrf: _,
+        } = &**access;
         if let Some(keys) = api_keys {
             authenticate_policy_key(Realm { config, scope }, keys, &finder, &mut auth)?;
         }
