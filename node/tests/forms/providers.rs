@@ -121,7 +121,7 @@ async fn the_commands_do_the_same_jobs() {
         (format!("{add} --secret-env KEY"),                     0, "rollback --only",     "small", "own small"),
         ("backend test own".into(),                             0, "large",               "large", "own large"),
         ("backend presets".into(),                              0, "bedrock",             "large", "own large"),
-        ("backend route chat --to own,model=large".into(),      0, "created",             "chat",  "own large"),
+        ("backend route chat --to own,model=large".into(),      0, "own changed",         "chat",  "own large"),
         ("backend route".into(),                                0, "chat",                "chat",  "own large"),
         ("backend rotate own --secret-env WRONG_KEY".into(),    1, "Nothing was changed", "chat",  "own large"),
         ("backend rotate own --secret-env NEW_KEY".into(),      0, "changed",             "chat",  "own large new"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::until;
+use tollgate_harness::{TestRequest, until};
 
 use super::site::{KEY, Site, server};
 
@@ -86,4 +86,28 @@ async fn a_new_route_attaches_to_the_only_gateway() {
     let own = server("own").await;
     site.add("own", &own, &["small"]).await;
     assert_eq!(site.ask("small").await, "own small");
+}
+
+#[tokio::test]
+async fn new_models_and_aliases_stay_under_the_policies_of_their_route() {
+    let site = Site::empty().await;
+    let own = server("own").await;
+    site.add("own", &own, &["small"]).await;
+    let budget = "{apiVersion: tollgate.dev/v1alpha1, kind: Budget, metadata: {name: closed}, \
+                  spec: {match: {routes: [own]}, unit: requests, limit: 0, window: {every: day}}}";
+    site.gateway.admin.send(&TestRequest::post("/v1/resources", budget)).await.expect(200);
+
+    let alias = |name, model| json!({"name": name, "targets": [{"backend": "own", "model": model}]});
+    let update = |models| json!({"name": "own", "is_update": true, "models": models});
+    #[rustfmt::skip]
+    let steps = [
+        ("/v1/providers", update(json!(["large"])),         "large", "a model in place of the only one"),
+        ("/v1/providers", update(json!(["large", "tiny"])), "tiny",  "one more model"),
+        ("/v1/routing",   alias("fast", "tiny"),            "fast",  "an alias"),
+        ("/v1/routing",   alias("next", "unlisted"),        "next",  "an alias for a model that no rule has"),
+    ];
+    for (path, body, model, why) in steps {
+        let result = site.submit(path, body).await;
+        assert_eq!((site.ask(model).await.as_str(), &result["warnings"]), ("429", &json!([])), "{why}");
+    }
 }

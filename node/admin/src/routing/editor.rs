@@ -5,7 +5,8 @@
 //! if the name is its only condition. Routes and rules are addressed by their positions.
 //!
 //! A name is edited in the route that has it, and its rule keeps its other settings. Policies that target the route
-//! therefore still apply. A new name gets a new route, which is named after the model or after its provider.
+//! therefore still apply. For the same reason, a new name joins the route of the model or provider that it extends. It
+//! gets a new route only if a form can edit none.
 
 use std::collections::BTreeSet;
 
@@ -80,6 +81,8 @@ impl<'a> Editor<'a> {
         for model in &models {
             check_model(model)?;
         }
+        // This is found first, because the route may lose all of its earlier models.
+        let own_route = self.table.route_of_backend(backend);
         self.stop_serving_others(backend, &models);
 
         let mut unserved = Vec::new();
@@ -97,9 +100,22 @@ impl<'a> Editor<'a> {
         if unserved.is_empty() {
             return Ok(());
         }
-        let route = self.new_route(&backend.namespace, &backend.name)?;
+        let route = match own_route {
+            Some(route) => route,
+            None => self.new_route(&backend.namespace, &backend.name)?,
+        };
+        let references = json!([{"name": backend.name}]);
+        // A rule that has nothing but this backend and its models takes further models as they are.
+        let is_bare = |rule: &Value| *rule == json!({"models": rule["models"], "backendRefs": references});
+        let rules = self.edit(route);
+        if let Some(rule) = rules.iter_mut().find(|rule| is_bare(rule))
+            && let Some(names) = rule["models"].as_array_mut()
+        {
+            let room = MAX_RULE_MODELS.saturating_sub(names.len()).min(unserved.len());
+            names.extend(unserved.drain(..room).map(Value::from));
+        }
         for names in unserved.chunks(MAX_RULE_MODELS) {
-            self.edit(route).push(json!({"models": names, "backendRefs": [{"name": backend.name}]}));
+            rules.push(json!({"models": names, "backendRefs": references}));
         }
         Ok(())
     }
@@ -143,14 +159,27 @@ impl<'a> Editor<'a> {
         self.warnings
     }
 
-    /// Adds a route for a name that no rule has yet.
+    /// Adds a rule for a name that none has yet. An alias gets the settings of its model's rule.
     fn add_name(&mut self, name: &str, targets: &[Target]) -> Result<(), ApiError> {
         let Some(first) = targets.first() else {
             return Err(ApiError::not_found(format!("no route has the model name {name}")));
         };
-        let route = self.new_route(&first.backend.namespace, name)?;
-        let references = self.references(route, targets, &[]);
-        self.edit(route).push(json!({"models": [name], "backendRefs": references}));
+        let primary = targets.iter().min_by_key(|target| target.priority).unwrap_or(first);
+        let mut rule = Map::new();
+        let route = if let Some(entry) = self.table.entry_of_model(name, primary) {
+            rule = self.rule_settings(&entry);
+            // A rule's name is unique in its route.
+            rule.remove("name");
+            entry.route
+        } else if let Some(route) = self.table.route_of_backend(&primary.backend) {
+            route
+        } else {
+            self.new_route(&first.backend.namespace, name)?
+        };
+        let references = self.references(route, targets, rule.get("backendRefs").map_or(&[], as_list));
+        rule.insert("models".to_owned(), json!([name]));
+        rule.insert("backendRefs".to_owned(), references.into());
+        self.edit(route).push(rule.into());
         Ok(())
     }
 
@@ -237,8 +266,8 @@ impl<'a> Editor<'a> {
         entries.retain(|entry| entry.name != ANY_MODEL || !entry.targets.iter().all(lacks_model));
         // A rule with further conditions keeps its traffic, because it takes precedence over a plain one.
         entries.retain(|entry| entry.is_plain);
-        // More literal characters make a wildcard narrower. `rev` lets the first entry win a tie.
-        entries.into_iter().rev().max_by_key(|entry| (entry.name == model, entry.name.replace('*', "").len()))
+        // `rev` lets the first entry win a tie.
+        entries.into_iter().rev().max_by_key(|entry| entry.specificity(model))
     }
 
     /// Whether the price catalog lists the models of this hosted provider, and `model` is not among them.
@@ -309,12 +338,17 @@ impl<'a> Editor<'a> {
 
     /// Inserts a copy of the entry's rule that is for `model` alone, and returns the position of the copy.
     fn copy_rule(&mut self, entry: &Entry, model: &str) -> usize {
-        let rules = self.edit(entry.route);
-        let mut copy = rules[entry.rule].as_object().cloned().unwrap_or_default();
-        copy.remove("matches");
+        let mut copy = self.rule_settings(entry);
         copy.insert("models".to_owned(), json!([model]));
-        rules.insert(entry.rule + 1, copy.into());
+        self.edit(entry.route).insert(entry.rule + 1, copy.into());
         entry.rule + 1
+    }
+
+    /// The fields of the entry's rule, without its `matches`.
+    fn rule_settings(&mut self, entry: &Entry) -> Map<String, Value> {
+        let mut fields = self.edit(entry.route)[entry.rule].as_object().cloned().unwrap_or_default();
+        fields.remove("matches");
+        fields
     }
 
     /// Removes some of a rule's backends, and the rule if none is left.
@@ -356,11 +390,6 @@ impl<'a> Editor<'a> {
         if let Some(parent) = self.parent()? {
             object["spec"]["parentRefs"] = json!([parent]);
         }
-        if self.has_route_policy() {
-            let warning =
-                format!("the SecurityPolicies that target other routes do not apply to the new route {name}");
-            self.warnings.push(warning);
-        }
         self.table.routes.push(Route {
             name,
             source: String::new(),
@@ -394,17 +423,6 @@ impl<'a> Editor<'a> {
             ));
         }
         Ok(gateways.pop())
-    }
-
-    /// Whether any SecurityPolicy targets a route instead of a whole Gateway.
-    fn has_route_policy(&self) -> bool {
-        let mut policies =
-            of_kind(self.resources, "SecurityPolicy").filter_map(|(_, stored)| stored.written.as_ref());
-        policies.any(|policy| {
-            let spec = &policy.to_json()["spec"];
-            let mut targets = as_list(&spec["targetRefs"]).iter().chain(as_list(&spec["targetRef"]));
-            targets.any(|target| target["kind"] != "Gateway")
-        })
     }
 
     fn not_editable(&self, entry: &Entry) -> ApiError {

@@ -3,6 +3,7 @@
 //! [`table`] reads the AIGatewayRoutes as a list of names, and [`editor`] changes them.
 
 mod editor;
+mod extended;
 mod table;
 
 use std::sync::{Mutex, PoisonError};

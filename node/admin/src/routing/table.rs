@@ -126,6 +126,13 @@ impl Table {
     }
 }
 
+impl Entry {
+    /// Orders the entries that match `model`: its exact name wins, and then the wildcard with the most literal characters.
+    pub(super) fn specificity(&self, model: &str) -> (bool, usize) {
+        (self.name == model, self.name.replace('*', "").len())
+    }
+}
+
 impl Target {
     /// Reads an item of `backendRefs` in `route`.
     pub(super) fn read(reference: &Value, route: &ResourceName) -> Self {
