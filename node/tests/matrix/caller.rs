@@ -7,6 +7,7 @@ use tollgate_harness::{Gateway, TestRequest, TestResponse, WAIT_TIMEOUT};
 use super::entry::{Batch, Entry, Read, Write};
 use super::policy::{NOTE_HEADER, SESSION_HEADER};
 use super::requests::{self, Call, Content};
+use super::way::Way;
 use crate::every_route::socket::{Refused, Socket};
 use crate::every_route::upstream::Upstream;
 use crate::every_route::{LISTED_MODEL, create, post, signed, upload};
@@ -16,6 +17,8 @@ pub(super) const TESTED_KEY: &str = "tested";
 
 pub(super) struct Caller<'a> {
     pub(super) entry: Entry,
+    /// Set if the call reaches its model indirectly.
+    pub(super) way: Option<Way>,
     /// The Consumer's name. Its keys are `sk-NAME` and `sk-NAME-setup`.
     pub(super) name: String,
     pub(super) gateway: &'a Gateway,
@@ -28,14 +31,22 @@ pub(super) struct Caller<'a> {
 
 impl<'a> Caller<'a> {
     pub(super) fn new(entry: Entry, name: String, gateway: &'a Gateway, upstream: &'a Upstream) -> Self {
-        Self { entry, name, gateway, upstream, id: String::new(), socket: None, stream: None }
+        Self { entry, way: None, name, gateway, upstream, id: String::new(), socket: None, stream: None }
+    }
+
+    pub(super) fn of_way(way: Way, name: String, gateway: &'a Gateway, upstream: &'a Upstream) -> Self {
+        Self { way: Some(way), ..Self::new(way.entry(), name, gateway, upstream) }
     }
 
     /// Creates the object, upload or session that the entry point needs.
     #[rustfmt::skip]
     pub(super) async fn prepare(&mut self) {
         let gateway = self.gateway;
-let key = format!("{}-setup", self.name);
+        let key = format!("{}-setup", self.name);
+        if let Some(way) = self.way {
+            self.id = way.prepare(gateway, &key).await;
+            return;
+        }
         let new = async |request| create(gateway, &key, request).await;
         let header = async |request, name| {
             gateway.send(&signed(&key, request)).await.expect(200).header(name).unwrap().to_owned()
@@ -71,12 +82,12 @@ let key = format!("{}-setup", self.name);
 
     /// Whether the call is an event on a connection.
     pub(super) fn is_event(&self) -> bool {
-        matches!(requests::call(self.entry, &self.id, &Content::new("")), Call::Event { .. })
+        matches!(self.request(&Content::new("")), Call::Event { .. })
     }
 
     /// Opens the connection on which the call is an event, unless it is open.
     pub(super) async fn connect(&mut self) -> Result<(), Refused> {
-        if let Call::Event { path, .. } = requests::call(self.entry, &self.id, &Content::new(""))
+        if let Call::Event { path, .. } = self.request(&Content::new(""))
             && self.socket.is_none()
         {
             self.socket = Some(
@@ -109,7 +120,7 @@ let key = format!("{}-setup", self.name);
 
     /// Makes the call, and checks that its content reaches the upstream only if it is served.
     pub(super) async fn call(&mut self, content: &Content) -> Result<(), Refused> {
-        let has_body = requests::call(self.entry, &self.id, content).has_body();
+        let has_body = self.request(content).has_body();
         let outcome = self.send(content).await;
         let is_forwarded = has_body && ![Entry::WarmUp, Entry::McpMessage].contains(&self.entry);
         let has_arrived = self.upstream.has_received(&content.marker);
@@ -122,7 +133,7 @@ let key = format!("{}-setup", self.name);
         if self.entry == Entry::BatchLine(Batch::OpenAiFile) {
             self.upstream.store(&self.file(), content.batch_file());
         }
-        let call = requests::call(self.entry, &self.id, content);
+        let call = self.request(content);
         // Otherwise the authorization service could deny a call without seeing its body.
         let note = if call.has_body() { "" } else { &content.text[..content.text.len().min(100)] };
         let gateway = self.gateway;
@@ -161,6 +172,13 @@ let key = format!("{}-setup", self.name);
             }
         }
         Ok(())
+    }
+
+    fn request(&self, content: &Content) -> Call {
+        match self.way {
+            Some(way) => way.call(&self.id, content),
+            None => requests::call(self.entry, &self.id, content),
+        }
     }
 
     /// The provider's ID of this caller's file.

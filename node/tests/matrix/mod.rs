@@ -1,8 +1,8 @@
 //! Runs every entry point against every policy.
 //!
-//! `entry` has the rows, `policy` the columns, and `table` what each cell must do. A column has a gateway of its own:
-//! its callers create what they need, the policy is turned on, and they make their calls. `transport` has further
-//! columns, for the faults of the connections to the upstream.
+//! `entry` and `way` have the rows, `policy` the columns, and `table` what each cell must do. A column has a gateway of
+//! its own: its callers create what they need, the policy is turned on, and they make their calls. `transport` has
+//! further columns, for the faults of the connections to the upstream.
 
 mod caller;
 mod check;
@@ -12,6 +12,7 @@ mod policy;
 mod requests;
 mod table;
 mod transport;
+mod way;
 
 use std::panic::AssertUnwindSafe;
 use std::time::Instant;
@@ -28,7 +29,8 @@ use crate::every_route::upstream::Upstream;
 use crate::every_route::{consumer, resource, routes, signed};
 use caller::{Caller, TESTED_KEY};
 use entry::Entry;
-use policy::{NOTE_HEADER, Policy};
+use policy::{NOTE_HEADER, Policy, Scope};
+use way::{ALIAS_PREFIX, ALIASES, Way};
 
 const CONCURRENT_GATEWAYS: usize = 4;
 const PRICES: &str =
@@ -38,29 +40,49 @@ const LATECOMER: &str = "latecomer";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_policy_applies_at_every_entry_point() {
-    let columns = stream::iter(Policy::all()).map(column).buffer_unordered(CONCURRENT_GATEWAYS);
+    run_columns(Policy::all(), Scope::AllCalls).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_models_policies_apply_on_every_way_to_it() {
+    run_columns(
+        Policy::all().into_iter().filter(|policy| policy.can_select_models()).collect(),
+        Scope::Models,
+    )
+    .await;
+}
+
+async fn run_columns(policies: Vec<Policy>, scope: Scope) {
+    let columns =
+        stream::iter(policies).map(|policy| column(policy, scope)).buffer_unordered(CONCURRENT_GATEWAYS);
     let mut failures = columns.concat().await;
     failures.sort();
-    let cells = Entry::all().len() * Policy::all().len();
-    assert!(failures.is_empty(), "{} of {cells} cells failed:\n{}", failures.len(), failures.join("\n"));
+    assert!(failures.is_empty(), "{} cells failed:\n{}", failures.len(), failures.join("\n"));
 }
 
 /// Returns the failures of one policy.
-async fn column(policy: Policy) -> Vec<String> {
+async fn column(policy: Policy, scope: Scope) -> Vec<String> {
     let upstream = Upstream::start().await;
     let service = Mock::start(authorize).await;
-    let routes = routes(&upstream) + &price_list("all", PRICES);
+    let routes = routes(&upstream) + &way::fallback_route() + &price_list("all", PRICES);
     let manifest = routes.clone() + &consumers("", "sk");
     let arguments = policy.arguments();
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
-    let rows = Entry::all().into_iter().enumerate();
-    let callers = rows.map(|(row, entry)| Caller::new(entry, name(row), &gateway, &upstream)).collect();
+    let mut callers = Vec::new();
+    if scope == Scope::AllCalls {
+        for entry in Entry::all() {
+            callers.push(Caller::new(entry, name(callers.len()), &gateway, &upstream));
+        }
+    }
+    for way in Way::ALL {
+        callers.push(Caller::of_way(way, name(callers.len()), &gateway, &upstream));
+    }
     let mut column = Column { policy, callers, failures: Vec::new() };
 
     column.run(async |caller| check::before(caller, policy).await).await;
     let key_prefix = if policy == Policy::Revocation { "replaced" } else { "sk" };
-    let consumers = consumers(policy.consumer_fields(), key_prefix);
-    reload(&gateway, &(policy.add_to(&routes, service.address) + &consumers)).await;
+    let consumers = consumers(policy.consumer_fields(scope), key_prefix);
+    reload(&gateway, &(policy.add_to(&routes, scope, service.address) + &consumers)).await;
     let _running = if policy == Policy::Memory {
         check::fill_memory(&gateway, &upstream, LATECOMER).await
     } else if policy == Policy::Capacity {
@@ -71,6 +93,9 @@ async fn column(policy: Policy) -> Vec<String> {
     column.run(async |caller| check::during(caller, policy).await).await;
     if [Policy::Ledger, Policy::AccessLog, Policy::RequestLog].contains(&policy) {
         column.compare_records(&gateway).await;
+    }
+    if upstream.has_received(ALIAS_PREFIX) {
+        column.failures.push(format!("{policy:?}: the upstream was asked for an alias"));
     }
     column.failures
 }
@@ -98,7 +123,8 @@ impl<'a> Column<'a> {
             };
             let message = panic.downcast_ref::<String>().map(String::as_str);
             let message = message.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-            self.failures.push(format!("{:?} at {:?}: {message:.400}", self.policy, caller.entry));
+            let way = caller.way.map(|way| format!(" by {way:?}")).unwrap_or_default();
+            self.failures.push(format!("{:?} at {:?}{way}: {message:.400}", self.policy, caller.entry));
         }
     }
 
@@ -132,15 +158,15 @@ fn name(row: usize) -> String {
     format!("caller-{row}")
 }
 
-/// One Consumer for each entry point. The key under test is `PREFIX-NAME`.
+/// One Consumer for each row. The key under test is `PREFIX-NAME`.
 fn consumers(fields: &str, key_prefix: &str) -> String {
     let one = |name: String| {
         let keys = format!(
             "{{name: {TESTED_KEY}, key: {key_prefix}-{name}}}, {{name: setup, key: sk-{name}-setup}}"
         );
-        resource("Consumer", &name, &format!("apiKeys: [{keys}], {fields}"))
+        resource("Consumer", &name, &format!("apiKeys: [{keys}], {ALIASES}, {fields}"))
     };
-    (0..Entry::all().len()).map(name).map(one).collect()
+    (0..Entry::all().len() + Way::ALL.len()).map(name).map(one).collect()
 }
 
 async fn reload(gateway: &Gateway, manifest: &str) {

@@ -4,6 +4,7 @@ use tollgate_crds::Access;
 use tollgate_pipeline::call::kind::Step;
 
 use super::check::DENIED;
+use super::way::REACHED_MODELS;
 use crate::every_route::upstream::BATCH_LINES;
 use crate::every_route::{backend, resource};
 use crate::request_log::content_reader;
@@ -45,6 +46,14 @@ pub(super) enum Policy {
     RequestLog,
     /// A ContentLog for all requests.
     ContentLog,
+}
+
+/// What a column's policy selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    AllCalls,
+    /// Only the models that each `Way` leads to.
+    Models,
 }
 
 /// The header that carries a call's content to the authorization service if the call has no body.
@@ -126,14 +135,44 @@ impl Policy {
         [Self::Revocation, Self::ExtAuth]
     }
 
+    /// Whether it can be limited to some models.
+    pub(super) const fn can_select_models(self) -> bool {
+        match self {
+            Self::ModelLimit
+            | Self::RequestBudget
+            | Self::RateLimit
+            | Self::TokenBudget
+            | Self::CostBudget
+            | Self::EndUserBudget
+            | Self::SessionBudget
+            | Self::GuardrailBlock
+            | Self::GuardrailMask
+            | Self::ResponseBlock
+            | Self::ContentLog => true,
+            // A Capacity selects the model that a backend is asked for. The matrix checks that this is never an alias.
+            Self::Capacity
+            | Self::Revocation
+            | Self::RouteLimit
+            | Self::BackendLimit
+            | Self::AddressLimit
+            | Self::ExtAuth
+            | Self::Concurrency
+            | Self::Memory
+            | Self::Ledger
+            | Self::AccessLog
+            | Self::RequestLog => false,
+        }
+    }
+
     /// Its arguments of `tollgate run`.
     pub(super) fn arguments(self) -> &'static [&'static str] {
         if self == Self::Memory { &["--body-memory", "8388608", "--max-body", "4194304"] } else { &[] }
     }
 
     /// The fields that it adds to each Consumer.
-    pub(super) const fn consumer_fields(self) -> &'static str {
+    pub(super) const fn consumer_fields(self, scope: Scope) -> &'static str {
         match self {
+            Self::ModelLimit if matches!(scope, Scope::Models) => "limitedTo: {models: ['*-main']}",
             Self::ModelLimit => "limitedTo: {models: ['other-*']}",
             Self::RouteLimit => "limitedTo: {routes: [other]}",
             Self::BackendLimit => "limitedTo: {backendLabels: {region: eu}}",
@@ -160,10 +199,15 @@ impl Policy {
     }
 
     /// Adds its resources to `routes`. `service` is the address of the authorization service.
-    pub(super) fn add_to(self, routes: &str, service: std::net::SocketAddr) -> String {
-        let budget = |spec: &str| routes.to_owned() + &resource("Budget", "each", spec);
+    pub(super) fn add_to(self, routes: &str, scope: Scope, service: std::net::SocketAddr) -> String {
+        let selection = match scope {
+            Scope::AllCalls => String::new(),
+            Scope::Models => format!("match: {{models: ['{REACHED_MODELS}']}}, "),
+        };
+        let policy = |kind, name, spec: &str| resource(kind, name, &format!("{selection}{spec}"));
+        let budget = |spec: &str| routes.to_owned() + &policy("Budget", "each", spec);
         let guardrail = |fields: &str| {
-            routes.to_owned() + &resource("Guardrail", "all", &format!("rules: [{{name: word, {fields}}}]"))
+            routes.to_owned() + &policy("Guardrail", "all", &format!("rules: [{{name: word, {fields}}}]"))
         };
         let requests = format!("unit: requests, limit: {BATCH_LINES}");
         let lifetime = "window: {lifetime: true}";
@@ -195,7 +239,7 @@ impl Policy {
             Self::ResponseBlock => {
                 guardrail(&format!("patterns: ['.+'], applyTo: Responses, roles: [{ALL_ROLES}]"))
             }
-            Self::ContentLog => routes.to_owned() + &resource("ContentLog", "all", "") + &content_reader(""),
+            Self::ContentLog => routes.to_owned() + &policy("ContentLog", "all", "") + &content_reader(""),
             Self::ExtAuth => with_ext_auth(routes) + &backend("auth", service),
             Self::Revocation
             | Self::ModelLimit

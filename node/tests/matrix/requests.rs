@@ -68,7 +68,7 @@ impl Content {
         json!({"model": "gpt-test", "max_tokens": 16, "messages": messages, "user": self.user})
     }
 
-    fn message(&self) -> Value {
+    pub(super) fn message(&self) -> Value {
         let messages = json!([{"role": "user", "content": self.text}]);
         json!({"model": "claude-test", "max_tokens": 16, "messages": messages, "metadata": {"user_id": self.user}})
     }
@@ -78,7 +78,7 @@ impl Content {
     }
 
     /// The lines of a batch. Only the last has the text, so that a check of the first does not find it.
-    fn lines(&self, line: impl Fn(&Self) -> Value) -> Vec<Value> {
+    pub(super) fn lines(&self, line: impl Fn(&Self) -> Value) -> Vec<Value> {
         let mut lines = vec![line(&Self::new("").of_user(&self.user)); BATCH_LINES - 1];
         lines.push(line(self));
         lines
