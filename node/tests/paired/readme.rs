@@ -1,63 +1,14 @@
 //! The README's configuration on three nodes serves the official SDKs through a mistyped restart and a lost machine.
 
-use std::fs;
-use std::path::PathBuf;
-use std::process::Child;
-
-use tempfile::TempDir;
+use tollgate_harness::MockProvider;
 use tollgate_harness::python::Venv;
 use tollgate_harness::skip::{PYTHON, skip};
-use tollgate_harness::{MockProvider, until};
 
-use super::deployment::{Deployment, Node};
+use super::deployment::Deployment;
+use crate::readme_application::{Application, readme_configuration, readme_variables};
 
 /// A thousandth of the README's 100 USD, in nano-dollars.
 const MAX_FORFEITED: u64 = 100_000_000;
-/// Each of the three SDKs makes a plain and a streamed call in a round.
-const CALLS_PER_ROUND: usize = 6;
-
-/// `steady_sdks.py`, which calls one node until it is dropped.
-struct Application {
-    process: Child,
-    log: PathBuf,
-    _directory: TempDir,
-}
-
-impl Application {
-    fn start(venv: &Venv, node: &Node) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let log = directory.path().join("log");
-        let mut command = venv.command("steady_sdks.py");
-        command.arg(format!("http://{}", node.client.address)).stdout(fs::File::create(&log).unwrap());
-        Self { process: command.spawn().unwrap(), log, _directory: directory }
-    }
-
-    fn calls(&self) -> usize {
-        fs::read_to_string(&self.log).unwrap().lines().count()
-    }
-
-    /// Waits for further successful calls. The script exits at its first failure.
-    async fn complete_rounds(&mut self, rounds: usize) {
-        let target = self.calls() + rounds * CALLS_PER_ROUND;
-        until("the SDKs' calls", async || {
-            assert_eq!(self.process.try_wait().unwrap(), None, "a call failed");
-            (self.calls() >= target).then_some(())
-        })
-        .await;
-    }
-}
-
-impl Drop for Application {
-    fn drop(&mut self) {
-        let _may_have_exited = self.process.kill();
-        let _status = self.process.wait();
-    }
-}
-
-fn readme_configuration() -> &'static str {
-    let (_, from_block) = include_str!("../../../README.md").split_once("# tollgate.yaml\n").unwrap();
-    from_block.split("```").next().unwrap()
-}
 
 #[tokio::test]
 async fn the_sdks_are_served_through_a_mistyped_restart_and_a_lost_machine() {
@@ -66,23 +17,16 @@ async fn the_sdks_are_served_through_a_mistyped_restart_and_a_lost_machine() {
         Err(reason) => return skip(&reason, PYTHON),
     };
     let mock_provider = MockProvider::start(&["--strict", "--rate", "200"]).await;
-    let url = format!("http://{}", mock_provider.address());
-    let variables = [
-        ("ALICE_KEY", "sk-alice"),
-        ("BOB_KEY", "sk-bob"),
-        ("OPENAI_API_KEY", "any"),
-        ("OPENAI_BASE_URL", &format!("{url}/v1")),
-        ("ANTHROPIC_API_KEY", "any"),
-        ("ANTHROPIC_BASE_URL", &url),
-    ];
+    let variables = readme_variables(&format!("http://{}", mock_provider.address()));
+    let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let deployment = Deployment::start(readme_configuration(), &variables, &[]).await;
-    let mut on_second = Application::start(&venv, &deployment.nodes[1]);
+    let mut on_second = Application::start(&venv, deployment.nodes[1].client.address);
     on_second.complete_rounds(1).await;
-    let mut on_third = Application::start(&venv, &deployment.nodes[2]);
+    let mut on_third = Application::start(&venv, deployment.nodes[2].client.address);
     on_third.complete_rounds(1).await;
 
     deployment.restart_with_typo().await;
-    let mut on_first = Application::start(&venv, &deployment.nodes[0]);
+    let mut on_first = Application::start(&venv, deployment.nodes[0].client.address);
     on_first.complete_rounds(1).await;
     on_third.complete_rounds(2).await;
 
