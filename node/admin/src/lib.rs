@@ -13,6 +13,7 @@ mod audit;
 mod backend_health;
 mod backends;
 mod backup;
+mod bucket_values;
 mod budget_metrics;
 mod budgets;
 mod capacities;

@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use percent_encoding::percent_decode_str;
 use tollgate_identity::person;
 use tollgate_ledger::query::{Field, Filter, Query};
 use tollgate_ratelimit::budget::{Budget, Key};
@@ -21,6 +20,7 @@ use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 use tollgate_runtime::clock;
 
 use super::Admin;
+use super::bucket_values::{exact_value, only_value};
 use super::principal::Principal;
 
 /// A caller without a Consumer is known for this long after a request. It covers a monthly window.
@@ -239,26 +239,6 @@ impl Owner {
         // Unless a consumer is trusted to name its end users, `EndUser` has the consumer's own name.
         let consumer = value(Dimension::Consumer).or_else(of_key).or_else(|| value(Dimension::EndUser));
         Self { team: value(Dimension::Team), user: value(Dimension::User), consumer }
-    }
-}
-
-/// The value that all requests of a bucket have in this dimension: the one in the bucket's key, or else the only value
-/// that the budget's selector allows.
-pub(super) fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<String> {
-    // A key has one percent-encoded value for each dimension in `per`, joined by slashes.
-    let mut values = budget.per.iter().zip(key.0.split('/'));
-    if let Some((_, value)) = values.find(|(one, value)| *one == dimension && !value.is_empty()) {
-        return Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
-    }
-    let mut matchers = budget.covers.matchers.iter().filter(|matcher| matcher.dimension == *dimension);
-    matchers.find_map(|matcher| exact_value(&matcher.patterns)).map(str::to_owned)
-}
-
-/// The only value that these patterns match, if they are a single one without a wildcard.
-fn exact_value(patterns: &[String]) -> Option<&str> {
-    match patterns {
-        [only] if !only.contains('*') => Some(only),
-        _ => None,
     }
 }
 

@@ -11,7 +11,7 @@ use tollgate_crds::{CompiledBudget, KeyRecord, ResourceName, Snapshot};
 use tollgate_ratelimit::selector::Dimension;
 use tollgate_runtime::clock;
 
-use crate::selection;
+use crate::bucket_values::only_value;
 
 /// How long the old key may stay valid: 7 days, and 5 minutes for a client whose clock is ahead.
 const MAX_GRACE: SignedDuration = SignedDuration::from_mins(7 * 24 * 60 + 5);
@@ -79,9 +79,7 @@ impl Replacement<'_> {
     fn has_override(&self, budget: &CompiledBudget, name: &str) -> bool {
         let key = format!("{}/{}", self.consumer, self.manifest.successors.bucket_name(name));
         let mut buckets = budget.overrides.keys().chain(budget.temporary_overrides.keys());
-        buckets.any(|bucket| {
-            selection::only_value(&budget.budget, bucket, &Dimension::ApiKey).as_ref() == Some(&key)
-        })
+        buckets.any(|bucket| only_value(&budget.budget, bucket, &Dimension::ApiKey).as_ref() == Some(&key))
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use tollgate_crds::{CompiledBudget, Snapshot};
 
 use super::resolve::{Kind, Resolved, folded, resolve};
-use crate::selection;
+use crate::bucket_values::only_value;
 
 /// An index of the known names of one kind, for resolving the many names of a file.
 pub(crate) struct KnownNames<'a> {
@@ -75,7 +75,7 @@ fn all(snapshot: &Snapshot, kind: Kind) -> impl Iterator<Item = Cow<'_, str>> {
 /// The names for which a budget has an override.
 fn overridden(budget: &CompiledBudget, kind: Kind) -> impl Iterator<Item = String> {
     let buckets = budget.overrides.keys().chain(budget.temporary_overrides.keys());
-    buckets.filter_map(move |bucket| selection::only_value(&budget.budget, bucket, &kind.dimension()))
+    buckets.filter_map(move |bucket| only_value(&budget.budget, bucket, &kind.dimension()))
 }
 
 /// The name that the owner of a typed e-mail address has after signing in. It is in use even if no resource has it.
