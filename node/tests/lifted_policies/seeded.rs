@@ -1,5 +1,5 @@
-//! After each random action, the policies that bind a caller at a real model are no fewer than before. A new model, alias
-//! or key has those of what it extends. The only excuse is that both the action and its dry run name the policy.
+//! After each random action, the policies that bind a caller at a real model are no fewer than before. A new model,
+//! alias or key has those of what it extends. The only excuse is that both the action and its dry run name the policy.
 
 use std::collections::BTreeSet;
 

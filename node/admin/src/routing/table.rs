@@ -127,7 +127,7 @@ impl Table {
 }
 
 impl Entry {
-    /// Orders the entries that match `model`: its exact name wins, and then the wildcard with the most literal characters.
+    /// Orders the entries that match `model`: its exact name wins, then the wildcard with most literal characters.
     pub(super) fn specificity(&self, model: &str) -> (bool, usize) {
         (self.name == model, self.name.replace('*', "").len())
     }

@@ -166,8 +166,8 @@ impl Call {
         Self { kind, ..self }
     }
 
-    /// Copies the call without its body, model, upgrade and connection. The copy has an empty memory permit for the same
-    /// consumer.
+    /// Copies the call without its body, model, upgrade and connection. The copy has an empty memory permit for the
+    /// same consumer.
     #[must_use]
     pub fn without_body(&self) -> Self {
         Self {

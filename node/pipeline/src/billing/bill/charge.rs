@@ -68,7 +68,7 @@ impl Charge {
         Row { cost_nano_usd: total.cost_nano_usd.min(MAX_AMOUNT), ..total }
     }
 
-    /// The sum of the rows that `models` may have caused. They are named inside the request. `None` if they did no work.
+    /// The sum of the rows of `models`, which are named inside the request. `None` if they did no work.
     pub(crate) fn total_of(&self, models: &[String]) -> Option<Row> {
         // A response may add a version to a model's name, so a row belongs to the longest name that it starts with.
         let matched_bytes =
