@@ -150,7 +150,7 @@ fn write_example(expression: &Hir, text: &mut String) {
             });
         }
         HirKind::Class(Class::Bytes(class)) => {
-            text.extend(class.iter().next().map(|range| char::from(range.start())))
+            text.extend(class.iter().next().map(|range| char::from(range.start())));
         }
         HirKind::Repetition(repetition) => {
             for _ in 0..repetition.min.max(1) {
@@ -160,7 +160,7 @@ fn write_example(expression: &Hir, text: &mut String) {
         HirKind::Capture(capture) => write_example(&capture.sub, text),
         HirKind::Concat(parts) => parts.iter().for_each(|part| write_example(part, text)),
         HirKind::Alternation(choices) => {
-            choices.iter().take(1).for_each(|choice| write_example(choice, text))
+            choices.iter().take(1).for_each(|choice| write_example(choice, text));
         }
     }
 }

@@ -53,8 +53,8 @@ async fn play(site: &mut Site, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut before = survey(site).await;
     let paths = before.values().flat_map(|access| access.served.values());
-    let seen: BTreeSet<&String> = paths.flat_map(|(_, policies)| policies).collect();
-    assert_eq!(seen.len(), POLICIES, "the survey must find every policy: {seen:?}");
+    let found: BTreeSet<&String> = paths.flat_map(|(_, policies)| policies).collect();
+    assert_eq!(found.len(), POLICIES, "the survey must find every policy: {found:?}");
 
     let mut history = Vec::new();
     let mut accepted = 0;

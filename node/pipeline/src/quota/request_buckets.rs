@@ -109,11 +109,12 @@ pub(super) fn add_for_other_model(buckets: &mut Vec<RequestBucket>, found: Vec<R
     for bucket in found {
         match buckets.iter_mut().find(|known| known.local_bucket.name() == bucket.local_bucket.name()) {
             Some(RequestBucket { other_models: Some(models), .. }) => {
-                Arc::make_mut(models).push(model.to_owned())
+                Arc::make_mut(models).push(model.to_owned());
             }
             Some(_) => {}
             None => {
-                buckets.push(RequestBucket { other_models: Some(Arc::new(vec![model.to_owned()])), ..bucket })
+                buckets
+                    .push(RequestBucket { other_models: Some(Arc::new(vec![model.to_owned()])), ..bucket });
             }
         }
     }

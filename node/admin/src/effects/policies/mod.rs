@@ -52,15 +52,15 @@ pub(super) fn lifted(edits: &Edits, snapshots: Snapshots<'_>) -> Vec<LiftedPolic
 
 /// Sentences that name each policy. `verb` is `would not apply` or `does not apply`.
 pub(super) fn describe(all: &[LiftedPolicy], verb: &str) -> Vec<String> {
-    let (described, named) = all.split_at(all.len().min(MAX_SENTENCES));
+    let (described, others) = all.split_at(all.len().min(MAX_SENTENCES));
     let mut sentences = Vec::new();
     for LiftedPolicy { policy, from, total, .. } in described {
         let more = total - from.len();
         let rest = if more == 0 { String::new() } else { format!(", and {more} more") };
         sentences.push(format!("{policy} {verb} to {}{rest}.", from.join(", ")));
     }
-    if !named.is_empty() {
-        let names: Vec<&str> = named.iter().map(|lifted| lifted.policy.as_str()).collect();
+    if !others.is_empty() {
+        let names: Vec<&str> = others.iter().map(|lifted| lifted.policy.as_str()).collect();
         sentences.push(format!("Each of these {verb} to some requests either: {}.", names.join(", ")));
     }
     sentences
