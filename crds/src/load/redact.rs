@@ -20,6 +20,8 @@ const HEAD_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 const PUBLIC_METADATA: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "uid"];
 /// The field names that count as secret where the schema does not know the field.
 const SECRET_NAMES: [&str; 8] = ["value", "values", "inline", "hash", "key", "apiKey", "data", "stringData"];
+/// The fields that say where the secrets beside them are sent.
+const ADDRESS_FIELDS: [&str; 3] = ["url", "backend", "backendRef"];
 /// The name to pass to `Shape::child` for the items of a list, which ignores the name.
 const LIST_ITEM: &str = "";
 /// `kubectl apply` copies the whole resource into this annotation.
@@ -249,6 +251,13 @@ impl Loaded {
             return Err(not_stored("spec.url"));
         }
 
+        let written = stored.and_then(|stored| stored.source.to_raw_json()).unwrap_or_default();
+        if let Some(field) = moved_secret(String::new(), &value, &written) {
+            let expected =
+                "the hidden values themselves, because a stored secret is not sent to a new address";
+            return Err(Box::new(self.problem(&field, "", expected)));
+        }
+
         let stored = stored.map(Self::to_json).unwrap_or_default();
         if self.kind == "Consumer" {
             restore_inline_keys(&mut value, &stored).map_err(|field| not_stored(&field))?;
@@ -278,6 +287,30 @@ fn restore_inline_url(value: &mut Value, stored: Option<&Loaded>) -> bool {
         }
     }
     urls.iter().filter_map(Value::as_str).all(|url| !url.contains(REDACTED))
+}
+
+/// The path of an address that differs from the `stored` one, and that has a redacted value beside it.
+fn moved_secret(path: String, value: &Value, stored: &Value) -> Option<String> {
+    if let Value::Array(items) = value {
+        return items.iter().enumerate().find_map(|(i, item)| {
+            let mut path = path.clone();
+            push_index(&mut path, i);
+            moved_secret(path, item, counterpart(item, i, stored))
+        });
+    }
+    let fields = value.as_object().filter(|_| !stored.is_null())?;
+    fields.iter().find_map(|(name, field)| {
+        let mut path = path.clone();
+        push_key(&mut path, name);
+        if !ADDRESS_FIELDS.contains(&name.as_str()) {
+            return moved_secret(path, field, &stored[name]);
+        }
+        let is_same =
+            *field == stored[name] || stored[name].as_str().is_some_and(|url| *field == redact_url(url));
+        let is_hidden =
+            |(other, value): (&String, &Value)| other != name && value.to_string().contains(REDACTED);
+        (!is_same && fields.iter().any(is_hidden)).then_some(path)
+    })
 }
 
 /// Replaces each redacted `key` of a Consumer with the hash of the stored key. The error is the path of a key that

@@ -141,3 +141,32 @@ fn hidden_fields((parent, name): (&str, &str), value: &Value, all: &mut BTreeSet
         .for_each(|(child, value)| hidden_fields((name, child), value, all));
     value.as_array().into_iter().flatten().for_each(|item| hidden_fields((parent, name), item, all));
 }
+
+#[tokio::test]
+async fn a_hidden_value_does_not_follow_an_edited_address() {
+    let gateway = Gateway::start("").await;
+    let admin = gateway.admin.address.to_string();
+    let file = gateway.directory.path().join("edited.yaml");
+    let apply = async |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        Process::run(&["apply", "-f", file.to_str().unwrap(), "--admin", &admin], &[]).await
+    };
+    let url = "url: 'http://127.0.0.1:1101/v1'";
+    let header = "headerMutation: {set: [{name: authorization, value: Bearer hidden}]}";
+    let service = format!("service: {{type: Generic, {url}, parameters: {{api_key: hidden}}}}");
+    for (kind, spec) in [
+        ("AIServiceBackend", format!("{url}, {header}")),
+        ("Guardrail", format!("rules: [{{name: one, {service}}}]")),
+    ] {
+        let (code, output) = apply(&crate::every_route::resource(kind, "one", &spec)).await;
+        assert_eq!(code, 0, "{output}");
+        let (_, shown) = Process::run(&["get", kind, "one", "-o", "yaml", "--admin", &admin], &[]).await;
+        assert!(shown.contains("REDACTED"), "{shown}");
+        assert_eq!(apply(&shown).await.0, 0, "the same address keeps its secret");
+
+        let moved = shown.replace(":1101", ":1102");
+        let (code, output) = apply(&moved).await;
+        assert!(code == 1 && output.contains("not sent to a new address"), "{output}");
+        assert_eq!(apply(&moved.replace("REDACTED", "entered-again")).await.0, 0);
+    }
+}
