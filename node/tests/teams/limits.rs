@@ -212,3 +212,27 @@ async fn a_persons_own_keys_share_the_inherited_labels_and_concurrency_limit() {
     assert_eq!(own["object"]["spec"]["labels"], json!({"tier": "intern"}));
     assert_eq!(own["object"]["spec"]["limitedTo"], json!({"requestsAtOnce": 1}));
 }
+
+#[tokio::test]
+async fn a_new_consumer_gets_the_attributes_and_aliases_of_its_creator() {
+    let consumer = |name: &str, user: &str| {
+        format!(
+            "---\nkind: Consumer\nmetadata: {{name: {name}}}\nspec: {{user: {user}@example.com, team: interns, \
+             organization: school, labels: {{tier: low}}, modelAliases: {{large: small}}, limitedTo: {{models: [large]}}}}\n"
+        )
+    };
+    let world = world(&(consumer("laptop", "mia") + &consumer("lena-at-example.com", "lena"))).await;
+    for (person, group, typed, created) in
+        [("mia", "team-interns", "", "mia-at-example.com"), ("lena", "lead-interns", "ci", "interns.ci")]
+    {
+        let (session, _) = world.sign_in(person, &[group]).await;
+        world.create_key(&session, &json!({"consumer": typed, "add": {}})).await;
+        let stored = world.get(ADMIN, &format!("/v1/resources/Consumer/default/{created}")).await;
+        let spec = &stored["object"]["spec"];
+        assert_eq!(
+            json!([spec["labels"], spec["modelAliases"], spec["organization"].is_string()]),
+            json!([{"tier": "low"}, {"large": "small"}, true]),
+            "{person}"
+        );
+    }
+}

@@ -4,8 +4,10 @@
 //! their model requests are booked to. If it has a `limitedTo`, that applies. Otherwise the key must be within the
 //! limits of one of the user's *other* Consumers. Combining the limits of several could allow what none of them does.
 //!
-//! Two things are copied from the other Consumers to the own Consumer instead of only to the key: labels, because a key
-//! has none, and `requestsAtOnce`, because each new key would otherwise add to the user's concurrency.
+//! A key has no organization, labels or aliases, so the Consumer gets them: the creator's own one, or a new one for a
+//! service. The own Consumer also gets `requestsAtOnce`, because each new key would otherwise add to the concurrency.
+
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use tollgate_admin_types::error::ApiError;
@@ -54,7 +56,7 @@ impl<'a> Limits<'a> {
 
 impl<'a> Creator<'a> {
     /// Gives `key`, a new key of `target`, the limits that it lacks. Fails if it asks for more than the creator has.
-    /// `manifest` is the manifest of `target`, and changes only if `target` is the creator's own Consumer.
+    /// `manifest` is the manifest of `target`, and gets what a key cannot have.
     pub(super) fn restrict(
         &self,
         key: &mut Value,
@@ -63,11 +65,20 @@ impl<'a> Creator<'a> {
     ) -> Result<(), ApiError> {
         let namespace = &target.name.namespace;
         let is_own = self.own.as_ref() == Some(&target.name);
-        let own_consumer = self.own.as_ref().and_then(|own| self.active("Consumer", own));
-        if let Some(limits) = own_consumer.and_then(Limits::of_spec) {
+        let own = self.own.as_ref().and_then(|own| self.snapshot.consumers.by_name(&own.to_string()));
+        let own = own.filter(|_| !is_own);
+        let takes_attributes = is_own || target.existing.is_none();
+        if let Some(own) = own.filter(|_| takes_attributes) {
+            inherit_attributes(&mut manifest.object["spec"], own);
+        }
+        let own_manifest = self.own.as_ref().and_then(|own| self.active("Consumer", own));
+        if let Some(limits) = own_manifest.and_then(Limits::of_spec) {
             // A key of the own Consumer is already bound by that Consumer's limits.
             if !is_own {
                 apply(&limits, key, namespace)?;
+            }
+            if let Some(own) = own {
+                self.inherit_aliases(own, target, manifest)?;
             }
             // A lone `requestsAtOnce` may have been copied here for an earlier key, so the other Consumers still count.
             if limits.fields.keys().any(|field| field != AT_ONCE) {
@@ -75,24 +86,54 @@ impl<'a> Creator<'a> {
             }
         }
 
-        let team =
-            target.team.as_ref().or(target.existing.as_ref().and_then(|existing| existing.team.as_ref()));
+        let team = target.team();
         let mut others: Vec<_> = self.snapshot.consumers.all().filter(|other| self.is_other(other)).collect();
         // The Consumers in the new key's team are tried first.
         others.sort_by_key(|other| other.team.as_ref() != team);
-        let alternatives = others.iter().flat_map(|other| self.restrictions(other, team.is_none()));
-        let at_once = fit_into_first(alternatives, key, namespace)?;
-
-        if is_own {
+        let alternatives = others.iter().flat_map(|other| {
+            self.restrictions(other, team.is_none()).into_iter().map(|layers| (Arc::as_ref(other), layers))
+        });
+        if let Some((source, layers)) = fit_into_first(alternatives, key, namespace)? {
+            self.inherit_aliases(source, target, manifest)?;
             let spec = &mut manifest.object["spec"];
-            if let Some(max) = at_once
+            if let Some(max) = layers.iter().find_map(|limits| limits.fields.get(AT_ONCE))
+                && is_own
                 && spec.pointer("/limitedTo/requestsAtOnce").is_none()
             {
-                spec["limitedTo"][AT_ONCE] = max;
+                spec["limitedTo"][AT_ONCE] = max.clone();
             }
-            for other in others {
-                inherit_labels(spec, other);
+        }
+        for other in others.into_iter().filter(|_| takes_attributes) {
+            inherit_attributes(&mut manifest.object["spec"], other);
+        }
+        Ok(())
+    }
+
+    /// Gives `target` the aliases with which the limits of `source` are read. Without one, a list that has its name
+    /// would allow the real model of that name. Fails if that would change a service's other keys.
+    fn inherit_aliases(
+        &self,
+        source: &Consumer,
+        target: &Target,
+        manifest: &mut ConsumerManifest,
+    ) -> Result<(), ApiError> {
+        let of_team =
+            target.team().and_then(|team| self.snapshot.teams.get(team)).map(|team| &team.model_aliases);
+        let present = target.existing.as_ref().map(|existing| &existing.model_aliases).or(of_team);
+        for (alias, model) in &source.model_aliases {
+            let is_usable =
+                source.allowlists().all(|list| list.allows_model(alias) || list.allows_model(model));
+            let is_literal = !alias.contains('$') && !model.contains('$');
+            if !is_usable || !is_literal || present.is_some_and(|present| present.contains_key(alias)) {
+                continue;
             }
+            if self.own.as_ref() != Some(&target.name) && !manifest.keys.is_empty() {
+                return Err(ApiError::forbidden(format!(
+                    "your limits depend on the alias {alias}, which {} lacks; choose a new consumer",
+                    target.name
+                )));
+            }
+            manifest.object["spec"]["modelAliases"][alias] = model.clone().into();
         }
         Ok(())
     }
@@ -136,31 +177,36 @@ impl<'a> Creator<'a> {
     }
 }
 
-/// Copies the labels of `from` that a Consumer's `spec` does not have yet.
-fn inherit_labels(spec: &mut Value, from: &Consumer) {
+/// Copies the organization and the labels of `from` that a Consumer's `spec` does not have yet.
+fn inherit_attributes(spec: &mut Value, from: &Consumer) {
+    // A `$` would start a variable.
+    if let Some(organization) = from.organization.as_ref().filter(|name| !name.contains('$'))
+        && spec.get("organization").is_none()
+    {
+        spec["organization"] = organization.clone().into();
+    }
     for (name, value) in from.own_labels() {
         let is_missing = spec.get("labels").and_then(|labels| labels.get(&name)).is_none();
-        // A `$` would start a variable.
         if is_missing && !value.contains('$') {
             spec["labels"][name] = value.into();
         }
     }
 }
 
-/// Applies the first alternative that allows what `key` asks for, and returns its `requestsAtOnce`. If none allows it,
+/// Applies the first alternative that allows what `key` asks for, and returns it with its Consumer. If none allows it,
 /// returns the first one's error. Without any alternative, the key stays as it is.
 fn fit_into_first<'a>(
-    alternatives: impl Iterator<Item = Layers<'a>>,
+    alternatives: impl Iterator<Item = (&'a Consumer, Layers<'a>)>,
     key: &mut Value,
     namespace: &str,
-) -> Result<Option<Value>, ApiError> {
+) -> Result<Option<(&'a Consumer, Layers<'a>)>, ApiError> {
     let mut first_error = None;
-    for layers in alternatives {
+    for (consumer, layers) in alternatives {
         let mut restricted = key.clone();
         match layers.iter().try_for_each(|limits| apply(limits, &mut restricted, namespace)) {
             Ok(()) => {
                 *key = restricted;
-                return Ok(layers.iter().find_map(|limits| limits.fields.get(AT_ONCE)).cloned());
+                return Ok(Some((consumer, layers)));
             }
             Err(error) => first_error = first_error.or(Some(error)),
         }

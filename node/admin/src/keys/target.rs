@@ -89,6 +89,11 @@ impl Target {
         if is_own { Ok(target) } else { target.within_scope(request, principal, snapshot) }
     }
 
+    /// The team that a new key would have.
+    pub(super) fn team(&self) -> Option<&String> {
+        self.team.as_ref().or(self.existing.as_ref().and_then(|existing| existing.team.as_ref()))
+    }
+
     /// The Consumer with this name, which may not exist. The fields for a new Consumer are left empty.
     fn named(name: ResourceName, snapshot: &Snapshot) -> Self {
         let existing = snapshot.consumers.by_name(&name.to_string()).cloned();
