@@ -319,6 +319,18 @@ impl Candidate {
         self.model_override.as_ref().map_or(Cow::Borrowed(requested), |name| name.apply(requested))
     }
 
+    /// The model that the backend runs for the client's `requested` one. A `bodyMutation` may replace it once more.
+    pub fn real_model(&self, requested: &str) -> String {
+        let replaced = self.body.set().iter().find(|(field, _)| field == "model");
+        let replaced = replaced.and_then(|(_, literal)| serde_json::from_slice(literal).ok());
+        replaced.unwrap_or_else(|| self.model(requested).into_owned())
+    }
+
+    /// The names that an override with a wildcard turns into `model`, such as `openai/gpt-5` for `gpt-5`.
+    pub fn names_for(&self, model: &str) -> Vec<String> {
+        self.model_override.as_ref().map(|name| name.sources(model)).unwrap_or_default()
+    }
+
     /// The candidate as it serves a model that is named inside a request. Such a name reaches the backend unchanged.
     #[must_use]
     pub fn without_override(&self) -> Self {

@@ -72,11 +72,6 @@ impl Network {
     pub fn covers(&self, other: &Self) -> bool {
         other.prefix_len >= self.prefix_len && self.contains(other.address)
     }
-
-    /// Whether all addresses of `other` are in this network.
-    pub(crate) fn includes(self, other: Self) -> bool {
-        self.prefix_len <= other.prefix_len && self.contains(other.address)
-    }
 }
 
 impl AddressDetection {

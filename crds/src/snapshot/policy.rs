@@ -149,6 +149,11 @@ impl<'a> Policy<'a> {
             || self.matchers_of(is_destination).next().is_some()
     }
 
+    /// Whether it is a budget with a bucket for each value of `dimension`.
+    pub fn is_per(self, dimension: &Dimension) -> bool {
+        matches!(self, Self::Budget(budget) if budget.budget.per.contains(dimension))
+    }
+
     /// Whether it applies to only some models.
     pub fn selects_models(self) -> bool {
         match self {

@@ -37,12 +37,14 @@ fn configuration() -> String {
         provider("own"),
         provider("other"),
         backend("web", "127.0.0.1:1".parse().unwrap()),
-        route("main", &format!("{{models: ['gpt-*', small], {TO_OWN}}}")),
+        route("main", &format!("{{models: ['gpt-*', small, metered], {TO_OWN}}}")),
         route("second", "{models: [elsewhere], backendRefs: [{name: other}]}"),
         http_route("site", "{value: /site}"),
         budget("of-route", "match: {routes: [main]}"),
         budget("of-model", "match: {models: [gpt-large]}"),
         budget("of-teams", "match: {team: '*s*'}"),
+        budget("per-model", "match: {models: [metered, again]}, per: [model]"),
+        budget("per-key", "per: [apiKey]"),
         resource(
             "Guardrail",
             "of-label",
@@ -61,11 +63,13 @@ fn configuration() -> String {
 /// A change, the policies that it lifts, and a description.
 #[rustfmt::skip]
 fn changes() -> Vec<(String, &'static [&'static str], &'static str)> {
-    let main_with = |rule: &str| route("main", &format!("{{models: ['gpt-*', small], {TO_OWN}}}, {rule}"));
+    let main_with = |rule: &str| route("main", &format!("{{models: ['gpt-*', small, metered], {TO_OWN}}}, {rule}"));
     let alias = |name: &str, model: &str| format!("{{models: [{name}], backendRefs: [{{name: own, model: {model}}}]}}");
     let in_office = "team: ads, limitedTo: {addresses: [10.0.0.0/8]}";
     let by_header = format!("{{matches: [{{headers: [{{name: x-beta, value: 'yes'}}]}}], {TO_OWN}}}");
     let second_key = format!("apiKeys: [{LIMITED_KEY}, {{name: two, key: sk-two}}]");
+    let renamed_key = format!("apiKeys: [{}]", LIMITED_KEY.replace("name: one", "name: renamed"));
+    let mutation = r#"bodyMutation: {set: [{path: model, value: '"gpt-large"'}]}"#;
     vec![
         (main_with(&format!("{{models: [new], {TO_OWN}}}")), &[], "a model in its provider's route"),
         (main_with(&alias("fast", "small")), &[], "an alias in its model's route"),
@@ -77,7 +81,7 @@ fn changes() -> Vec<(String, &'static [&'static str], &'static str)> {
         (route("new", &by_header), &["BackendTrafficPolicy rate", "Budget of-route"], "a header takes all models"),
         (main_with(&alias("big", "gpt-large")), &["Budget of-model"], "an alias for a model behind a wildcard"),
         (main_with(&alias("cheap-1", "gpt-tiny")), &["Team ads"], "an alias that a team's pattern allows"),
-        (route("new", "{models: [again], backendRefs: [{name: other}]}"), &["BackendTrafficPolicy rate"], "Envoy's"),
+        (route("new", "{models: [more], backendRefs: [{name: other}]}"), &["BackendTrafficPolicy rate"], "Envoy's"),
         (http_route("new", "{type: Exact, value: /site/admin}"), &["SecurityPolicy office"], "a longer path"),
         (budget("of-teams", "match: {team: ads}"), &["Budget of-teams"], "a narrower match"),
         (budget("of-model", "match: {models: [gpt-large]}, enforcement: shadow"), &["Budget of-model"], "shadow"),
@@ -85,8 +89,14 @@ fn changes() -> Vec<(String, &'static [&'static str], &'static str)> {
         (resource("Team", "ads", "limitedTo: {models: [small]}"), &["Guardrail of-label"], "a team without its label"),
         (ann("team: ads"), &["Consumer ann"], "no address limit"),
         (ann(&in_office.replace("ads", "search")), &["Guardrail of-label", "Team ads"], "another team"),
-        (resource("Consumer", "bot", &second_key), &["A limit of the other keys of Consumer bot"], "a second key"),
+        (resource("Consumer", "bot", &second_key), &["The limitedTo of the other keys of Consumer bot"], "a second key"),
         (consumer("bob", "user: ann, team: ads"), &["Consumer ann"], "a second consumer of a user"),
+        (main_with("{models: ['own/*'], backendRefs: [{name: own, model: '*'}]}"), &["Budget of-model", "Budget per-model"], "a prefix"),
+        (route("new", "{models: [twin], backendRefs: [{name: other, model: gpt-large}]}"), &["BackendTrafficPolicy rate", "Budget of-model"], "a twin"),
+        (main_with(&format!("{{models: [new], backendRefs: [{{name: own, {mutation}}}]}}")), &["Budget of-model"], "a mutation"),
+        (main_with(&alias("again", "metered")), &["Budget per-model"], "an alias has a bucket of its own"),
+        (resource("Consumer", "bot", &renamed_key), &["Budget per-key"], "so has a renamed key"),
+        (resource("Consumer", "bot", &format!("team: Ads, apiKeys: [{LIMITED_KEY}]")), &["Team ads"], "an edited team"),
         (consumer("bob", "team: Ads"), &["Team ads"], "a team in another case"),
     ]
 }

@@ -112,7 +112,7 @@ impl Allowlist {
         };
         let are_addresses_kept = |own: &Vec<Network>| {
             let mut lists = others.iter().filter_map(|other| other.addresses.as_ref());
-            lists.any(|list| list.iter().all(|inner| own.iter().any(|outer| outer.includes(*inner))))
+            lists.any(|list| list.iter().all(|inner| own.iter().any(|outer| outer.covers(inner))))
         };
         is_kept(models, |other| &other.models)
             && is_kept(routes, |other| &other.routes)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tollgate_config::edit::Edits;
 use tollgate_crds::{Allowlist, Caller, Consumer, ConsumerTable, KeyRecord, Policy, Snapshot};
+use tollgate_ratelimit::selector::Dimension;
 use tollgate_runtime::clock;
 
 use super::{Findings, Snapshots};
@@ -49,6 +50,11 @@ pub(super) fn find(
             for policy in lost(snapshots, before, after) {
                 findings.add(&policy, format!("the team {team}"));
             }
+            for (resource, list) in Limits::of(before).lists {
+                for model in opened_by_aliases(list, before, after) {
+                    findings.add(&resource, format!("the model {model}"));
+                }
+            }
         }
     }
     for consumer in affected {
@@ -68,7 +74,7 @@ pub(super) fn all_limits(snapshot: &Snapshot) -> HashSet<Limits<'_>> {
     all.filter(|limits| !limits.lists.is_empty()).collect()
 }
 
-/// A new Consumer extends the other Consumers of its user, and a Team whose name differs from its team only in case.
+/// A new Consumer extends the other Consumers of its user.
 fn compare_created(
     created: &[&Arc<Consumer>],
     snapshots @ Snapshots { old, .. }: Snapshots<'_>,
@@ -90,14 +96,17 @@ fn compare_created(
         for policy in lost_by_all(snapshots, earlier, keyless(consumer)) {
             findings.add(&policy, format!("the consumer {}", consumer.full_name));
         }
+        find_misspelled_team(consumer, old, findings);
+    }
+}
 
-        let Some(spelling) = consumer.team.as_deref().filter(|_| consumer.bound_by.is_none()) else {
-            continue;
-        };
-        for (_, team) in old.teams.all().filter(|(name, _)| name.eq_ignore_ascii_case(spelling.trim())) {
-            let what = format!("the consumer {}, whose team is spelled `{spelling}`", consumer.full_name);
-            findings.add(&format!("Team {}", team.resource), what);
-        }
+/// Finds a Team whose name differs from the consumer's team only in case.
+fn find_misspelled_team(consumer: &Consumer, old: &Snapshot, findings: &mut Findings) {
+    let Some(spelling) = consumer.team.as_deref().filter(|_| consumer.bound_by.is_none()) else { return };
+    let is_meant = |name: &str| name != spelling && name.eq_ignore_ascii_case(spelling.trim());
+    for (_, team) in old.teams.all().filter(|(name, _)| is_meant(name)) {
+        let what = format!("the consumer {}, whose team is spelled `{spelling}`", consumer.full_name);
+        findings.add(&format!("Team {}", team.resource), what);
     }
 }
 
@@ -112,9 +121,13 @@ fn compare_consumer(
         for policy in lost(snapshots, Caller::of_key(key), Caller::of_key(successor)) {
             findings.add(&policy, format!("the key {}", successor.key));
         }
+        find_new_buckets(old, key, successor, findings);
     }
 
     let Some(successor) = new.consumers.by_name(&consumer.full_name) else { return };
+    if successor.team != consumer.team {
+        find_misspelled_team(successor, old, findings);
+    }
     if old_keys.is_empty() {
         for policy in lost(snapshots, keyless(consumer), keyless(successor)) {
             findings.add(&policy, format!("the consumer {}", consumer.full_name));
@@ -129,9 +142,30 @@ fn compare_consumer(
         {
             // The Consumer is edited to add the key, which must not pass for an intended edit of its limits.
             let is_own = policy == resource_of(consumer);
-            let policy = if is_own { format!("A limit of the other keys of {policy}") } else { policy };
+            let policy = if is_own { format!("The limitedTo of the other keys of {policy}") } else { policy };
             findings.add(&policy, format!("the key {}", key.key));
         }
+    }
+}
+
+/// Finds the budgets in which a renamed key starts afresh, because its buckets are known by name.
+fn find_new_buckets(old: &Snapshot, key: &KeyRecord, renamed: &KeyRecord, findings: &mut Findings) {
+    let [before, after] =
+        [key, renamed].map(|record| record.consumer.key_successors.bucket_name(&record.key));
+    if before == after {
+        return;
+    }
+    let has_moved = key.consumer.name != renamed.consumer.name;
+    let is_per_name = |policy: &Policy<'_>| {
+        policy.is_per(&Dimension::ApiKey) || (has_moved && policy.is_per(&Dimension::Consumer))
+    };
+    for policy in
+        old.policies().filter(|policy| is_per_name(policy) && policy.applies_to(Caller::of_key(key)))
+    {
+        findings.add(
+            &policy.resource(),
+            format!("the key {} with the bucket and override of {}", renamed.key, key.key),
+        );
     }
 }
 
@@ -158,7 +192,12 @@ fn lost(Snapshots { old, new }: Snapshots<'_>, before: Caller<'_>, after: Caller
     }
     // A resource may have a budget for each key, so any of its budgets counts as the same policy.
     let kept: HashSet<String> = new.policies_of(after).into_iter().map(Policy::resource).collect();
+    let has_own_limit = kept.contains(&resource_of(after.consumer));
     for policy in old.policies_of(before) {
+        // A `requestsAtOnce` that was copied to another Consumer is a budget of that Consumer.
+        if has_own_limit && policy.resource() == resource_of(before.consumer) {
+            continue;
+        }
         if !policy.successor(new).is_some_and(|next| next.applies_to(after))
             && !kept.contains(&policy.resource())
         {
@@ -170,17 +209,28 @@ fn lost(Snapshots { old, new }: Snapshots<'_>, before: Caller<'_>, after: Caller
     let new_limits = Limits::of(after);
     let new_lists: Vec<&Allowlist> = new_limits.lists.iter().map(|(_, list)| *list).collect();
     for (resource, list) in old_limits.lists {
-        // A list allows a model if it allows an alias for it.
-        let reaches = |aliases: &BTreeMap<String, String>, model: &String| {
-            list.allows_model(model)
-                || aliases.iter().any(|(alias, target)| target == model && list.allows_model(alias))
-        };
-        let is_opened = |model| reaches(new_limits.aliases, model) && !reaches(old_limits.aliases, model);
-        if !list.is_implied_by(&new_lists) || new_limits.aliases.values().any(is_opened) {
+        if !list.is_implied_by(&new_lists) || opened_by_aliases(list, before, after).next().is_some() {
             lost.insert(resource);
         }
     }
     lost
+}
+
+/// The models that `list` keeps from `before`, and that the aliases of `after` or their absence let through.
+fn opened_by_aliases<'a>(
+    list: &'a Allowlist,
+    before: Caller<'a>,
+    after: Caller<'a>,
+) -> impl Iterator<Item = &'a String> {
+    let reaches = |caller: Caller<'_>, model: &String| {
+        let aliases = &caller.consumer.model_aliases;
+        // An alias hides the model of its own name.
+        let is_direct = list.allows_model(model) && !aliases.contains_key(model);
+        let is_allowed = |alias: &String| list.allows_model(alias) || list.allows_model(model);
+        is_direct || aliases.iter().any(|(alias, target)| target == model && is_allowed(alias))
+    };
+    let models = after.consumer.model_aliases.values().chain(before.consumer.model_aliases.keys());
+    models.filter(move |model| list.limits_models() && reaches(after, model) && !reaches(before, model))
 }
 
 impl<'a> Limits<'a> {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use tollgate_crds::{Allowlist, Candidate, Destination, Policy, Probe, ResourceName, Rule, Snapshot};
+use tollgate_ratelimit::selector::Dimension;
 
 use super::callers::{Limits, all_limits};
 use super::{Findings, Snapshots};
@@ -24,6 +25,7 @@ struct Path<'a> {
 #[derive(Default)]
 struct Earlier<'a> {
     by_probe: HashMap<&'a Probe, Vec<&'a Path<'a>>>,
+    by_real_model: HashMap<&'a str, Vec<&'a Path<'a>>>,
     by_backend: HashMap<&'a ResourceName, BTreeMap<&'a str, Vec<&'a Path<'a>>>>,
 }
 
@@ -34,6 +36,8 @@ struct Origins<'a> {
     related: Vec<&'a Path<'a>>,
     /// For a model that is new at its backend, all paths to that backend.
     of_backend: Vec<&'a Path<'a>>,
+    /// The paths to a model of the same name at any backend. They count for policies that select models.
+    of_model: Vec<&'a Path<'a>>,
 }
 
 pub(super) fn find(Snapshots { old, new }: Snapshots<'_>, findings: &mut Findings) {
@@ -46,13 +50,13 @@ pub(super) fn find(Snapshots { old, new }: Snapshots<'_>, findings: &mut Finding
     let policies: Vec<_> = selective.filter_map(|policy| Some((policy, policy.successor(new)?))).collect();
     let attached: Vec<_> = policies.iter().copied().filter(|(policy, _)| policy.targets_rules()).collect();
 
-    let own_probes = old.probes(&BTreeSet::new());
-    let mut models = models_of_interest(old, new, &policies);
-    models.extend(own_probes.iter().map(Probe::model).filter(|model| model.contains('*')));
+    let models = models_of_interest(old, new, &policies);
+    let models = models.iter().map(String::as_str).collect();
     let probes: HashSet<Probe> = old.probes(&models).into_iter().chain(new.probes(&models)).collect();
     let old_paths = paths(old, &probes);
     let earlier = Earlier::index(&old_paths);
     let new_paths = paths(new, &probes);
+    let per_model: Vec<_> = old.policies().filter(|policy| policy.is_per(&Dimension::Model)).collect();
     let mut changed = Vec::new();
     for path in &new_paths {
         let origins = earlier.origins(path);
@@ -70,6 +74,7 @@ pub(super) fn find(Snapshots { old, new }: Snapshots<'_>, findings: &mut Finding
             }
         }
         if !is_unchanged {
+            find_new_buckets(&per_model, path, &earlier, findings);
             changed.push(path);
         }
     }
@@ -82,15 +87,24 @@ pub(super) fn find(Snapshots { old, new }: Snapshots<'_>, findings: &mut Finding
 
 /// The names to try at each rule that takes many models: those that a policy or an alias singles out, and one of each
 /// rule that it could take requests from.
-fn models_of_interest<'a>(
-    old: &'a Snapshot,
-    new: &'a Snapshot,
-    policies: &[(Policy<'a>, Policy<'a>)],
-) -> BTreeSet<&'a str> {
+fn models_of_interest(
+    old: &Snapshot,
+    new: &Snapshot,
+    policies: &[(Policy<'_>, Policy<'_>)],
+) -> BTreeSet<String> {
     let rules = old.routes.rules().iter().chain(new.routes.rules());
-    let aliased = rules.flat_map(|rule| &rule.candidates).filter_map(Candidate::fixed_model);
-    let served = old.routes.rules().iter().filter_map(|rule| rule.models.first()).map(String::as_str);
-    aliased.chain(served).chain(policies.iter().flat_map(|(policy, _)| policy.model_patterns())).collect()
+    let candidates: Vec<&Candidate> = rules.flat_map(|rule| &rule.candidates).collect();
+    let of_policies = policies.iter().flat_map(|(policy, _)| policy.model_patterns());
+    let mut models: BTreeSet<String> = of_policies.map(str::to_owned).collect();
+    let renamed = models.iter().flat_map(|model| candidates.iter().flat_map(|one| one.names_for(model)));
+    let renamed: Vec<String> = renamed.collect();
+    models.extend(renamed);
+
+    models.extend(candidates.iter().filter_map(|one| one.fixed_model()).map(str::to_owned));
+    models.extend(old.routes.rules().iter().filter_map(|rule| rule.models.first()).cloned());
+    let patterns = old.probes(&BTreeSet::new()).into_iter().filter(|probe| probe.model().contains('*'));
+    models.extend(patterns.map(|probe| probe.model().to_owned()));
+    models
 }
 
 fn paths<'a>(snapshot: &Snapshot, probes: &'a HashSet<Probe>) -> Vec<Path<'a>> {
@@ -98,12 +112,35 @@ fn paths<'a>(snapshot: &Snapshot, probes: &'a HashSet<Probe>) -> Vec<Path<'a>> {
     for probe in probes {
         for rule in snapshot.rules_for(probe) {
             for (index, candidate) in rule.candidates.iter().enumerate().filter(|(_, one)| one.weight > 0) {
-                let real_model = candidate.model(probe.model()).into_owned();
+                let real_model = candidate.real_model(probe.model());
                 paths.push(Path { probe, rule: Arc::clone(&rule), candidate: index, real_model });
             }
         }
     }
     paths
+}
+
+/// Finds the budgets with a bucket for each model name, in which a new name for a real model starts afresh.
+fn find_new_buckets(
+    per_model: &[Policy<'_>],
+    path: &Path<'_>,
+    earlier: &Earlier<'_>,
+    findings: &mut Findings,
+) {
+    let name = path.probe.model();
+    let before = earlier.to_same_model(path);
+    if before.iter().any(|old| old.probe.model() == name) {
+        return;
+    }
+    for policy in per_model {
+        let covered = before.iter().filter(|old| policy.applies_at(old.destination()));
+        if let Some(other) = covered.map(|old| old.probe.model()).min() {
+            findings.add(
+                &policy.resource(),
+                format!("{name} and {other} together (each name has its own bucket)"),
+            );
+        }
+    }
 }
 
 /// Finds the allowlists that kept a caller from a real model, which one of the `changed` paths now leads to.
@@ -143,6 +180,7 @@ impl<'a> Earlier<'a> {
         let mut index = Self::default();
         for path in paths {
             index.by_probe.entry(path.probe).or_default().push(path);
+            index.by_real_model.entry(&path.real_model).or_default().push(path);
             index
                 .by_backend
                 .entry(path.backend())
@@ -156,11 +194,12 @@ impl<'a> Earlier<'a> {
 
     fn origins(&self, path: &Path<'_>) -> Origins<'a> {
         if let Some(same) = self.same(path) {
-            return Origins { related: vec![same], of_backend: Vec::new() };
+            return Origins { related: vec![same], ..Origins::default() };
         }
         let to_same_model = self.to_same_model(path);
         let mut origins =
             Origins { related: [self.of_same_request(path), to_same_model].concat(), ..Origins::default() };
+        origins.of_model.extend(self.by_real_model.get(&*path.real_model).into_iter().flatten());
         if to_same_model.is_empty() {
             let by_model = self.by_backend.get(path.backend()).into_iter().flat_map(BTreeMap::values);
             origins.of_backend = by_model.flatten().copied().collect();
@@ -192,12 +231,13 @@ impl Origins<'_> {
             |origin: &Path<'_>| !matches!(policy, Policy::Capacity(_)) || origin.backend() == path.backend();
         let applied = |origin: &&Path<'_>| is_relevant(origin) && policy.applies_at(origin.destination());
         // A policy for some of a backend's models is not meant for a new one, unless it covered them all.
-        let covered_backend = if policy.selects_models() {
-            !self.of_backend.is_empty() && self.of_backend.iter().all(applied)
+        let was_covered = if policy.selects_models() {
+            let covered_all = !self.of_backend.is_empty() && self.of_backend.iter().all(applied);
+            covered_all || self.of_model.iter().any(applied)
         } else {
             self.of_backend.iter().any(applied)
         };
-        covered_backend || self.related.iter().any(applied)
+        was_covered || self.related.iter().any(applied)
     }
 }
 

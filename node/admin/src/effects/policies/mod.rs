@@ -57,7 +57,9 @@ pub(super) fn describe(all: &[LiftedPolicy], verb: &str) -> Vec<String> {
     for LiftedPolicy { policy, from, total, .. } in described {
         let more = total - from.len();
         let rest = if more == 0 { String::new() } else { format!(", and {more} more") };
-        sentences.push(format!("{policy} {verb} to {}{rest}.", from.join(", ")));
+        let is_caller = policy.starts_with("Team ") || policy.starts_with("Consumer ");
+        let part = if is_caller { "The limitedTo of " } else { "" };
+        sentences.push(format!("{part}{policy} {verb} to {}{rest}.", from.join(", ")));
     }
     if !others.is_empty() {
         let names: Vec<&str> = others.iter().map(|lifted| lifted.policy.as_str()).collect();
