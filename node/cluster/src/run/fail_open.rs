@@ -197,6 +197,8 @@ impl FailOpen {
         file.write_all(&postcard::to_stdvec(&stored).map_err(io::Error::other)?)?;
         file.sync_all()?;
         fs::rename(&draft, &self.path)?;
+        // A power cut can undo the rename until the directory is synced.
+        self.path.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all())?;
         *lock(&self.stored) = stored;
         Ok(())
     }

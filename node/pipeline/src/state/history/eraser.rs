@@ -262,7 +262,8 @@ impl Eraser {
         let mut file = File::create(&partial)?;
         file.write_all(count.to_string().as_bytes())?;
         file.sync_all()?;
-        fs::rename(partial, &self.file)
+        fs::rename(partial, &self.file)?;
+        self.file.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
     }
 
     fn work(&self) -> MutexGuard<'_, Work> {
