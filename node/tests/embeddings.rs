@@ -5,6 +5,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use serde_json::{Value, json};
 
+use tollgate_harness::manifest::price_list;
 use tollgate_harness::schemas::{TestBed, bed};
 use tollgate_harness::{TestRequest, TestResponse};
 
@@ -160,6 +161,19 @@ async fn a_partly_failed_batch_fails_over_and_records_all_usage() {
         (sum == counted).then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+async fn the_log_has_the_cost_of_the_parts_before_a_failure() {
+    let prices = price_list("all", "{models: ['*'], perMillionTokens: {input: '1'}}");
+    for (script, status) in [("ok*9,400,ok", 400), ("ok*9,503,ok", 200)] {
+        let all = bed(&[(TITAN, "bedrock vertex")], &prices).await;
+        let TestBed { mock_provider, gateway, .. } = &all;
+        mock_provider.play(script).await;
+        let response = gateway.send(&embed(TITAN, many(30))).await.expect(status);
+        let tokens = mock_provider.model(TITAN).await["input_tokens"].as_u64().unwrap();
+        assert_eq!(gateway.logged(&response).await["cost_nano_usd"], tokens * 1_000, "{script}");
+    }
 }
 
 #[tokio::test]

@@ -314,10 +314,10 @@ impl Admission {
         self.terms = self.terms.billed(stats.terms);
         let (row, write) = self.charge(*counted, stats, FinalAttempt::Yes)?;
         counted.usage = row.usage;
-        Some((self.take_cost(), write))
+        Some((self.cost_nano_usd, write))
     }
 
-    /// Takes the cost of the attempts that have ended.
+    /// Takes the cost of the attempts that have ended, so that a later settlement does not report it again.
     pub(crate) const fn take_cost(&mut self) -> Option<Amount> {
         self.cost_nano_usd.take()
     }
@@ -341,7 +341,7 @@ impl Admission {
     /// Settles a request that got no response. Returns the cost of the attempts that the provider started on.
     pub(crate) fn settle_unanswered(&mut self) -> Option<Amount> {
         self.end_attempt(FinalAttempt::Yes);
-        self.take_cost()
+        self.cost_nano_usd
     }
 
     /// Ends the reservation: charges the usage to all budgets, records it in the ledger, and adds its cost to

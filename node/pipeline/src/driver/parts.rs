@@ -69,15 +69,17 @@ impl Attempt<'_> {
         }
 
         responses.sort_by_key(|response| response.index);
+        let spent = total_usage(&responses, parts);
+        let with_spent = |error| AttemptError { spent: spent.map(Box::new), ..error };
         if let Some(error) = failure {
-            return Err(AttemptError { spent: total_usage(&responses, parts).map(Box::new), ..error });
+            return Err(with_spent(error));
         }
 
         let responses: Vec<(exchange::ResponseProcessor, Bytes)> =
             responses.into_iter().map(|response| (response.processor, response.body)).collect();
         let join = move || exchange::join(&responses);
         let joined = self.call.memory.owner().run_sized(Effort::Parse, total_bytes, join).await;
-        let (processor, body) = joined.map_err(|error| self.join_error(&error.message))?;
+        let (processor, body) = joined.map_err(|error| with_spent(self.join_error(&error.message)))?;
         let (status, mut headers, deadline, idle_timeout) =
             first_head.ok_or_else(|| self.join_error("the batch is empty"))?;
         headers.insert(header::CONTENT_TYPE, JSON);
