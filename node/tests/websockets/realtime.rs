@@ -227,6 +227,49 @@ async fn a_response_that_the_provider_starts_beyond_the_budget_is_cancelled_and_
     assert_eq!(numbers(&row, ["cost_nano_usd", "estimated_requests"]), [2 * COST_NANO_USD, 0]);
 }
 
+/// If the new budgets cannot be looked up, those of the last turn are charged, of which one no longer exists.
+#[tokio::test]
+async fn a_refused_response_is_charged_and_logged_after_a_budget_was_replaced() {
+    let tokens = |name: &str, more: &str| {
+        budget(&format!("unit: outputTokens, limit: 900000{more}"))
+            .replace("name: cap", &format!("name: {name}"))
+    };
+    #[rustfmt::skip]
+    let rows: [(_, _, &[_]); 2] = [
+        // the new budget, the status, and the tokens that are charged
+        ("", 429, &[("lasting", 100), ("second", 50)]),
+        (", per: [session], sessions: {withoutSession: Refuse}", 400, &[("lasting", 100)]),
+    ];
+    for (more, status, charged) in rows {
+        let first = tokens("first", "");
+        let (_provider, gateway) =
+            start(&(budget("unit: requests, limit: 1") + &tokens("lasting", "") + &first)).await;
+        let mut client = Client::open(&gateway, PATH, "ann").await;
+        client.send(create("hold")).await;
+        client.expect("response.created").await;
+
+        let manifest = std::fs::read_to_string(gateway.file()).unwrap();
+        std::fs::write(gateway.file(), manifest.replace(&first, &tokens("second", more))).unwrap();
+        let budgets = async || gateway.admin_json("/v1/budgets").await.to_string();
+        until("the change", async || (!budgets().await.contains("first")).then_some(())).await;
+        client.send(audio("interruption")).await;
+        client.error(status).await;
+
+        assert_eq!(settled_row(&gateway, MODEL, 2).await["cost_nano_usd"], 2 * COST_NANO_USD);
+        let logged = || gateway.log().iter().filter_map(|line| line["cost_nano_usd"].as_u64()).sum::<u64>();
+        until("the log lines", async || (logged() == 2 * COST_NANO_USD).then_some(())).await;
+        for (name, tokens) in charged {
+            until(name, async || {
+                let budgets = gateway.admin_json("/v1/budgets").await;
+                let budget =
+                    budgets["budgets"].as_array()?.iter().find(|budget| budget.to_string().contains(name))?;
+                (budget["buckets"][0]["spent"] == *tokens).then_some(())
+            })
+            .await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_low_budget_limits_the_output() {
     let (provider, gateway) = start(&budget("unit: outputTokens, limit: 190")).await;

@@ -185,6 +185,16 @@ impl JobCost {
         self
     }
 
+    /// Gives an [emptied](Self::emptied) cost the budgets and the ledger key of `account`.
+    pub(crate) fn move_to(&mut self, account: &Account) {
+        let buckets = account.buckets.iter().filter(|bucket| !limits_rate(&bucket.budget));
+        self.parts = buckets.map(|bucket| (bucket.clone(), 0)).collect();
+        for model in &mut self.models {
+            model.key = RowKey::clone(&account.key);
+            model.parts = (0..self.parts.len()).collect();
+        }
+    }
+
     /// The buckets, and the amount to reserve from each.
     pub(crate) fn parts(&self) -> Vec<(BucketName, Amount)> {
         self.parts.iter().map(|(bucket, amount)| (bucket.local_bucket.name().clone(), *amount)).collect()

@@ -19,6 +19,7 @@ use serde_json::json;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
+use tollgate_api::exchange::ResponseStats;
 use tollgate_api::peek::Peek;
 use tollgate_crds::ResourceName;
 use tollgate_telemetry::context::RequestContext;
@@ -27,8 +28,10 @@ use self::turn::MAX_CAP;
 pub use self::turn::{RealtimeTurn, TurnSize};
 use super::session_guard::{ProviderEvent, SessionGuard};
 use super::{Admitted, Authorized, State};
+use crate::billing::account::account;
 use crate::call::checked::Checked;
 use crate::call::{Call, CallContent, Ingress};
+use crate::jobs::unreserved::Payer;
 use crate::pools::Permit;
 use crate::quota::Delivery;
 use crate::refusal::Refusal;
@@ -176,6 +179,18 @@ impl RealtimeLink {
         }
         context.begin_attempt(&state.plan.rule, index, state.call.model.name());
         Ok(RealtimeTurn { settlement: SettlementGuard::new(admission, None, context.take()) })
+    }
+
+    /// Charges usage that could not be admitted, and logs it with `context`. The budgets are those of the latest
+    /// authorization. If they cannot be looked up, they are those that `payer` has from an earlier turn.
+    pub fn charge_unreserved(&self, mut payer: Payer, stats: &ResponseStats, context: RequestContext) {
+        let routed = self.authorized.0.routed();
+        if let Some(candidate) = routed.plan.pinned
+            && let Ok(account) = account(routed, candidate, &self.transcription_models)
+        {
+            payer.update(&account.with_needed_budgets(!self.transcription_models.is_empty()));
+        }
+        payer.charge(stats, context);
     }
 
     /// Forwards a client's event.

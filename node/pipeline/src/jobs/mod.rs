@@ -15,6 +15,7 @@ pub mod lines;
 pub mod poller;
 pub(crate) mod results;
 pub mod submission;
+mod unparsed;
 pub mod unreserved;
 
 use std::sync::Arc;
@@ -242,19 +243,21 @@ impl Job {
         JobCommand::Settle { id: self.id, actual: actual.clone(), rows, receipt }
     }
 
-    /// Proposes a command to the cluster. Returns `None` if the outcome is unknown.
     async fn write(&self, command: JobCommand) -> Option<Result<(), Rejected>> {
-        let proposal =
-            Proposal::Quota { at: clock::stamp(), commands: vec![Command::Job(Box::new(command))] };
-        let member = &self.gateway.member;
-        let forward = self.gateway.member.node.forward().clone();
-        let write = async move { forward.write_idempotent(proposal, WRITE_TIMEOUT).await };
-        // The outcome is unknown if the task was cancelled or the write failed.
-        let written = member.runtime().spawn(write).await.ok()?.ok()?;
-        // The proposal had one command, so it has one outcome.
-        let Applied::Quota(mut outcomes) = written.applied else { return None };
-        Some(if let Outcome::Rejected(rejected) = outcomes.pop()? { Err(rejected) } else { Ok(()) })
+        write(&self.gateway, command).await
     }
+}
+
+/// Proposes a command to the cluster. Returns `None` if the outcome is unknown.
+async fn write(gateway: &Gateway, command: JobCommand) -> Option<Result<(), Rejected>> {
+    let proposal = Proposal::Quota { at: clock::stamp(), commands: vec![Command::Job(Box::new(command))] };
+    let forward = gateway.member.node.forward().clone();
+    let write = async move { forward.write_idempotent(proposal, WRITE_TIMEOUT).await };
+    // The outcome is unknown if the task was cancelled or the write failed.
+    let written = gateway.member.runtime().spawn(write).await.ok()?.ok()?;
+    // The proposal had one command, so it has one outcome.
+    let Applied::Quota(mut outcomes) = written.applied else { return None };
+    Some(if let Outcome::Rejected(rejected) = outcomes.pop()? { Err(rejected) } else { Ok(()) })
 }
 
 /// Whether all nodes can apply the commands of jobs.

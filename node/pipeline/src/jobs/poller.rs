@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::StatusCode;
-use tollgate_ratelimit::quota_state::jobs::JobId;
+use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
 
 use super::results::Polled;
-use super::{Job, JobKind, background};
+use super::{Job, JobKind, background, unparsed};
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
 
@@ -35,6 +35,14 @@ enum NextPoll {
     InProgress,
 }
 
+/// A job whose poll is due.
+enum Due {
+    /// The job and its age.
+    Parsed(Box<Job>, Duration),
+    /// The job's task cannot be parsed. `settlement` gives it up.
+    Unparsed { id: JobId, age: Duration, settlement: JobCommand },
+}
+
 /// Runs until the node stops.
 pub async fn run(gateway: Arc<Gateway>) {
     let mut schedule: BTreeMap<JobId, NextPoll> = BTreeMap::new();
@@ -48,18 +56,14 @@ pub async fn run(gateway: Arc<Gateway>) {
             }
             _ = ticks.tick() => if gateway.member.node.is_leader() {
                 let due = take_due(&gateway, &mut schedule, MAX_CONCURRENT_POLLS - polls.len());
-                polls.extend(due.into_iter().map(|(job, age)| poll(job, age)));
+                polls.extend(due.into_iter().map(|due| poll(&gateway, due)));
             }
         }
     }
 }
 
-/// Returns up to `max` jobs with their ages. Those that have been due longest come first, so that none starves.
-fn take_due(
-    gateway: &Arc<Gateway>,
-    schedule: &mut BTreeMap<JobId, NextPoll>,
-    max: usize,
-) -> Vec<(Job, Duration)> {
+/// Returns up to `max` jobs. Those that have been due longest come first, so that none starves.
+fn take_due(gateway: &Arc<Gateway>, schedule: &mut BTreeMap<JobId, NextPoll>, max: usize) -> Vec<Due> {
     gateway.member.node.replica().with_state(|state| {
         let quota_state = state.quota();
         let now = Instant::now();
@@ -82,17 +86,40 @@ fn take_due(
         let mut started = Vec::new();
         for (_, id, stored) in due.into_iter().take(max) {
             schedule.insert(id, NextPoll::InProgress);
-            if let Some(job) = Job::stored(gateway, id, &stored.task) {
-                let age = Duration::from_millis(quota_state.now().since(stored.at));
-                started.push((job, age));
-            }
+            let age = Duration::from_millis(quota_state.now().since(stored.at));
+            started.push(match Job::stored(gateway, id, &stored.task) {
+                Some(job) => Due::Parsed(Box::new(job), age),
+                None => Due::Unparsed { id, age, settlement: unparsed::settlement(quota_state, id, stored) },
+            });
         }
         started
     })
 }
 
-/// Settles the job if it has ended, or gives it up if it never will. Returns when it is due again.
-async fn poll(job: Job, age: Duration) -> (JobId, Instant) {
+/// Polls a job, and returns when it is due again.
+async fn poll(gateway: &Gateway, due: Due) -> (JobId, Instant) {
+    match due {
+        Due::Parsed(job, age) => {
+            settle_or_give_up(&job, age).await;
+            (job.id, Instant::now() + (age / 4).clamp(MIN_INTERVAL, MAX_INTERVAL))
+        }
+        Due::Unparsed { id, age, settlement } => {
+            // Until then, a leader with a newer release may still settle it with its real usage.
+            if age > MAX_BATCH_AGE {
+                tracing::warn!(
+                    "charging the whole reservation of a batch or a background response: it cannot be parsed"
+                );
+                let _retried_at_the_next_poll = super::write(gateway, settlement).await;
+            } else {
+                tracing::warn!("cannot poll a batch or a background response: this release cannot parse it");
+            }
+            (id, Instant::now() + MAX_INTERVAL)
+        }
+    }
+}
+
+/// Settles the job if it has ended, or gives it up if it never will.
+async fn settle_or_give_up(job: &Job, age: Duration) {
     let max_age = if job.task.kind == JobKind::Batch { MAX_BATCH_AGE } else { background::MAX_DURATION };
     // The reason to give the job up, or `None` if it is settled or may still end.
     let reason = match job.settle_if_ended().await {
@@ -114,5 +141,4 @@ async fn poll(job: Job, age: Duration) -> (JobId, Instant) {
     if let Some(reason) = reason {
         let _retried_at_the_next_poll = job.give_up(&reason).await;
     }
-    (job.id, Instant::now() + (age / 4).clamp(MIN_INTERVAL, MAX_INTERVAL))
 }

@@ -13,8 +13,9 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange;
 use tollgate_api::objects::batches::{self, Progress};
+use tollgate_crds::Rule;
 use tollgate_identity::consumer::Consumer;
-use tollgate_ratelimit::Certainty;
+use tollgate_ratelimit::{Certainty, Row};
 use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::timing::OutputTiming;
 
@@ -203,10 +204,8 @@ impl Job {
     /// Writes one access log line per model, which also updates the metrics. Each `RequestContext` does so when it is
     /// dropped.
     fn log(&self, usage: &JobUsage, account: Option<&AccountClient>) {
-        let config = self.gateway.config.latest();
         // No client is connected, so the log line gets an empty request and an unspecified address.
         let peer = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        let consumer = config.snapshot.consumers.by_name(&self.task.consumer);
         let used = self.task.charges.models.iter().zip(&usage.totals).filter(|(_, row)| row.requests > 0);
         for (model, row) in used {
             let mut context = RequestContext::new(
@@ -218,26 +217,40 @@ impl Job {
             context.operation =
                 if self.task.kind == JobKind::Batch { "batch" } else { "responses_background" };
             context.path.clone_from(&self.task.endpoint);
-            context.original_model.clone_from(&model.requested);
-            context.consumer = consumer.cloned().map(Consumer::Authenticated);
-            context.api_key = self.task.api_key.as_deref().map(Arc::from);
-            if let Some(AccountClient { rule, candidate, .. }) = account {
-                context.set_rule(rule);
-                context.begin_attempt(rule, *candidate, &model.requested);
-            }
-            context.status = StatusCode::OK;
-            context.end = EndReason::Complete;
-            // `prices` is the version of the price list, which is 0 if no price was known.
-            context.cost_nano_usd = (row.prices != 0).then_some(row.cost_nano_usd);
-            let certainty = if row.unknown_requests > 0 {
-                Certainty::Unknown
-            } else if row.estimated_requests > 0 {
-                Certainty::Estimated
-            } else {
-                Certainty::Reported
-            };
-            context.record_usage(row.usage, certainty, OutputTiming::default());
+            let served_by = account.map(|account| (&account.rule, account.candidate));
+            self.describe(&mut context, served_by, &model.requested, row);
         }
+    }
+
+    /// Fills in the log record of the job's usage of one model. `served_by` is the route rule and its candidate.
+    pub(super) fn describe(
+        &self,
+        context: &mut RequestContext,
+        served_by: Option<(&Arc<Rule>, usize)>,
+        model: &str,
+        row: &Row,
+    ) {
+        let config = self.gateway.config.latest();
+        model.clone_into(&mut context.original_model);
+        context.consumer =
+            config.snapshot.consumers.by_name(&self.task.consumer).cloned().map(Consumer::Authenticated);
+        context.api_key = self.task.api_key.as_deref().map(Arc::from);
+        if let Some((rule, candidate)) = served_by {
+            context.set_rule(rule);
+            context.begin_attempt(rule, candidate, model);
+        }
+        context.status = StatusCode::OK;
+        context.end = EndReason::Complete;
+        // `prices` is the version of the price list, which is 0 if no price was known.
+        context.cost_nano_usd = (row.prices != 0 || row.cost_nano_usd > 0).then_some(row.cost_nano_usd);
+        let certainty = if row.unknown_requests > 0 {
+            Certainty::Unknown
+        } else if row.estimated_requests > 0 {
+            Certainty::Estimated
+        } else {
+            Certainty::Reported
+        };
+        context.record_usage(row.usage, certainty, OutputTiming::default());
     }
 }
 

@@ -108,9 +108,8 @@ impl Session<'_> {
         let estimate =
             CallUsage { usage: Usage { input, total: input, ..Usage::default() }, ..CallUsage::default() };
         let stats = response_stats(reported, estimate, &mut self.conversation);
-        // The payer has the budgets of an earlier turn.
         if let Some(payer) = self.payer.clone() {
-            payer.charge(stats);
+            self.link.charge_unreserved(payer, &stats, self.context());
         }
     }
 
