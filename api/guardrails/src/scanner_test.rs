@@ -75,6 +75,16 @@ const TEXTS: &[(&str, &str)] = &[
     ("", "password = args.password2 password: &[u8]) token=${GH_TOKEN_1} nextPageToken: \"§\" KEY_ID=§ password: \"example-123\""),
     ("PASSWORD", "DB_PW=«k3Jx8Qw1Zp» redis-cli -h a -a «k3Jx8Qw2Zp» auth=(\"bo\", \"«k3Jx8Qw3Zp»\") smtp.login('bo', '«k3Jx8Qw4Zp»') "),
     ("PASSWORD", "variable \"db_password\" {\n  type = string\n  default = \"«k3Jx8Qw5Zp»\"\n} \"SecureString\",\"Value\":\"«k3Jx8Qw6Zp»\" "),
+    ("SECRET", "app:«k3Jx8@w1Zp»@tcp(db:3306)/shop jdbc:oracle:thin:scott/«k3Jx8Qw2Zp»@db sqlplus -S scott/«k3Jx8Qw3Zp» https://«§»@host/a"),
+    ("", "user:password@tcp(db)/shop %s:%s@tcp(%s) app:${DB_PW_1}@unix(/a) sqlplus scott/tiger@db https://deployment-user-of-the-build-server@host abfss://§@host"),
+    ("PASSWORD", "Cookie: theme=dark; sessionid=«§»; _ga=§; connect.sid=«s%3A§»\nSet-Cookie: JSESSIONID=«§»; Path=/ ?PHPSESSID=«§»&a"),
+    ("", "session_id=§ sessionId: § SESSIONID=§ Cookie: sessionid=your-session-id-goes-here; lang=en_US.UTF8"),
+    ("PASSWORD", "mongosh -u bo -p «k3Jx8Qw1Zp» sqlcmd -U sa -P '«Winter2031!»' ldapsearch -D cn=a -w «k3Jx8Qw2Zp» smbclient -U bo%«k3Jx8Qw3Zp» "),
+    ("PASSWORD", "htpasswd -bc users bo «k3Jx8Qw1Zp» rabbitmqctl add_user bo «k3Jx8Qw2Zp» echo 'bo:«k3Jx8Qw3Zp»' | chpasswd; curl -u «§»: "),
+    ("PASSWORD", "ConvertTo-SecureString \"«Winter2031!»\" requirepass «Winter2032!» ${DB_PASSWORD:-«Winter2033!»} psk=\"«Winter2034!»\" "),
+    ("PASSWORD", "getConnection(url, \"bo\", \"«Winter2031!»\") NetworkCredential(\"bo\", \"«Winter2032!»\") env.DB_PASSWORD || \"«Winter2033!»\" "),
+    ("PASSWORD", "Authorization: SSWS «§»\nclient_secret_prod: «§»\n密码：«Winter2031!» Пароль: «Winter2032!» my password was «Winter2033!» ?sig=«§§»&a"),
+    ("", "docker run -u root -p 8080:80/tcp a; rsync -u a -P backup2031.tar b; echo $DB_PW_1 | docker login; psk = config.psk256 "),
     // Tables
     ("PHONE", "\n\nid,name,Phone,reference_of_the_order\n1,\"Lee, Ann\",«5552671»,7654321\n2,Bo,«5552672»,7654322\n\n3,Cy,5552673,1\n"),
     ("SSN", "\n\n| Name | SSN |\n|---|---|\n| Ann | «536221234» |\n| Bo | «536221235» |\n\n"),
@@ -402,6 +412,7 @@ fn texts_that_repeat_a_keyword_or_a_row_are_scanned_once() {
     let units = [
         "key=", "password: ", "://a:b", "-----BEGIN PRIVATE KEY-----", "-----BEGIN PRIVATE KEY-----\n", "kind: Secret\n", "curl ",
         "apiVersion: v1\n", "phone,key\n", "1234567,", "1234567\n", "TOKEN\n", "a-", "keykey", "0/0 ",
+        ":a", "cookie=a=b;", " -u a", "echo ", "getConnection(", "sqlplus -a ",
     ];
     for unit in units {
         assert_eq!(SCANNER.scan(&unit.repeat((128 << 10) / unit.len())), [], "{unit}");

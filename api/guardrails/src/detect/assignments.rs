@@ -11,8 +11,8 @@ use super::Candidate;
 /// matched up to the next space, and [`Assignment::read`] finds its real end.
 pub(super) const ON_ONE_LINE: &str = concat!(
     r"(?i:pass(?:word|wd|wort|phrase|e)?|pwd|secret|token|key|credentials?|auth(?:orization)?|bearer|basic",
-    r"|ified by|kennwort|senha|se(?u:ñ)a)(?:[0-9]|_[A-Z0-9]{1,10}|_base)?",
-    r#"[ \t"'`\\\]*:=>(,]+(?:(?:ist?|est?|value|&?str|[Ss]tring)[ "'`:=]+)?[!-~]{8,}"#
+    r"|ified by|kennwort|senha|se(?u:ñ)a)(?:[0-9]|_[A-Z0-9]{1,10}|_base|_prod(?:uction)?|_staging|_dev|_live)?",
+    r#"[ \t"'`\\\]*:=>(,]+(?:(?:ist?|est?|was|value|&?str|[Ss]tring|\|\||\?[?=])[ "'`:=]+)?[!-~]{8,}"#
 );
 /// The same for a container's variables, which have `name` on one line and `value` on the next.
 pub(super) const ON_NEXT_LINE: &str = concat!(
@@ -24,8 +24,10 @@ pub(super) const ON_NEXT_LINE: &str = concat!(
 const IDENTIFIED_BY: &str = "ified by";
 const SEPARATORS: [char; 14] = [' ', '\t', '"', '\'', '`', '\\', ']', '*', ':', '=', '>', '(', ',', '\r'];
 const QUOTES: [char; 3] = ['"', '\'', '`'];
-/// Words that may stand between a name and its value, as in `the key is …` and `key: str = …`.
-const FILLERS: [&str; 9] = ["ist", "is", "est", "es", "value", "&str", "string", "String", "str"];
+/// Words that may stand between a name and its value, as in `the key is …` and `key: str = …`, and the operators
+/// that give a default.
+const FILLERS: [&str; 13] =
+    ["ist", "is", "est", "es", "was", "value", "&str", "string", "String", "str", "||", "??", "?="];
 
 /// A name with a value.
 pub(super) struct Assignment {

@@ -1,6 +1,7 @@
 //! The built-in detectors. A pattern finds candidates, and a check accepts or rejects each.
 
 mod assignments;
+mod cookies;
 pub(crate) mod hints;
 mod kubernetes;
 pub(crate) mod labels;

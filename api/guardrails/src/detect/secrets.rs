@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::assignments::{self, Assignment};
-use super::values::{is_base64, is_password, is_random};
+use super::values::{is_base64, is_password, is_random, is_token};
 use super::{Candidate, Check, KeywordPattern, kubernetes, private_keys};
 
 #[rustfmt::skip]
@@ -24,7 +24,7 @@ pub(super) const PATTERNS: &[(&str, Check)] = &[
     // Google's API keys, access tokens, refresh tokens and client secrets
     (r"\b(?:AIza[A-Za-z0-9_-]{35}|ya29\.[A-Za-z0-9_-]{30,400}|1//0[A-Za-z0-9_-]{40,}|GOCSPX-[A-Za-z0-9_-]{28})", token),
     // Slack's tokens and webhooks
-    (r"\b(?:xox[abceoprs]-[0-9]|xapp-[0-9])[A-Za-z0-9-]{20,250}|hooks\.slack\.com/services/[A-Za-z0-9/]{40,60}", token),
+    (r"\b(?:xox[abceoprs]-[0-9]|xapp-[0-9])[A-Za-z0-9-]{20,250}|hooks\.slack\.com/(?:services/[A-Za-z0-9/]{40,60}|(?:triggers|workflows)/[A-Za-z0-9/]{40,90})", token),
     // Stripe and SendGrid
     (r"\b(?:[sr]k_(?:live|test)_[A-Za-z0-9]{24,250}|whsec_[A-Za-z0-9+/]{32,90}={0,2}|SG\.[A-Za-z0-9_-]{22}\.[A-Za-z0-9_-]{43})", token),
     // A signed JSON Web Token (RFC 7519)
@@ -38,6 +38,7 @@ pub(super) const PATTERNS: &[(&str, Check)] = &[
     (r"\b(?:[0-9a-f]+-us[0-9]{1,2}\b|(?:bot)?[0-9]+:[A-Za-z0-9_-]{35}|[MNO][A-Za-z0-9]+\.[A-Za-z0-9_-]{6}\.[A-Za-z0-9_-]{27,38}|discord(?:app)?\.com/api/webhooks/[0-9]+/[A-Za-z0-9_-]{60,})", long_token),
     // Microsoft Entra's client secrets, the keys of Azure's AI services and DevOps, and Terraform's tokens
     (r"\b[A-Za-z0-9_]+(?:Q~[A-Za-z0-9_~.-]{31,34}|JQQJ99[A-Za-z0-9]{26}|\.atlasv1\.[A-Za-z0-9_=-]{60,})", token),
+    (GO_MYSQL_DSN, dsn_password),
     (private_keys::ENCODED, private_keys::encoded),
     (private_keys::WITHOUT_HEADER, private_keys::without_header),
 ];
@@ -58,6 +59,8 @@ pub(super) const KEYWORD_PATTERNS: &[KeywordPattern] = &[
     KeywordPattern { keywords: &["key", "token"], expression: assignments::ON_ONE_LINE, check: cloud_key },
     KeywordPattern { keywords: &["key", "token"], expression: assignments::ON_NEXT_LINE, check: cloud_key },
     KeywordPattern { keywords: &["://"], expression: URL_WITH_PASSWORD, check: url_password },
+    KeywordPattern { keywords: &["://"], expression: r"://[A-Za-z0-9_-]{32,}:?@[A-Za-z0-9]", check: url_token },
+    KeywordPattern { keywords: &["jdbc:oracle:", "sqlplus "], expression: ORACLE_LOGON, check: oracle_password },
     private_keys::PLAIN,
     private_keys::DECORATED,
     private_keys::PUTTY,
@@ -78,6 +81,13 @@ const MIN_LONG_TOKEN_BYTES: usize = 36;
 
 /// The user information of RFC 3986, up to the first character of the host. People leave `@` and `/` unencoded.
 const URL_WITH_PASSWORD: &str = r#"://[A-Za-z0-9._%+@-]{0,64}:[!-~--["'`\\]]{8,128}@[A-Za-z0-9\[]"#;
+
+/// The password and the protocol in `user:password@tcp(address)/database` ("DSN" in the README of go-sql-driver/mysql).
+const GO_MYSQL_DSN: &str = r#":[!-~--["'`\\,;<>\[\]{}/:]][!-~--["'`\\,;<>\[\]{}]]+@(?:tcp[46]?|unix)\("#;
+
+/// Oracle's `user/password@database`, in a JDBC URL or after the options of SQL*Plus.
+const ORACLE_LOGON: &str =
+    r#"(?:jdbc:oracle:[a-z]+:|sqlplus (?:-[A-Za-z]+ )*["']?)[A-Za-z0-9_#$]+/[!-~--["'`\\@]]{8,128}[@ \n]"#;
 
 /// Whether `text` looks like a real key. Documentation has values such as `sk-xxxxxxxx…` and `AKIAIOSFODNN7EXAMPLE`,
 /// and ordinary names may start like a key.
@@ -143,4 +153,22 @@ fn url_password(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
     // In `://host:8080/path@name`, what looks like a password is a port and a path.
     let is_port = after_digits.len() < password.len() && after_digits.starts_with(['/', '?', '#', ',']);
     Vec::from_iter((!is_port && is_password(password)).then_some(start..end))
+}
+
+/// Accepts the token in `https://token@host`, as Git's servers take it. Azure's `abfss` has a container's name there.
+fn url_token(Candidate { before, text }: Candidate<'_>) -> Vec<Range<usize>> {
+    let start = "://".len();
+    let token = text[start..].split([':', '@']).next().unwrap_or_default();
+    Vec::from_iter((before.ends_with("https") && is_token(token)).then_some(start..start + token.len()))
+}
+
+fn dsn_password(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>> {
+    let password = 1..text.rfind('@')?;
+    is_password(&text[password.clone()]).then_some(password)
+}
+
+fn oracle_password(Candidate { text, .. }: Candidate<'_>) -> Vec<Range<usize>> {
+    let Some(slash) = text.find('/') else { return Vec::new() };
+    let password = slash + 1..text.len() - 1;
+    Vec::from_iter(is_password(&text[password.clone()]).then_some(password))
 }
