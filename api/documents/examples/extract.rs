@@ -5,9 +5,8 @@ use tollgate_documents::{Budget, Extracted, extract};
 
 fn main() -> std::io::Result<()> {
     for path in std::env::args().skip(1) {
-        let Extracted { text, has_images, is_incomplete } =
-            extract(&std::fs::read(&path)?, &mut Budget::default());
-        println!("{path} (images: {has_images}, incomplete: {is_incomplete})\n{text}");
+        let Extracted { text, has_images, unread } = extract(&std::fs::read(&path)?, &mut Budget::default());
+        println!("{path} (images: {has_images}, unread: {unread:?})\n{text}");
     }
     Ok(())
 }

@@ -5,12 +5,12 @@
 mod docx;
 mod pdf;
 
-use std::panic::catch_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// A larger file is not opened.
-const MAX_FILE_BYTES: usize = 32 << 20;
 /// The size to which the files of one body may expand together, without their images.
-const MAX_EXPANDED_BYTES: usize = 32 << 20;
+const MAX_EXPANDED_BYTES: usize = 128 << 20;
+/// The text that the files of one body may have together. That is about 10,000 full pages.
+const MAX_TEXT_BYTES: usize = 32 << 20;
 
 /// What a file has.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -19,48 +19,86 @@ pub struct Extracted {
     pub text: String,
     /// Whether it has images. The pages of a scan are images too.
     pub has_images: bool,
-    /// Whether anything else was not read, because it is damaged, encrypted, embedded or beyond a limit.
-    pub is_incomplete: bool,
+    /// Why anything else was not read.
+    pub unread: Option<Unread>,
 }
 
-/// The bytes that may still be expanded.
+/// Why a part of a file was not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unread {
+    /// It is damaged, encrypted, embedded or in another format.
+    Undecodable,
+    /// It is beyond a limit.
+    TooLarge,
+}
+
+/// What the files of one body may still use.
 #[derive(Clone, Copy, Debug)]
-pub struct Budget(usize);
+pub struct Budget {
+    expanded_bytes: usize,
+    text_bytes: usize,
+}
 
 impl Default for Budget {
     fn default() -> Self {
-        Self(MAX_EXPANDED_BYTES)
+        Self { expanded_bytes: MAX_EXPANDED_BYTES, text_bytes: MAX_TEXT_BYTES }
     }
 }
 
 impl Budget {
-    /// Returns `None` once the budget is used up.
+    /// Pays for expanded bytes. Returns `None` once the budget is used up.
     fn spend(&mut self, bytes: usize) -> Option<()> {
-        let rest = self.0.checked_sub(bytes);
-        self.0 = rest.unwrap_or(0);
-        rest.map(drop)
+        self.expanded_bytes = self.expanded_bytes.saturating_sub(bytes);
+        (self.expanded_bytes > 0).then_some(())
+    }
+
+    /// Pays for text. Returns `None` once the budget is used up.
+    fn spend_text(&mut self, bytes: usize) -> Option<()> {
+        self.text_bytes = self.text_bytes.saturating_sub(bytes);
+        (self.text_bytes > 0).then_some(())
+    }
+
+    const fn is_used_up(self) -> bool {
+        self.expanded_bytes == 0 || self.text_bytes == 0
     }
 }
 
-/// Extracts as much text as possible. A file of another format is incomplete, and has no text.
-pub fn extract(file: &[u8], budget: &mut Budget) -> Extracted {
-    let unread = || Extracted { is_incomplete: true, ..Extracted::default() };
-    if file.len() > MAX_FILE_BYTES || budget.0 == 0 {
-        return unread();
+impl Extracted {
+    /// Records that something was not read. A limit takes precedence, because it also leaves the rest undecodable.
+    fn skip(&mut self, why: Unread) {
+        if self.unread != Some(Unread::TooLarge) {
+            self.unread = Some(why);
+        }
     }
 
-    let mut rest = *budget;
-    // The parsers may panic at a damaged file, and the limit on a PDF's objects ends its parser in the same way.
-    let result = catch_unwind(move || {
-        let mut extracted = Extracted::default();
-        let content = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).trim_ascii_start();
-        let read = if content.starts_with(b"%PDF") { pdf::read } else { docx::read };
-        let has_ended = read(content, &mut rest, &mut extracted).is_some();
-        extracted.is_incomplete |= !has_ended;
-        (extracted, rest)
-    });
-    let (extracted, rest) = result.unwrap_or_else(|_| (unread(), Budget(0)));
-    *budget = rest;
+    /// Appends as much of `text` as `budget` pays for. Returns `None` once that is used up.
+    fn append(&mut self, text: &str, budget: &mut Budget) -> Option<()> {
+        self.text.push_str(&text[..text.floor_char_boundary(budget.text_bytes)]);
+        budget.spend_text(text.len())
+    }
+}
+
+/// Extracts as much text as possible. A file of another format is undecodable, and has no text.
+pub fn extract(file: &[u8], budget: &mut Budget) -> Extracted {
+    let mut extracted = Extracted::default();
+    if budget.is_used_up() {
+        extracted.skip(Unread::TooLarge);
+        return extracted;
+    }
+
+    let content = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).trim_ascii_start();
+    let read = if content.starts_with(b"%PDF") { pdf::read } else { docx::read };
+    // The parsers may panic at a damaged file. The text up to there is still valid.
+    let result = catch_unwind(AssertUnwindSafe(|| read(content, budget, &mut extracted)));
+    if budget.is_used_up() {
+        extracted.skip(Unread::TooLarge);
+    } else if !matches!(result, Ok(Some(()))) {
+        extracted.skip(Unread::Undecodable);
+    }
+    if result.is_err() {
+        // The work before the panic may not have been paid for.
+        budget.expanded_bytes = 0;
+    }
     extracted
 }
 

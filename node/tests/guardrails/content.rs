@@ -32,6 +32,23 @@ async fn the_log_never_says_that_an_image_was_checked() {
 }
 
 #[tokio::test]
+async fn a_document_is_checked_or_called_too_large() {
+    let upstream = Upstream::start().await;
+    let file = |content: &[u8]| form("/v1/files", &[], ("file", content));
+    let word = file(include_bytes!("../../../api/documents/testdata/form.docx"));
+    let huge = file(format!("%PDF-1.7\n1 0 obj [{}] endobj", " ".repeat(5 << 20)).as_bytes());
+
+    let gateway = start(&upstream, &guardrail("{name: a, detect: [usSsn]}")).await;
+    assert!(gateway.send(&word).await.expect(400).text().contains("SSN"));
+    let passed = gateway.send(&huge).await.expect(200);
+    assert_eq!(results(&gateway, &passed).await[..2], ["request unreadable", "request too_large"]);
+
+    let gateway = start(&upstream, &guardrail("{name: a, detect: [iban], unreadable: Block}")).await;
+    gateway.send(&word).await.expect(200);
+    assert!(gateway.send(&huge).await.expect(400).text().contains("a file that is too large to check"));
+}
+
+#[tokio::test]
 async fn only_a_binary_upload_may_exceed_what_can_be_checked() {
     let upstream = Upstream::start().await;
     let manifest = routes(&upstream) + &guardrail(MASK_EMAIL);

@@ -4,14 +4,16 @@
 //! and one after a gap gets a space or a tab.
 
 use std::collections::HashMap;
+use std::io::Read as _;
 use std::rc::Rc;
 
+use flate2::read::ZlibDecoder;
 use lopdf::content::{Content, Operation};
 use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
-use super::MAX_STREAM_BYTES;
 use super::font::{Font, number};
-use crate::{Budget, Extracted};
+use super::{MAX_STREAM_BYTES, is_over_limit};
+use crate::{Budget, Extracted, Unread};
 
 /// How deeply forms may contain each other, and pages inherit their resources.
 const MAX_DEPTH: usize = 16;
@@ -66,9 +68,13 @@ impl<'d, 'r> PageReader<'d, 'r> {
         for id in self.document.get_page_contents(page) {
             match self.document.get_object(id).and_then(Object::as_stream) {
                 Ok(stream) => content.extend(self.expand(stream)?),
-                Err(_) => self.extracted.is_incomplete = true,
+                Err(_) => self.extracted.skip(Unread::Undecodable),
             }
             content.push(b'\n');
+            if content.len() > MAX_STREAM_BYTES {
+                self.extracted.skip(Unread::TooLarge);
+                break;
+            }
         }
 
         let parent = |node: &&'d Dictionary| self.dictionary(node, b"Parent");
@@ -91,7 +97,7 @@ impl<'d, 'r> PageReader<'d, 'r> {
         let mut saved = Vec::new();
         for operation in Content::decode_iter(content) {
             let Ok(Operation { operator, operands }) = operation else {
-                self.extracted.is_incomplete = true;
+                self.extracted.skip(Unread::Undecodable);
                 break;
             };
             match (operator.as_str(), &operands[..]) {
@@ -136,7 +142,7 @@ impl<'d, 'r> PageReader<'d, 'r> {
     ) -> Option<()> {
         let stream = self.resource(resources, b"XObject", name).and_then(|object| object.as_stream().ok());
         let Some(stream) = stream.filter(|_| depth < MAX_DEPTH) else {
-            self.extracted.is_incomplete = true;
+            self.extracted.skip(Unread::Undecodable);
             return Some(());
         };
         if stream.dict.get(b"Subtype").and_then(Object::as_name).is_ok_and(|kind| kind == b"Image") {
@@ -159,11 +165,12 @@ impl<'d, 'r> PageReader<'d, 'r> {
             return Some(());
         };
         let Some((font, text)) = state.font.as_ref().and_then(|font| Some((font, font.text(codes)?))) else {
-            self.extracted.is_incomplete = true;
+            self.extracted.skip(Unread::Undecodable);
             return Some(());
         };
-        self.budget.spend(text.len())?;
-        self.extracted.is_incomplete |= text.contains(char::REPLACEMENT_CHARACTER);
+        if text.contains(char::REPLACEMENT_CHARACTER) {
+            self.extracted.skip(Unread::Undecodable);
+        }
 
         let start = state.position.then(state.transformation);
         if let Some(separator) = self.separator(start, state) {
@@ -174,7 +181,8 @@ impl<'d, 'r> PageReader<'d, 'r> {
         }
         self.is_end_vague = font.lacks_widths() && codes.len() > 2;
         state.is_at_line_start = false;
-        self.extracted.text.extend(text.chars().flat_map(without_ligature));
+        let letters: String = text.chars().flat_map(without_ligature).collect();
+        self.extracted.append(&letters, self.budget)?;
 
         let spacing: f32 = text.chars().map(|_| state.character_spacing).sum();
         state.position = state.position.moved(font.width(codes) * state.size + spacing, 0.0);
@@ -191,12 +199,21 @@ impl<'d, 'r> PageReader<'d, 'r> {
         if is_next_cell { Some('\t') } else { measured }
     }
 
-    /// Decompresses a stream. A stream that cannot be decompressed is treated as empty.
+    /// Decompresses a stream, or the start of one that is too large. A damaged stream is treated as empty.
     fn expand(&mut self, stream: &Stream) -> Option<Vec<u8>> {
         let content = stream.get_plain_content_with_limit(MAX_STREAM_BYTES);
-        self.extracted.is_incomplete |= content.is_err();
         self.budget.spend(STREAM_BYTES + content.as_ref().map_or(MAX_STREAM_BYTES, Vec::len))?;
-        Some(content.unwrap_or_default())
+        Some(match content {
+            Ok(content) => content,
+            Err(error) if is_over_limit(&error) => {
+                self.extracted.skip(Unread::TooLarge);
+                start_of(stream)
+            }
+            Err(_) => {
+                self.extracted.skip(Unread::Undecodable);
+                Vec::new()
+            }
+        })
     }
 
     fn font(&mut self, dictionary: &'d Dictionary) -> Option<Rc<Font<'d>>> {
@@ -295,6 +312,20 @@ impl Matrix {
             (!(-COLUMN_GAP..=WORD_GAP).contains(&along)).then_some(' ')
         }
     }
+}
+
+/// The first [`MAX_STREAM_BYTES`] of a stream that has the usual compression or none. Otherwise nothing.
+fn start_of(stream: &Stream) -> Vec<u8> {
+    let mut start = Vec::new();
+    match stream.filters().unwrap_or_default()[..] {
+        [] => start.extend(stream.content.iter().take(MAX_STREAM_BYTES)),
+        [b"FlateDecode"] => {
+            let decoder = ZlibDecoder::new(&stream.content[..]);
+            let _may_be_damaged = decoder.take(MAX_STREAM_BYTES as u64).read_to_end(&mut start);
+        }
+        _ => {}
+    }
+    start
 }
 
 /// Expands a ligature to its letters. Typesetting also uses ligatures within an e-mail address or a key.

@@ -14,7 +14,6 @@ use tokio::sync::mpsc;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::upload::{Head, HeadReader};
 use tollgate_api::spans::{Format, files};
-use tollgate_guardrails::Phase;
 use tollgate_telemetry::context::RequestContext;
 
 use super::Authorized;
@@ -117,7 +116,7 @@ impl Upload {
             // The file is too large to check. It may pass only if it is binary, and the rules allow unreadable content.
             let file = if is_form { files::file_in_form(&buffer) } else { &buffer };
             let kind = files::binary_kind(file).ok_or(Refusal::TooLarge { limit })?;
-            let verdict = guard.unreadable(Phase::Request, kind);
+            let verdict = guard.too_large(kind);
             context.guardrails.extend(&guard.take_results());
             verdict?;
             buffer.into()

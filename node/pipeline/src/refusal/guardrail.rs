@@ -40,6 +40,8 @@ pub(crate) enum Cause {
     Found,
     /// The content cannot be read, and the rule blocks such content.
     Unreadable,
+    /// A document exceeds a limit, so that only a part was read, and the rule blocks unread content.
+    TooLarge,
     /// A value must be masked, but the content cannot be changed.
     Unmaskable,
     /// A tool would get a placeholder instead of its value.
@@ -99,6 +101,7 @@ impl fmt::Display for GuardrailRefusal {
             Cause::Unreadable => {
                 ", because it has content that cannot be checked, such as an image or a binary file"
             }
+            Cause::TooLarge => ", because it has a file that is too large to check",
             Cause::Unmaskable => ", because it has a value that cannot be masked there",
             Cause::Unrestorable => {
                 ", because a tool would get a placeholder whose value is no longer known; send the value again"

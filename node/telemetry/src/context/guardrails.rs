@@ -23,6 +23,8 @@ pub enum Outcome {
     Flagged,
     /// Some content could not be read.
     Unreadable,
+    /// A file exceeds a limit. This accompanies `Unreadable`.
+    TooLarge,
     /// The rule has found something in signed thinking or in a document, which cannot be changed.
     Unmasked,
     /// A tool's result was replaced by a notice.
@@ -78,6 +80,7 @@ impl Outcome {
             Self::Blocked => "blocked",
             Self::Flagged => "flagged",
             Self::Unreadable => "unreadable",
+            Self::TooLarge => "too_large",
             Self::Unmasked => "unmasked",
             Self::Withheld => "withheld",
             Self::Restored => "restored",

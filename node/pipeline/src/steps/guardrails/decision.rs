@@ -90,8 +90,13 @@ impl Guard {
     /// The tool results that a rule withholds, by the index of their first span.
     pub(super) fn withheld_results(&self, reading: &Reading) -> BTreeMap<usize, Withheld> {
         let mut all = BTreeMap::new();
-        for (&result, &rule) in &reading.unread_results {
-            all.insert(result, Withheld { rule, reasons: vec!["content that cannot be checked".to_owned()] });
+        for (&result, &(rule, cause)) in &reading.unread_results {
+            let reason = if cause == Cause::TooLarge {
+                "a file that is too large to check"
+            } else {
+                "content that cannot be checked"
+            };
+            all.insert(result, Withheld { rule, reasons: vec![reason.to_owned()] });
         }
         for (index, findings) in reading.findings.iter().enumerate() {
             let Some(result) = reading.parts[index].result else { continue };

@@ -178,13 +178,29 @@ impl Guard {
     /// Handles content that cannot be read and has no place in a body, such as a stream's audio. Fails if a rule blocks
     /// such content, and otherwise records that it went unchecked.
     pub(crate) fn unreadable(&self, phase: Phase, kind: Kind) -> Result<(), Refusal> {
+        self.skip(phase, kind, Cause::Unreadable)
+    }
+
+    /// Like [`Self::unreadable`], for an upload that exceeds what can be checked.
+    pub(crate) fn too_large(&self, kind: Kind) -> Result<(), Refusal> {
+        self.skip(Phase::Request, kind, Cause::TooLarge)
+    }
+
+    fn skip(&self, phase: Phase, kind: Kind, cause: Cause) -> Result<(), Refusal> {
         for (_, rule) in self.rules_of(phase) {
             if blocks_unread(rule, kind) {
-                return Err(self.block(rule, phase, Cause::Unreadable, None));
+                return Err(self.block(rule, phase, cause, None));
             }
-            self.note(rule, phase, Outcome::Unreadable);
+            self.note_unread(rule, phase, cause);
         }
         Ok(())
+    }
+
+    fn note_unread(&self, rule: &GuardrailRule, phase: Phase, cause: Cause) {
+        self.note(rule, phase, Outcome::Unreadable);
+        if cause == Cause::TooLarge {
+            self.note(rule, phase, Outcome::TooLarge);
+        }
     }
 
     /// Puts the placeholders back into a response whose values were restored. Returns `None` if nothing was masked.

@@ -9,9 +9,8 @@ use std::ops::Range;
 
 use tollgate_api::spans::{self, Format, Kind, Origin, Role, Span};
 use tollgate_crds::GuardrailAction;
-use tollgate_documents::{Budget, Extracted};
+use tollgate_documents::{Budget, Extracted, Unread};
 use tollgate_guardrails::{Finding, Phase, repeats};
-use tollgate_telemetry::guardrails::Outcome;
 
 use super::{Guard, Recipient, blocks_unread};
 use crate::refusal::Refusal;
@@ -27,10 +26,11 @@ pub(super) struct Reading {
     pub(super) findings: Vec<Vec<Finding>>,
     /// The files whose text has yet to be extracted, each with the index of its span.
     documents: Vec<(usize, Vec<u8>)>,
-    /// The spans that could not be read, or not completely.
-    unread: Vec<(usize, Kind)>,
-    /// The tool results that are withheld for their unread content: from the result's first span to the rule's index.
-    pub(super) unread_results: BTreeMap<usize, usize>,
+    /// The spans that could not be read, or not completely, each with the cause of refusing it.
+    unread: Vec<(usize, Kind, Cause)>,
+    /// The tool results that are withheld for their unread content: from the result's first span to the rule's index
+    /// and the cause.
+    pub(super) unread_results: BTreeMap<usize, (usize, Cause)>,
     /// Whether `add_repeats` has run since the findings last changed.
     pub(super) has_repeats: bool,
 }
@@ -135,7 +135,7 @@ impl Guard {
                 Kind::Document if self.reads_role(phase, span.origin.role) => {
                     reading.documents.push((index, span.document.to_vec()));
                 }
-                Kind::Image | Kind::Unreadable => reading.unread.push((index, span.kind)),
+                Kind::Image | Kind::Unreadable => reading.unread.push((index, span.kind, Cause::Unreadable)),
                 Kind::Prose | Kind::Keyword if notes_placeholders && !is_from_model => {
                     self.masks().note_sent(span.text);
                 }
@@ -157,12 +157,15 @@ impl Guard {
     pub(super) fn read_documents(&self, phase: Phase, reading: &mut Reading) {
         let mut budget = Budget::default();
         for (index, file) in std::mem::take(&mut reading.documents) {
-            let Extracted { text, has_images, is_incomplete } =
-                tollgate_documents::extract(&file, &mut budget);
+            let Extracted { text, has_images, unread } = tollgate_documents::extract(&file, &mut budget);
             reading.findings[index] = self.scan(phase, &text, reading.parts[index].origin.role, None);
             reading.parts[index].range = reading.append(&text);
-            reading.unread.extend(has_images.then_some((index, Kind::Image)));
-            reading.unread.extend(is_incomplete.then_some((index, Kind::Unreadable)));
+            let cause = unread.map(|why| match why {
+                Unread::Undecodable => Cause::Unreadable,
+                Unread::TooLarge => Cause::TooLarge,
+            });
+            reading.unread.extend(cause.map(|cause| (index, Kind::Unreadable, cause)));
+            reading.unread.extend(has_images.then_some((index, Kind::Image, Cause::Unreadable)));
         }
     }
 
@@ -173,17 +176,17 @@ impl Guard {
         body: &[u8],
         reading: &mut Reading,
     ) -> Result<(), Refusal> {
-        for (index, kind) in std::mem::take(&mut reading.unread) {
+        for (index, kind, cause) in std::mem::take(&mut reading.unread) {
             let Part { origin, result, .. } = reading.parts[index];
             for (rule_index, rule) in self.rules_of(phase).filter(|(_, rule)| rule.reads(origin.role)) {
                 if !blocks_unread(rule, kind) {
-                    self.note(rule, phase, Outcome::Unreadable);
+                    self.note_unread(rule, phase, cause);
                 } else if let Some(result) = result.filter(|_| rule.action == GuardrailAction::Withhold) {
-                    reading.unread_results.insert(result, rule_index);
+                    reading.unread_results.entry(result).or_insert((rule_index, cause));
                 } else {
                     let location =
                         Location { path: path(body, origin), role: origin.role, ..Location::default() };
-                    return Err(self.block(rule, phase, Cause::Unreadable, Some(location)));
+                    return Err(self.block(rule, phase, cause, Some(location)));
                 }
             }
         }
