@@ -1,12 +1,15 @@
 //! `previous_response_id` at backends that store no responses.
 
+use std::sync::Arc;
+
 use http::Method;
 use serde_json::{Value, json};
+use tokio::sync::SetOnce;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::formats::Format;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route};
-use tollgate_harness::mock::{Mock, Script};
+use tollgate_harness::mock::{Mock, Script, Step};
 use tollgate_harness::{Gateway, Process, TestRequest, until};
 
 const ANSWER: &str = "It is sunny.";
@@ -21,6 +24,10 @@ spec: {user: alice@example.com, apiKeys: [{key: key-of-alice}]}
 kind: Consumer
 metadata: {name: bob}
 spec: {apiKeys: [{key: key-of-bob}]}
+---
+kind: Consumer
+metadata: {name: clinic}
+spec: {apiKeys: [{key: key-of-clinic}], limitedTo: {backendLabels: {region: eu}}}
 ---
 kind: PriceList
 metadata: {name: rules}
@@ -38,10 +45,15 @@ async fn provider() -> (Mock, String) {
         }
     })
     .await;
+    let manifest = manifest(&mock);
+    (mock, manifest)
+}
+
+fn manifest(mock: &Mock) -> String {
     let address = mock.address.to_string();
     let manifest =
         [GATEWAY, &anthropic("claude", &address), &openai("gpt", &address), &route("all", "", RULES), OTHERS];
-    (mock, manifest.concat())
+    manifest.concat().replace("metadata: {name: claude}", "metadata: {name: claude, labels: {region: eu}}")
 }
 
 fn of(user: &str, request: TestRequest) -> TestRequest {
@@ -63,6 +75,23 @@ async fn ask(node: &Gateway, user: &str, input: &str, previous: &Value) -> Value
 async fn assert_unknown(node: &Gateway, user: &str, id: &Value) {
     let error = node.send(&turn(user, "claude", "And?", id)).await.expect(404).json();
     assert_eq!(error["error"]["code"], "previous_response_not_found");
+}
+
+/// A request that refers to the first output item of `response`.
+pub(crate) fn reference(response: &Value) -> TestRequest {
+    let item = json!({"type": "item_reference", "id": response["output"][0]["id"]});
+    TestRequest::responses("claude")
+        .with("input", json!([item, {"role": "user", "content": "Give this a title"}]))
+}
+
+/// Waits until all running nodes know that `count` nodes serve.
+pub(crate) async fn until_serving(cluster: &Cluster, count: usize) {
+    for node in cluster.running() {
+        let is_serving = |node: &&Value| node["duty"] == "serving";
+        let serving =
+            async || node.admin_json("/v1/nodes").await.as_array().unwrap().iter().filter(is_serving).count();
+        until("the serving nodes", async || (serving().await == count).then_some(())).await;
+    }
 }
 
 fn last_sent(mock: &Mock) -> String {
@@ -122,6 +151,7 @@ async fn nothing_is_kept_against_the_will_of_the_client_or_the_operator() {
         // The ID that the turn would have had follows from that of its item.
         let item = response.json()["output"][0]["id"].as_str().unwrap().to_owned();
         assert_unknown(&gateway, "alice", &json!(item.replace("msg_", "resp_").trim_end_matches("_0"))).await;
+        gateway.send(&of("alice", reference(&response.json()))).await.expect(404);
     }
 }
 
@@ -166,13 +196,7 @@ async fn conversations_survive_a_rolling_restart_and_stay_off_the_disk() {
         cluster.stop(index).await;
         cluster.restart(index).await;
         // A rolling restart goes on when the node is ready and its peers know that.
-        for node in cluster.running() {
-            let is_serving = |node: &&Value| node["duty"] == "serving";
-            let count = async || {
-                node.admin_json("/v1/nodes").await.as_array().unwrap().iter().filter(is_serving).count()
-            };
-            until("three serving nodes", async || (count().await == 3).then_some(())).await;
-        }
+        until_serving(&cluster, 3).await;
     }
     for node in cluster.running() {
         for id in &ids {
@@ -219,5 +243,97 @@ async fn deleting_and_pseudonymizing_reach_the_copies_on_all_nodes() {
     for node in &nodes {
         assert_unknown(node, "alice", &ids[1]).await;
         ask(node, "bob", "And?", &ids[2]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_response_that_ends_after_its_callers_erasure_is_not_kept() {
+    let gate = Arc::new(SetOnce::new());
+    let waiting = Step::Gate(Arc::clone(&gate));
+    let mock = Mock::start(move |request| {
+        Script::json(200, Format::at(request.uri().path()).response(ANSWER)).with(0, waiting.clone())
+    })
+    .await;
+    let gateway = Gateway::start(&manifest(&mock)).await;
+    let erase = async {
+        let mut received = 0;
+        until("both requests", async || {
+            received += mock.take_requests().len();
+            (received == 2).then_some(())
+        })
+        .await;
+        let admin = gateway.admin.address.to_string();
+        let (code, output) =
+            Process::run(&["pseudonymize", "alice@example.com", "--confirm", "--admin", &admin], &[]).await;
+        assert_eq!(code, 0, "{output}");
+        gate.set(()).unwrap();
+    };
+    let first_turn = |user| ask(&gateway, user, "Hi", &Value::Null);
+    let (alice, bob, ()) = tokio::join!(first_turn("alice"), first_turn("bob"), erase);
+    assert_unknown(&gateway, "alice", &alice).await;
+    ask(&gateway, "bob", "And?", &bob).await;
+
+    // Whoever has the name afterwards is not affected.
+    let later = first_turn("alice").await;
+    ask(&gateway, "alice", "And?", &later).await;
+}
+
+#[tokio::test]
+async fn a_node_holds_only_what_its_labels_and_its_size_allow() {
+    let (mock, manifest) = provider().await;
+    let mut cluster = Cluster::with_voters(1, 1, &manifest).await;
+    for arguments in [["--content-labels", "region=us"], ["--kept-turns-size", "0"]] {
+        cluster.arguments = arguments.into();
+        cluster.add().await;
+    }
+    until_serving(&cluster, 3).await;
+    let [allowed, abroad, keeping_none] = cluster.running().collect::<Vec<_>>()[..] else { panic!() };
+
+    // The clinic's conversation continues on every node, although only one may keep it.
+    let mut responses = Vec::new();
+    let mut previous = Value::Null;
+    for (node, is_stream) in [(abroad, false), (abroad, true), (allowed, false), (abroad, false)] {
+        let request = turn("clinic", "claude", "Lyon", &previous).with("stream", is_stream);
+        let sent = node.client.send_with_retries(&request).await.expect(200);
+        let response =
+            if is_stream { sent.events().pop().unwrap().json()["response"].take() } else { sent.json() };
+        assert_eq!(response["store"], true);
+        assert_eq!(last_sent(&mock).matches(ANSWER).count(), responses.len());
+        abroad.send(&of("clinic", reference(&response))).await.expect(200);
+        previous = response["id"].clone();
+        responses.push(response);
+    }
+    let unlimited = ask(allowed, "bob", "Hi", &Value::Null).await;
+    for (user, id) in [("clinic", &previous), ("bob", &unlimited)] {
+        let request = turn(user, "claude", "And?", id);
+        assert_eq!(keeping_none.client.send_with_retries(&request).await.expect(200).json()["store"], false);
+    }
+
+    cluster.stop(0).await;
+    let abroad = cluster.running().next().unwrap();
+    for response in &responses {
+        assert_unknown(abroad, "clinic", &response["id"]).await;
+        abroad.send(&of("clinic", reference(response))).await.expect(404);
+    }
+    let unkept = abroad.send(&turn("clinic", "claude", "Lyon", &Value::Null)).await.expect(200);
+    assert_eq!(unkept.json()["store"], false);
+    ask(abroad, "bob", "And?", &unlimited).await;
+
+    cluster.stop(1).await;
+    assert_unknown(cluster.running().next().unwrap(), "bob", &unlimited).await;
+}
+
+#[tokio::test]
+async fn a_conversation_above_the_body_limit_is_called_too_long() {
+    let (_mock, manifest) = provider().await;
+    let arguments = &["--max-body", "65536"];
+    let gateway = Gateway::with(Settings { manifest: &manifest, arguments, variables: &[] }).await;
+    let long = "word ".repeat(8_000);
+    let first = ask(&gateway, "alice", &long, &Value::Null).await;
+    for (input, previous, cause) in
+        [(&long, &first, "conversation is too long"), (&long.repeat(2), &Value::Null, "request body")]
+    {
+        let refused = gateway.send(&turn("alice", "claude", input, previous)).await.expect(413);
+        assert!(refused.text().contains(cause), "{refused:?}");
     }
 }

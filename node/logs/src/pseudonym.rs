@@ -76,6 +76,7 @@ impl Roles {
 }
 
 /// Applies one person's pseudonyms.
+#[derive(Clone)]
 pub struct Pseudonymizer {
     key: hmac::Key,
     /// The person. Their consumers are added as rows reveal them.

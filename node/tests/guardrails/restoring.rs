@@ -11,6 +11,7 @@ use super::streams::Backend;
 use super::{EMAIL, chat, guardrail, placeholder, results, routes_to, start};
 use crate::every_route::upstream::Upstream;
 use crate::every_route::{consumer, post, resource, signed};
+use crate::kept_turns::until_serving;
 use crate::request_log::{content_reader, files_with, read_content};
 
 const RESTORE: &str = "{name: mail, detect: [email], action: Mask, restore: true}";
@@ -84,6 +85,31 @@ async fn any_node_restores_the_value_of_an_earlier_turn_until_it_is_lost() {
     backend.play(streaming_call(&masks[1]));
     let cut = node.send(&signed("ann", chat(&["Yes"]).streamed())).await.expect(200);
     assert!(cut.text().contains("content_filter") && !cut.text().contains("tool_calls\"}"), "{cut:?}");
+}
+
+#[tokio::test]
+async fn a_node_that_residency_forbids_restores_values_but_does_not_keep_them() {
+    let backend = Backend::start().await;
+    let routes =
+        routes_to(&backend.mock).await.replace("{name: openai}\n", "{name: openai, labels: {region: eu}}\n");
+    let manifest =
+        routes + &guardrail(RESTORE) + &consumer("ann", "limitedTo: {backendLabels: {region: eu}}");
+    let mut cluster = Cluster::with_voters(1, 1, &manifest).await;
+    cluster.arguments = vec!["--content-labels", "region=us"];
+    cluster.add().await;
+    until_serving(&cluster, 2).await;
+
+    let abroad = cluster.running().nth(1).unwrap();
+    backend.play(calling("nobody"));
+    abroad.client.send_with_retries(&turn("ann", EMAIL)).await.expect(200);
+    let sent = backend.mock.take_requests().pop().unwrap().into_body();
+    backend.play(calling(placeholder(&String::from_utf8_lossy(&sent))));
+    let next = turn("ann", "Yes, send it");
+    until("the value", async || abroad.send(&next).await.text().contains(EMAIL).then_some(())).await;
+
+    cluster.stop(0).await;
+    let refused = cluster.running().next().unwrap().send(&next).await.expect(400);
+    assert!(refused.text().contains("send the value again"), "{refused:?}");
 }
 
 #[tokio::test]

@@ -4,15 +4,21 @@ use bytes::Bytes;
 use http::Request;
 use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
+use tollgate_harness::formats::Format;
 use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{anthropic, route, rule};
 use tollgate_harness::mock::{Mock, Script};
 use tollgate_harness::{Gateway, TestRequest, until};
 
 use super::{READER, chat, content_reader, files_with, manifest, provider, read_content, record, run, send};
-use crate::every_route::{consumer, post, resource};
+use crate::every_route::{consumer, post, resource, signed};
+use crate::kept_turns::reference;
 
 /// Like [`provider`], but its errors quote the prompt.
 fn quoting(request: &Request<Bytes>) -> Script {
+    if request.uri().path().ends_with("/messages") {
+        return Script::json(200, Format::at(request.uri().path()).response("Rest your lumbago"));
+    }
     let body: Value = serde_json::from_slice(request.body()).unwrap();
     let message = format!("Cannot read {}", body["messages"][0]["content"].as_str().unwrap());
     let error =
@@ -81,6 +87,44 @@ async fn a_node_in_another_region_stores_no_content_of_a_limited_caller() {
     }
 }
 
+/// A route to a backend that stores no responses, so that the nodes keep its turns.
+fn stateless_route(mock: &Mock) -> String {
+    anthropic("claude", &mock.address.to_string()) + &route("kept", "", &rule("claude", "{name: claude}", ""))
+}
+
+async fn respond(node: &Gateway, request: TestRequest) -> Value {
+    node.client.send_with_retries(&signed("app", request)).await.expect(200).json()
+}
+
+/// Has the first node keep a turn of `end_user`, and each node copy and quote it in requests that name no end user. Returns the
+/// responses.
+async fn keep_everywhere(cluster: &Cluster, end_user: &str) -> Vec<Value> {
+    let home = cluster.running().next().unwrap();
+    let own = respond(home, TestRequest::responses("claude").with("user", end_user)).await;
+    let mut responses = Vec::new();
+    for node in cluster.running() {
+        responses.push(respond(node, reference(&own)).await);
+        responses.push(respond(node, continuation(&own)).await);
+    }
+    responses.push(own);
+    responses
+}
+
+fn continuation(response: &Value) -> TestRequest {
+    TestRequest::responses("claude").with("previous_response_id", response["id"].clone())
+}
+
+/// Checks that no node has the turn or the item of any `erased` response, and that all still find `other`.
+async fn assert_forgotten(cluster: &Cluster, erased: &[Value], other: &Value) {
+    for node in cluster.running() {
+        for request in erased.iter().flat_map(|response| [reference(response), continuation(response)]) {
+            node.send(&signed("app", request)).await.expect(404);
+        }
+        respond(node, reference(other).with("user", "yara")).await;
+        respond(node, continuation(other).with("user", "yara")).await;
+    }
+}
+
 /// The end user's name is masked in the request, and a budget counts it only in the second round.
 #[tokio::test]
 async fn an_erased_end_user_is_in_no_store_or_view_even_of_a_node_that_was_down() {
@@ -93,8 +137,10 @@ async fn an_erased_end_user_is_in_no_store_or_view_even_of_a_node_that_was_down(
         let rule = "rules: [{name: mail, detect: [email], action: Mask, restore: true}]";
         let features =
             [resource("Guardrail", "g", rule), resource("ContentLog", "all", ""), content_reader(""), budget];
-        let manifest = manifest(&mock) + &consumer("app", "trustedForEndUsers: true") + &features.concat();
+        let app = consumer("app", "trustedForEndUsers: true");
+        let manifest = manifest(&mock) + &stateless_route(&mock) + &app + &features.concat();
         let mut cluster = Cluster::start(3, &manifest).await;
+        let kept = keep_everywhere(&cluster, NAME).await;
         let mut ids = Vec::new();
         for node in cluster.running() {
             for model in ["good", "invalid", "backed", "absent", "good"] {
@@ -107,6 +153,7 @@ async fn an_erased_end_user_is_in_no_store_or_view_even_of_a_node_that_was_down(
         let down = (leader + 1) % 3;
         let node = cluster.running().nth(leader).unwrap();
         let other = send(node, &chat("app", "good", "kept").with("user", "yara"), 200).await;
+        let other_turn = respond(node, TestRequest::responses("claude").with("user", "yara")).await;
         read_content(node, &ids[0]).await.expect(200);
         until("the files", async || (files_with(cluster.data(down), MARKERS[0]).len() >= 2).then_some(()))
             .await;
@@ -124,6 +171,8 @@ async fn an_erased_end_user_is_in_no_store_or_view_even_of_a_node_that_was_down(
             warnings[0].as_str().unwrap().contains("zoltan@example.com") && warnings[1].is_null(),
             "{warnings}"
         );
+
+        assert_forgotten(&cluster, &kept, &other_turn).await;
 
         cluster.restart(down).await;
         for node in cluster.running() {

@@ -156,6 +156,17 @@ async fn oversized_and_binary_messages_and_silence_close_the_connection() {
 }
 
 #[tokio::test]
+async fn a_conversation_above_the_body_limit_is_called_too_long() {
+    let (_mock_provider, gateway) = start("", &["--max-body", "4096"]).await;
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    let input = "word ".repeat(500);
+    let first = complete(&mut client, "gpt", json!({"input": input, "generate": false})).await;
+    client.send(create("gpt", json!({"input": input, "previous_response_id": first["id"]}))).await;
+    let error = client.error(413).await;
+    assert!(error["message"].as_str().unwrap().contains("conversation is too long"), "{error}");
+}
+
+#[tokio::test]
 async fn lanes_run_concurrently_and_each_in_order() {
     let (mock_provider, gateway) = start("", &[]).await;
     let mut client = slow_client(&gateway).await;

@@ -39,6 +39,16 @@ pub enum Forbidden {
 }
 
 impl Allowlist {
+    /// An allowlist that limits only the labels of backends.
+    pub fn of_backend_labels(backend_labels: Vec<(String, String)>) -> Self {
+        Self { backend_labels, ..Self::default() }
+    }
+
+    /// The labels that a backend must have, each with a pattern for its value.
+    pub fn backend_labels(&self) -> &[(String, String)] {
+        &self.backend_labels
+    }
+
     /// Whether `model` is allowed. Pass an empty string for a request that names no model.
     pub fn allows_model(&self, model: &str) -> bool {
         is_allowed(&self.models, model)

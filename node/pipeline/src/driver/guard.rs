@@ -112,7 +112,7 @@ impl State {
         // Masking would change the size of an upload's part, so the guard blocks instead.
         guard.has_fixed_size = call.kind == Kind::UploadPart;
         if guard.has_restoring_rule() {
-            guard.vault = Some(Vault::new(gateway, consumer, content::author(&plan.caller)));
+            guard.vault = Some(Vault::new(gateway, consumer, content::provenance(&plan.caller)));
             guard.expected = self.expected_placeholders();
         }
 

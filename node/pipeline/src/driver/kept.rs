@@ -10,15 +10,12 @@ use crate::refusal::Refusal;
 use crate::state::kept::recorder::{NewTurn, Recorder};
 use crate::state::kept_peers;
 use crate::state::objects::scope::Scope;
-use crate::steps::content;
 
 impl State {
     /// Begins to keep the call's turn, unless the client wants nothing stored.
-    pub(super) fn keep_turn(&self, turn: NewTurn, scope: &Scope, request_id: &str) -> Option<Recorder> {
-        let Self { gateway, plan, .. } = self;
-        let owner = scope.owner_with(plan.rule.objects.sharing);
-        let id = turns::id(gateway.member.node.id(), request_id);
-        Recorder::start(&gateway.history.kept, owner, content::author(&plan.caller), id, turn)
+    pub(super) fn keep_turn(&self, turn: NewTurn, request_id: &str) -> Option<Recorder> {
+        let id = turns::id(self.gateway.member.node.id(), request_id);
+        Recorder::start(&self.gateway.history.kept, id, turn)
     }
 }
 

@@ -56,6 +56,11 @@ pub enum Refusal {
     UnsupportedEncoding { encoding: String },
     #[error("the request body is larger than the limit of {limit} bytes")]
     TooLarge { limit: usize },
+    #[error(
+        "the conversation is too long: with the earlier turns and items that the request refers to, it exceeds the \
+         limit of {limit} bytes; start a new conversation, for example from a summary"
+    )]
+    ConversationTooLong { limit: usize },
     #[error("the complete request body was not received within {} s", .timeout.as_secs())]
     BodyTimeout { timeout: Duration },
     #[error("could not read the request body: {reason}")]
@@ -285,7 +290,9 @@ impl Refusal {
             Self::NoWebSocket => "no_websocket",
             Self::ForeignOrigin => "foreign_origin",
             Self::UnsupportedEncoding { .. } => "encoded_body",
-            Self::TooLarge { .. } | Self::Full(Full { shortage: Shortage::Never { .. }, .. }) => "too_large",
+            Self::TooLarge { .. }
+            | Self::ConversationTooLong { .. }
+            | Self::Full(Full { shortage: Shortage::Never { .. }, .. }) => "too_large",
             Self::BodyTimeout { .. } => "body_timeout",
             Self::UnreadableBody { .. } => "broken_body",
             Self::Malformed(_) => "malformed",
@@ -382,7 +389,9 @@ impl Refusal {
             Self::WrongMethod { .. } => (Code::METHOD_NOT_ALLOWED, Kind::InvalidRequest, Never),
             Self::NoWebSocket => (Code::UPGRADE_REQUIRED, Kind::InvalidRequest, Never),
             Self::UnsupportedEncoding { .. } => (Code::UNSUPPORTED_MEDIA_TYPE, Kind::InvalidRequest, Never),
-            Self::TooLarge { .. } | Self::Full(Full { shortage: Shortage::Never { .. }, .. }) => {
+            Self::TooLarge { .. }
+            | Self::ConversationTooLong { .. }
+            | Self::Full(Full { shortage: Shortage::Never { .. }, .. }) => {
                 (Code::PAYLOAD_TOO_LARGE, Kind::TooLarge, Never)
             }
             Self::BodyTimeout { .. } => (Code::REQUEST_TIMEOUT, Kind::Timeout, ByStatus),

@@ -14,8 +14,9 @@ use serde_json::value::RawValue;
 use tollgate_api::objects::items;
 use tollgate_cluster::run::Node;
 
+use super::kept::provenance::Provenance;
 use super::kept::wire::{self, PAGE_BYTES, Placed};
-use super::kept::{Author, Entry};
+use super::kept::{Entry, Peer};
 use crate::state::gateway::Gateway;
 use crate::state::objects::ids::Owner;
 use crate::state::peer::{ItemQuery, KeptRequest, PeerRequest};
@@ -29,55 +30,64 @@ const MAX_ID_BYTES: usize = 72;
 /// How many of a request's IDs are searched for those of one node. The search is bounded, because it may run once for
 /// each ID.
 const MAX_SEARCHED_IDS: usize = 16 * MAX_IDS;
-/// The result of a query for items that finds none.
+/// The result of [`PeerRequest::Items`] if it finds none.
 const NO_ITEMS: &[u8] = b"{}";
 
-/// A node's ID and address.
-type Peer = (u64, String);
-
-/// Fetches the first of `ids`, together with later ones of the same node, and keeps copies in the name of `author`.
+/// Fetches the first of `ids`, together with later ones of the same node, and keeps copies if this node may.
+///
+/// An older release does not say whose its items are. They get the provenance `asker`, and no copy is kept, because an
+/// erasure could not find it.
 pub(crate) async fn fetch_items(
     gateway: &Gateway,
     owners: &[Owner],
     ids: &[String],
-    author: &Arc<Author>,
-) -> BTreeMap<String, Bytes> {
+    asker: &Provenance,
+) -> BTreeMap<String, Entry> {
     let issuer = items::node_of(&ids[0]);
     let has_same_issuer = |id: &&String| id.len() <= MAX_ID_BYTES && items::node_of(id) == issuer;
     let wanted: Vec<String> =
         ids.iter().take(MAX_SEARCHED_IDS).filter(has_same_issuer).take(MAX_IDS).cloned().collect();
     let asking = raw(owners);
-    let query =
-        move |offset| PeerRequest::Items(ItemQuery { owners: asking.clone(), ids: wanted.clone(), offset });
-    let result = fetch(gateway, &ids[0], query).await;
+    let query = move |offset| ItemQuery { owners: asking.clone(), ids: wanted.clone(), offset };
 
+    let with_provenance = query.clone();
+    let request = move |offset| PeerRequest::Kept(KeptRequest::Items(with_provenance(offset)));
+    let result = fetch(gateway, &ids[0], request).await;
+    if !result.is_empty() {
+        return keep_copies(gateway, &result);
+    }
+
+    let result = fetch(gateway, &ids[0], move |offset| PeerRequest::Items(query(offset))).await;
     let fetched: BTreeMap<String, &RawValue> = serde_json::from_slice(&result).unwrap_or_default();
-    // The reply does not say which of `owners` an item belongs to, so the copy is stored under the first.
-    let keep = |(id, item): (String, &RawValue)| {
-        let json = Bytes::from(item.get().to_owned());
-        let entry = Entry { json: json.clone(), previous: None, author: Arc::clone(author) };
-        gateway.history.kept.items.insert(owners[0], id.clone(), entry);
-        (id, json)
+    let provenance = Arc::new(asker.clone());
+    let entry = |item: &RawValue| Entry {
+        json: item.get().to_owned().into(),
+        previous: None,
+        provenance: Arc::clone(&provenance),
     };
-    fetched.into_iter().map(keep).collect()
+    fetched.into_iter().map(|(id, item)| (id, entry(item))).collect()
 }
 
-/// Fetches a part of a turn, together with some of the parts before it, and keeps copies.
+/// Fetches a part of a turn, together with some of the parts before it, and keeps copies if this node may.
 pub(crate) async fn fetch_parts(gateway: &Gateway, owners: &[Owner], id: &str) -> BTreeMap<String, Entry> {
     let asking = raw(owners);
     let wanted = id.to_owned();
     let query = move |offset| {
         PeerRequest::Kept(KeptRequest::Parts { owners: asking.clone(), id: wanted.clone(), offset })
     };
-    let result = fetch(gateway, id, query).await;
+    keep_copies(gateway, &fetch(gateway, id, query).await)
+}
 
-    let mut rest = &result[..];
-    let mut parts = BTreeMap::new();
-    while let Some(Placed { owner, id, entry }) = Placed::decode(&mut rest) {
-        gateway.history.kept.turns.insert(owner, id.clone(), entry.clone());
-        parts.insert(id, entry);
+/// Decodes entries, and keeps those that this node's policy accepts. Returns all by their IDs.
+fn keep_copies(gateway: &Gateway, mut encoded: &[u8]) -> BTreeMap<String, Entry> {
+    let kept = &gateway.history.kept;
+    let policy = kept.policy();
+    let mut entries = BTreeMap::new();
+    while let Some(placed) = kept.decode(&mut encoded) {
+        kept.insert(&policy, placed.clone());
+        entries.insert(placed.id, placed.entry);
     }
-    parts
+    entries
 }
 
 /// Deletes a turn on all live nodes. Returns whether any had it, or `None` if one did not respond.
@@ -182,26 +192,35 @@ fn typed(owners: &[[u8; 8]]) -> Vec<Owner> {
     owners.iter().copied().map(Owner).collect()
 }
 
-/// Responds to a query for items with one page of a JSON object that maps IDs to items. No more items are added once
-/// they fill a page, so the sender may have to ask again for the rest. Blocks.
-pub fn respond_with_items(gateway: &Gateway, ItemQuery { owners, ids, offset }: &ItemQuery) -> Vec<u8> {
+/// Responds to [`PeerRequest::Items`] with one page of a JSON object that maps IDs to items. Blocks.
+pub fn respond_with_items(gateway: &Gateway, query: &ItemQuery) -> Vec<u8> {
+    let mut parts = vec![Bytes::from_static(b"{")];
+    for Placed { id, entry, .. } in find_items(gateway, query) {
+        let comma = if parts.len() > 1 { "," } else { "" };
+        parts.extend([format!("{comma}{}:", serde_json::Value::from(id)).into(), entry.json]);
+    }
+    parts.push(Bytes::from_static(b"}"));
+    wire::page(&parts, query.offset)
+}
+
+/// The items that this node has. No more are added once they fill a page, so the sender may have to ask again for the
+/// rest. Blocks.
+fn find_items(gateway: &Gateway, ItemQuery { owners, ids, .. }: &ItemQuery) -> Vec<Placed> {
     if !gateway.history.has_applied_erasures() {
         return Vec::new();
     }
     let owners = typed(owners);
-    let mut parts = vec![Bytes::from_static(b"{")];
+    let mut found = Vec::new();
     let mut size = 0;
     for id in ids {
         if size < PAGE_BYTES
-            && let Some((_, item)) = gateway.history.kept.items.get(&owners, id)
+            && let Some(item) = gateway.history.kept.get(&owners, id)
         {
-            let comma = if parts.len() > 1 { "," } else { "" };
-            size += item.json.len();
-            parts.extend([format!("{comma}{}:", serde_json::Value::from(id.as_str())).into(), item.json]);
+            size += item.entry.json.len();
+            found.push(item);
         }
     }
-    parts.push(Bytes::from_static(b"}"));
-    wire::page(&parts, *offset)
+    found
 }
 
 /// Responds to any other query. Blocks.
@@ -213,7 +232,13 @@ pub fn respond(gateway: &Gateway, request: KeptRequest) -> Vec<u8> {
             history.kept.delete(&typed(&owners), &id).to_string().into_bytes()
         }
         KeptRequest::TakeOver(offer) => history.take_over_kept(offer).to_string().into_bytes(),
-        KeptRequest::Page { offset } => history.kept.handover.page(offset),
+        KeptRequest::Keep { from, transfer } => history.keep_for(from, transfer).to_string().into_bytes(),
+        KeptRequest::Page { offset, transfer } => history.kept.page(transfer, offset),
+        KeptRequest::Items(query) => {
+            let encoded: Vec<Bytes> = find_items(gateway, &query).iter().flat_map(Placed::encode).collect();
+            wire::page(&encoded, query.offset)
+        }
+        KeptRequest::Policy => serde_json::to_vec(&history.kept.policy()).unwrap_or_default(),
     }
 }
 
@@ -227,10 +252,10 @@ fn respond_with_parts(gateway: &Gateway, owners: &[Owner], id: String, offset: u
     let mut next = Some(id);
     while size < PAGE_BYTES
         && let Some(id) = next.take()
-        && let Some((owner, entry)) = gateway.history.kept.turns.get(owners, &id)
+        && let Some(part) = gateway.history.kept.get(owners, &id)
     {
-        next.clone_from(&entry.previous);
-        let [head, json] = Placed { owner, id, entry }.encode();
+        next.clone_from(&part.entry.previous);
+        let [head, json] = part.encode();
         size += head.len() + json.len();
         encoded.extend([head, json]);
     }

@@ -13,6 +13,7 @@ pub(crate) mod limits;
 pub mod objects;
 pub mod peer;
 pub mod readiness;
+pub(crate) mod residency;
 pub mod sessions;
 pub mod shared_health;
 pub(crate) mod verdict_cache;

@@ -81,11 +81,21 @@ pub enum KeptRequest {
     Parts { owners: Vec<OwnerBytes>, id: String, offset: usize },
     /// A client deletes the turn `id`. The receiving node replies `true` if it had the turn.
     Delete { owners: Vec<OwnerBytes>, id: String },
-    /// The sender is stopping, and offers all that it keeps. The receiving node fetches that with `Page` requests, and
+    /// The sender is stopping, and offers what it keeps. The receiving node fetches that with `Page` requests, and
     /// then replies `true`.
     TakeOver(KeptOffer),
-    /// Sent back to the stopping node during a `TakeOver`, to fetch one page of what it keeps.
-    Page { offset: usize },
+    /// Sent back during a `TakeOver` or a `Keep`, to fetch one page of the transfer.
+    Page {
+        offset: usize,
+        #[serde(default)]
+        transfer: u64,
+    },
+    /// Like [`PeerRequest::Items`], but the result says whose each item is. Older releases reply with nothing.
+    Items(ItemQuery),
+    /// Asks what the receiving node may keep. Older releases reply with nothing.
+    Policy,
+    /// Like `TakeOver`, for new entries that residency forbids the sender to keep.
+    Keep { from: u64, transfer: u64 },
 }
 
 /// A stopping node's offer to hand over the conversations that it keeps.
@@ -95,6 +105,9 @@ pub struct KeptOffer {
     pub(crate) from: u64,
     /// Like the field of the same name in [`HandoverRequest`].
     pub(crate) erasures: u64,
+    /// Identifies the offered entries. Older releases neither send nor read it.
+    #[serde(default)]
+    pub(crate) transfer: u64,
 }
 
 /// One step in passing a log file from a node that leaves the cluster to one that stays. The leaving node sends the

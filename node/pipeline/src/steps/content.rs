@@ -19,10 +19,9 @@ use tollgate_telemetry::guardrails::PendingCheck;
 use crate::call::caller::Caller;
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
-use crate::state::kept::Author;
+use crate::state::kept::provenance::{Author, Provenance};
+use crate::state::residency::NodeLabels;
 use crate::steps::guardrails::Guard;
-
-const REGION_LABEL: &str = "region";
 
 /// The ContentLogs of one call or session.
 pub(crate) struct Recorder {
@@ -62,27 +61,23 @@ pub(crate) fn author(caller: &Caller) -> Author {
     Author { names: [consumer.to_owned(), key.to_owned(), user, end_user], time_ms }
 }
 
-/// Whether this node may store the caller's content on its disk, in its content export and in its traces. The node's
-/// labels are compared with the caller's `limitedTo.backendLabels`, as a backend's would be.
+/// Whose content a call has, before anything is added that it refers to.
+pub(crate) fn provenance(caller: &Caller) -> Provenance {
+    Provenance::new(author(caller), caller.allowlists())
+}
+
+/// Whether this node may store the caller's content on its disk, in its content export and in its traces.
 pub(crate) fn residency(gateway: &Gateway, snapshot: &Snapshot, caller: &Caller) -> Residency {
     if !caller.allowlists().any(Allowlist::limits_labels) {
         return Residency::Allowed;
     }
-    let mut labels = gateway.history.content_labels.clone();
-    // Nodes and backends may name their regions differently. So the node's region counts as a label only if some
-    // backend uses the same name.
     let region = &gateway.member.node.member().region;
-    if !region.is_empty()
-        && snapshot.backends.iter().any(|backend| backend.labels.get(REGION_LABEL) == Some(region))
-    {
-        labels.entry(REGION_LABEL.to_owned()).or_insert_with(|| region.clone());
+    let labels = NodeLabels::new(&gateway.history.content_labels, region, snapshot);
+    if caller.allowlists().all(|allowed| labels.satisfy(allowed)) {
+        Residency::Allowed
+    } else {
+        Residency::Forbidden
     }
-    // A node with configured labels must match the limits. A node without any only must not contradict them.
-    let is_labelled = !gateway.history.content_labels.is_empty();
-    let allows = |allowed: &Allowlist| {
-        if is_labelled { allowed.allows_place(&labels) } else { !allowed.contradicts(&labels) }
-    };
-    if caller.allowlists().all(allows) { Residency::Allowed } else { Residency::Forbidden }
 }
 
 impl Recorder {

@@ -172,7 +172,7 @@ impl Admitted {
             || admission.model_rules().unwrap_or_else(|| Arc::new(state.routed().model_rules(candidate)));
         let is_stateless = || rules().stores_responses == Some(false);
         let turn = turn.filter(|_| output.key.is_none() || is_stateless());
-        let recorder = turn.and_then(|turn| state.keep_turn(*turn, &scope, context.request_id()));
+        let recorder = turn.and_then(|turn| state.keep_turn(*turn, context.request_id()));
 
         // A background response outlives this request, so a poller takes over its reservation.
         let mut handover: Option<Handover> = None;

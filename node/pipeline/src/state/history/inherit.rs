@@ -33,10 +33,9 @@ impl History {
     }
 
     /// Fetches the conversations that a stopping node offers, and returns whether this node has them all. Blocks.
-    pub(crate) fn take_over_kept(&self, KeptOffer { from, erasures }: KeptOffer) -> bool {
+    pub(crate) fn take_over_kept(&self, KeptOffer { from, erasures, transfer }: KeptOffer) -> bool {
         let kept = Arc::clone(&self.kept);
         let eraser = Arc::clone(&self.eraser);
-        let member = Arc::clone(&self.member);
         // `take_over` calls this for each page. The eraser runs `store_page` only if the data is acceptable.
         let install = move |store_page: &mut dyn FnMut()| {
             let result = eraser.inherit(erasures, || {
@@ -48,7 +47,18 @@ impl History {
         if !self.has_applied_erasures() {
             return false;
         }
-        self.block_on(async move { kept.take_over(&member.node, from, install).await }).unwrap_or(false)
+        self.block_on(async move { kept.take_over(from, transfer, install).await }).unwrap_or(false)
+    }
+
+    /// Fetches new entries that another node may not keep, and returns whether this node has them all. Erasures treat
+    /// them like the entries of this node's own responses. Blocks.
+    pub(crate) fn keep_for(&self, from: u64, transfer: u64) -> bool {
+        let kept = Arc::clone(&self.kept);
+        let install = |store_page: &mut dyn FnMut()| {
+            store_page();
+            true
+        };
+        self.block_on(async move { kept.take_over(from, transfer, install).await }).unwrap_or(false)
     }
 
     fn take_step(&self, request: &HandoverRequest) -> Result<HandoverReply, InheritError> {

@@ -68,7 +68,7 @@ impl History {
     pub async fn finish(self: &Arc<Self>) {
         let history = Arc::clone(self);
         let task = self.member.runtime().spawn(async move {
-            history.kept.hand_over(&history.member.node, history.eraser.applied()).await;
+            history.kept.hand_over(history.eraser.applied()).await;
             finish_export(&history).await;
             if history.member.is_leaving() {
                 Sender::new(history).run().await;

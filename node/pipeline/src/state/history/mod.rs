@@ -44,7 +44,7 @@ use tollgate_runtime::threads::{SpawnError, spawn_periodic};
 
 use self::eraser::{Eraser, Scope};
 pub use self::queries::{LogResponses, StoppedNode};
-use super::kept::Kept;
+use super::kept::{self, Kept};
 
 /// The size of a chunk of content. It fits into one response between nodes.
 pub const CONTENT_CHUNK_BYTES: usize = 1 << 20;
@@ -130,7 +130,9 @@ impl History {
     pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, HistoryError> {
         let HistorySetup { data, export, webhook, spike_rule, is_learner, logs } = setup;
         let content_labels = logs.content_labels.clone();
-        let kept = Arc::new(Kept::new(logs.kept_turn_bytes));
+        let settings =
+            kept::Settings { max_turn_bytes: logs.kept_turn_bytes, content_labels: content_labels.clone() };
+        let kept = Arc::new(Kept::new(Arc::clone(member), config.clone(), settings));
         let logs = Arc::new(logs.start(&data, member, config.clone())?);
         let webhook = webhook.map(Arc::new);
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };

@@ -5,34 +5,64 @@
 //! - A *turn* is a request with its response, which a client may continue with `previous_response_id`. It is kept as
 //!   two *parts*, the input and the output. Each part names the one before it, so a conversation is a chain.
 //!
-//! An ID names the node that issued it. Other nodes fetch what they need and keep copies (`kept_peers`), and a node that
-//! stops passes everything to a peer ([`handover`]).
+//! An ID names the node that issued it. Other nodes fetch what they need and keep copies (`kept_peers`). A node passes
+//! entries to a peer when it stops, or if residency forbids it to keep them ([`handover`]).
+//!
+//! Every entry is stored by [`Kept::insert`], which applies the node's [`policy`] and the recent erasures.
 
 pub(crate) mod handover;
+pub(crate) mod policy;
+pub(crate) mod provenance;
 pub(crate) mod recorder;
 mod shelf;
-pub(super) mod wire;
+pub(crate) mod wire;
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use tollgate_logs::pseudonym::{CallerNames, Pseudonymizer};
+use tollgate_api::objects::turns;
+use tollgate_cluster::member::Member;
+use tollgate_config::Config;
+use tollgate_logs::pseudonym::Pseudonymizer;
 use tollgate_ratelimit::time::HOUR_MS;
+use tollgate_runtime::clock::unix_ms;
 
+use self::policy::Policy;
+use self::provenance::Provenance;
 pub(crate) use self::shelf::ENTRY_BYTES;
 use self::shelf::Shelf;
+use self::wire::Placed;
 use super::objects::ids::Owner;
+use super::residency::NodeLabels;
 
 const MAX_ITEM_BYTES: usize = 64 * 1024 * 1024;
 /// OpenAI keeps a response for this long ("Conversation state" in its guides).
 const MAX_AGE_MS: u64 = 30 * 24 * HOUR_MS;
+/// How many erasures are remembered for the entries that are on their way, and for how long.
+const MAX_RECENT_ERASURES: usize = 256;
+const RECENT_ERASURE_MS: u64 = HOUR_MS;
+
+/// A node's ID and address.
+pub(crate) type Peer = (u64, String);
 
 /// The items and turns of this node.
 pub(crate) struct Kept {
-    pub(crate) items: Shelf,
-    pub(crate) turns: Shelf,
-    pub(super) handover: handover::Outgoing,
+    items: Shelf,
+    turns: Shelf,
+    member: Arc<Member>,
+    config: Config,
+    settings: Settings,
+    /// The recent erasures with their times, oldest first. A response or a copy may arrive after an erasure has run.
+    erasures: RwLock<VecDeque<(u64, Pseudonymizer)>>,
+    outgoing: handover::Outgoing,
+    peer_policies: policy::Replies,
+}
+
+/// The node's flags.
+pub(crate) struct Settings {
+    pub(crate) max_turn_bytes: usize,
+    pub(crate) content_labels: BTreeMap<String, String>,
 }
 
 /// An item, or a part of a turn.
@@ -42,34 +72,78 @@ pub(crate) struct Entry {
     pub(crate) json: Bytes,
     /// The ID of the part before this one.
     pub(crate) previous: Option<String>,
-    pub(crate) author: Arc<Author>,
+    pub(crate) provenance: Arc<Provenance>,
 }
 
-/// The request that an entry is from, so that `tollgate pseudonymize` finds the entry.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Author {
-    pub(crate) names: CallerNames,
-    pub(crate) time_ms: u64,
+impl Entry {
+    /// The memory that the entry takes, besides [`ENTRY_BYTES`].
+    pub(crate) fn bytes(&self) -> usize {
+        self.json.len() + self.provenance.bytes()
+    }
 }
 
 impl Kept {
-    pub(crate) fn new(max_turn_bytes: usize) -> Self {
+    pub(crate) fn new(member: Arc<Member>, config: Config, settings: Settings) -> Self {
         Self {
             items: Shelf::new(MAX_ITEM_BYTES),
-            turns: Shelf::new(max_turn_bytes),
-            handover: handover::Outgoing::default(),
+            turns: Shelf::new(settings.max_turn_bytes),
+            member,
+            config,
+            settings,
+            erasures: RwLock::default(),
+            outgoing: handover::Outgoing::default(),
+            peer_policies: policy::Replies::default(),
         }
     }
 
-    /// Removes a person's entries.
+    /// What this node may keep.
+    pub(crate) fn policy(&self) -> Policy {
+        let Settings { max_turn_bytes, content_labels } = &self.settings;
+        let region = &self.member.node.member().region;
+        let labels = NodeLabels::new(content_labels, region, &self.config.latest().snapshot);
+        Policy { labels, max_turn_bytes: *max_turn_bytes }
+    }
+
+    /// The entry and its owner, if that is one of `owners`.
+    pub(crate) fn get(&self, owners: &[Owner], id: &str) -> Option<Placed> {
+        let (owner, entry) = self.shelf(id).get(owners, id)?;
+        Some(Placed { owner, id: id.to_owned(), entry })
+    }
+
+    /// Stores an entry, unless its author has been erased meanwhile. Returns `false` if `policy`, which is this node's
+    /// own, refuses it.
+    pub(crate) fn insert(&self, policy: &Policy, placed: Placed) -> bool {
+        if !policy.accepts(&placed) {
+            return false;
+        }
+        let Placed { owner, id, entry } = placed;
+        // The lock is held until the entry is stored, so an erasure is either listed here or finds the entry.
+        let erasures = self.erasures.read().unwrap_or_else(PoisonError::into_inner);
+        let is_erased = erasures.iter().any(|(at_ms, person)| entry.provenance.names(person, *at_ms));
+        is_erased || self.shelf(&id).insert(owner, id, entry)
+    }
+
+    /// Decodes the first entry of `rest`, and advances past it. Returns `None` if `rest` has no whole entry.
+    pub(crate) fn decode(&self, rest: &mut &[u8]) -> Option<Placed> {
+        Placed::decode(rest, &self.config.latest().snapshot)
+    }
+
+    /// Removes a person's entries, and those that may repeat them.
     pub(crate) fn erase(&self, person: &Pseudonymizer) {
-        self.remove_by_author(|author| {
-            person.erases(author.time_ms, author.names.each_ref().map(String::as_str))
-        });
+        {
+            let mut erasures = self.erasures.write().unwrap_or_else(PoisonError::into_inner);
+            if erasures.len() == MAX_RECENT_ERASURES {
+                erasures.pop_front();
+            }
+            erasures.push_back((unix_ms(), person.clone()));
+        }
+        self.remove_by_provenance(|provenance| provenance.names(person, u64::MAX));
     }
 
     pub(crate) fn remove_expired(&self, now_ms: u64) {
-        self.remove_by_author(|author| now_ms.saturating_sub(author.time_ms) > MAX_AGE_MS);
+        let is_recent = |(at_ms, _): &(u64, Pseudonymizer)| now_ms.saturating_sub(*at_ms) < RECENT_ERASURE_MS;
+        self.erasures.write().unwrap_or_else(PoisonError::into_inner).retain(is_recent);
+        self.remove_by_provenance(|provenance| now_ms.saturating_sub(provenance.author.time_ms) > MAX_AGE_MS);
     }
 
     /// Removes a turn of one of `owners` with its items, and returns whether this node had the turn.
@@ -85,16 +159,25 @@ impl Kept {
         had_turn
     }
 
-    fn remove_by_author(&self, is_removed: impl Fn(&Author) -> bool) {
+    fn remove_by_provenance(&self, is_removed: impl Fn(&Provenance) -> bool) {
         for shelf in [&self.items, &self.turns] {
             // The names are checked without the lock, because that hashes them.
             for (owner, id, entry) in shelf.entries() {
-                if is_removed(&entry.author) {
+                if is_removed(&entry.provenance) {
                     shelf.remove(owner, &id);
                 }
             }
         }
     }
+
+    fn shelf(&self, id: &str) -> &Shelf {
+        if is_part(id) { &self.turns } else { &self.items }
+    }
+}
+
+/// Whether an ID is that of a turn's input or output, and not of an item.
+pub(crate) fn is_part(id: &str) -> bool {
+    turns::is_kept(id)
 }
 
 /// The ID of a turn's input. The output has the ID of the turn.

@@ -3,15 +3,23 @@
 //! A *turn* is a request with its response. Its input is stored when the recorder starts, and its output when the
 //! response is complete. If no stored output refers to the input, dropping the recorder removes the input again. Each
 //! output *item* is also stored by itself, because a client may refer to it by ID.
+//!
+//! If residency forbids this node to keep the turn, the recorder collects these entries and deposits them at another
+//! node. The end of the response waits for that, so that the client can continue at once.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tollgate_api::objects::items;
 use tollgate_api::objects::turns::{self, Label};
 use tollgate_api::summary;
 
-use super::{Author, Entry, Kept, input_id};
+use super::handover::Keepers;
+use super::policy::Policy;
+use super::provenance::Provenance;
+use super::wire::Placed;
+use super::{Entry, Kept, input_id, is_part};
 use crate::state::objects::ids::Owner;
 
 /// A request of the Responses API, before earlier turns were added and Guardrails changed it.
@@ -22,13 +30,18 @@ pub(crate) struct NewTurn {
     pub(crate) previous: Option<String>,
     /// The size of the conversation up to this request.
     pub(crate) conversation_bytes: usize,
+    pub(crate) owner: Owner,
+    pub(crate) provenance: Arc<Provenance>,
+    /// `None` if this node may keep the turn.
+    pub(crate) keepers: Option<Keepers>,
 }
 
 /// Keeps what belongs to one response.
 pub(crate) struct Recorder {
     kept: Arc<Kept>,
+    destination: Destination,
     owner: Owner,
-    author: Arc<Author>,
+    provenance: Arc<Provenance>,
     /// The IDs of this turn and the previous one, to write into the response. `None` if there is no room for the turn.
     /// Its items may still fit.
     label: Option<Label>,
@@ -38,56 +51,126 @@ pub(crate) struct Recorder {
     needs_input: bool,
 }
 
+enum Destination {
+    ThisNode(Policy),
+    Peer(Deposit),
+}
+
+/// What another node is to keep.
+#[derive(Default)]
+struct Deposit {
+    keepers: Keepers,
+    entries: Vec<Placed>,
+    /// The end of the response, from the text that has the output.
+    withheld: Option<Withheld>,
+}
+
+/// The client gets one of these, depending on whether the turn was kept.
+struct Withheld {
+    labelled: Vec<u8>,
+    unlabelled: Vec<u8>,
+}
+
 impl Recorder {
-    /// Keeps the input of the turn `id`. Returns `None` if the client wants nothing stored.
-    pub(crate) fn start(
-        kept: &Arc<Kept>,
-        owner: Owner,
-        author: Author,
-        id: String,
-        turn: NewTurn,
-    ) -> Option<Self> {
-        let NewTurn { body, previous, conversation_bytes } = turn;
-        if !items::may_store(&body) {
+    /// Keeps the input of the turn `id`. Returns `None` if the client or the operator wants nothing stored.
+    pub(crate) fn start(kept: &Arc<Kept>, id: String, turn: NewTurn) -> Option<Self> {
+        let NewTurn { body, previous, conversation_bytes, owner, provenance, keepers } = turn;
+        let policy = kept.policy();
+        if !policy.keeps_conversations() || !items::may_store(&body) {
             return None;
         }
-        let author = Arc::new(author);
-        let input =
-            Entry { json: turns::input(&body)?, previous: previous.clone(), author: Arc::clone(&author) };
+        let input = turns::input(&body)?;
         // The turn is kept only if its whole conversation fits. Otherwise it would evict its own earlier turns.
-        let is_kept =
-            kept.turns.has_room_for(conversation_bytes) && kept.turns.insert(owner, input_id(&id), input);
-        let label = is_kept.then_some(Label { id, previous });
-        let is_compaction = summary::is_requested(&body);
-        Some(Self { kept: Arc::clone(kept), owner, author, label, is_compaction, needs_input: false })
+        let (has_room, destination) = match keepers {
+            None => (policy.has_room_for(conversation_bytes), Destination::ThisNode(policy)),
+            Some(keepers) => {
+                let mut with_room = keepers.clone();
+                let has_room = with_room.require_room_for(conversation_bytes);
+                let keepers = if has_room { with_room } else { keepers };
+                (has_room, Destination::Peer(Deposit { keepers, ..Deposit::default() }))
+            }
+        };
+
+        let mut recorder = Self {
+            kept: Arc::clone(kept),
+            destination,
+            owner,
+            provenance,
+            label: None,
+            is_compaction: summary::is_requested(&body),
+            needs_input: false,
+        };
+        if has_room && recorder.store(input_id(&id), input, previous.clone()) {
+            recorder.label = Some(Label { id, previous });
+        }
+        Some(recorder)
     }
 
-    /// Reads a whole response or one event, and returns it as the client gets it.
+    /// Whether [`Self::finish`] has work to do.
+    pub(crate) const fn deposits(&self) -> bool {
+        matches!(self.destination, Destination::Peer(_))
+    }
+
+    /// Reads a whole response or one event, and returns what the client gets now.
     pub(crate) fn record(&mut self, text: Bytes) -> Bytes {
+        if let Destination::Peer(Deposit { withheld: Some(withheld), .. }) = &mut self.destination {
+            withheld.labelled.extend_from_slice(&text);
+            withheld.unlabelled.extend_from_slice(&text);
+            return Bytes::new();
+        }
         for (id, item) in items::finished(&text) {
             // Items are only ever looked up by IDs that the gateway issued, so others are not stored.
-            if items::node_of(&id).is_some() {
-                self.kept.items.insert(self.owner, id, self.entry(item.to_owned().into(), None));
+            if items::node_of(&id).is_some() && !is_part(&id) {
+                self.store(id, item.to_owned().into(), None);
             }
         }
+
         let Some(label) = &self.label else { return text };
-        let labelled = label.apply(text);
-        if let Some(output) = labelled.output {
-            // A compaction that has failed cannot be continued, so its output is not stored.
-            if self.is_compaction && !turns::has_compaction(&output) {
-                return labelled.text;
-            }
-            // The output of a compaction starts a new chain. Any other output follows the input.
-            let follows_input = !self.is_compaction;
-            let previous = follows_input.then(|| input_id(&label.id));
-            let is_kept = self.kept.turns.insert(self.owner, label.id.clone(), self.entry(output, previous));
-            self.needs_input = is_kept && follows_input;
-        }
-        labelled.text
+        let labelled = label.apply(text.clone());
+        // A compaction that has failed cannot be continued, so its output is not stored.
+        let output = labelled.output.filter(|output| !self.is_compaction || turns::has_compaction(output));
+        let Some(output) = output else { return labelled.text };
+        // The output of a compaction starts a new chain. Any other output follows the input.
+        let follows_input = !self.is_compaction;
+        let previous = follows_input.then(|| input_id(&label.id));
+        self.needs_input = self.store(label.id.clone(), output, previous) && follows_input;
+
+        let Destination::Peer(deposit) = &mut self.destination else { return labelled.text };
+        deposit.withheld = Some(Withheld { labelled: labelled.text.into(), unlabelled: text.into() });
+        Bytes::new()
     }
 
-    fn entry(&self, json: Bytes, previous: Option<String>) -> Entry {
-        Entry { json, previous, author: Arc::clone(&self.author) }
+    /// Ends the response. If another node is to keep the turn, returns a future that deposits it there, and then gives
+    /// the rest of the response.
+    pub(crate) fn finish(&mut self) -> Option<BoxFuture<'static, Bytes>> {
+        let Destination::Peer(deposit) = &mut self.destination else { return None };
+        let Deposit { keepers, mut entries, withheld } = std::mem::take(deposit);
+        if !self.needs_input
+            && let Some(label) = &self.label
+        {
+            let input_id = input_id(&label.id);
+            entries.retain(|placed| placed.id != input_id);
+        }
+        let kept = Arc::clone(&self.kept);
+        Some(Box::pin(async move {
+            let refused = kept.deposit(keepers, entries).await;
+            let is_kept = !refused.iter().any(|placed| is_part(&placed.id));
+            let Some(Withheld { labelled, unlabelled }) = withheld else { return Bytes::new() };
+            Bytes::from(if is_kept { labelled } else { unlabelled })
+        }))
+    }
+
+    /// Returns whether the entry is kept, or will be deposited.
+    fn store(&mut self, id: String, json: Bytes, previous: Option<String>) -> bool {
+        let entry = Entry { json, previous, provenance: Arc::clone(&self.provenance) };
+        let placed = Placed { owner: self.owner, id, entry };
+        match &mut self.destination {
+            Destination::ThisNode(policy) => self.kept.insert(policy, placed),
+            Destination::Peer(deposit) => {
+                deposit.entries.push(placed);
+                true
+            }
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::state::objects::ids::Owner;
 pub(crate) const ENTRY_BYTES: usize = 512;
 
 /// Entries by owner and ID.
-pub(crate) struct Shelf {
+pub(super) struct Shelf {
     max_bytes: usize,
     contents: Mutex<Contents>,
 }
@@ -37,14 +37,9 @@ impl Shelf {
         Self { max_bytes, contents: Mutex::default() }
     }
 
-    /// Whether an entry or a conversation of this size may be kept. It may take half of the room.
-    pub(super) const fn has_room_for(&self, bytes: usize) -> bool {
-        bytes.saturating_add(ENTRY_BYTES) <= self.max_bytes / 2
-    }
-
     /// Returns whether the entry is kept.
-    pub(crate) fn insert(&self, owner: Owner, id: String, entry: Entry) -> bool {
-        if !self.has_room_for(entry.json.len()) {
+    pub(super) fn insert(&self, owner: Owner, id: String, entry: Entry) -> bool {
+        if !fits(entry.bytes(), self.max_bytes) {
             return false;
         }
         let mut contents = self.lock();
@@ -61,7 +56,7 @@ impl Shelf {
     }
 
     /// The entry and its owner, if that is one of `owners`.
-    pub(crate) fn get(&self, owners: &[Owner], id: &str) -> Option<(Owner, Entry)> {
+    pub(super) fn get(&self, owners: &[Owner], id: &str) -> Option<(Owner, Entry)> {
         let mut contents = self.lock();
         owners
             .iter()
@@ -119,22 +114,28 @@ impl Contents {
     }
 }
 
+/// Whether an entry or a conversation of this size may be kept in a shelf of `max_bytes`. It may take half of the room.
+pub(super) const fn fits(bytes: usize, max_bytes: usize) -> bool {
+    bytes.saturating_add(ENTRY_BYTES) <= max_bytes / 2
+}
+
 fn size(entry: &Entry) -> usize {
-    entry.json.len() + ENTRY_BYTES
+    entry.bytes() + ENTRY_BYTES
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use super::super::Author;
+    use super::super::provenance::{Author, Provenance};
     use super::*;
 
     const MAX_BYTES: usize = 64 * 1024;
 
     fn entry(bytes: usize) -> Entry {
-        let author = Arc::new(Author { names: Default::default(), time_ms: 0 });
-        Entry { json: vec![0; bytes].into(), previous: None, author }
+        let author = Author { names: Default::default(), time_ms: 0 };
+        let provenance = Arc::new(Provenance::new(author, std::iter::empty()));
+        Entry { json: vec![0; bytes].into(), previous: None, provenance }
     }
 
     #[test]

@@ -7,9 +7,10 @@
 //! node therefore stores the values that it has masked among its [kept](crate::state::kept) items, through a `Vault`.
 //! Those items are only in memory, other nodes can fetch them, and `tollgate pseudonymize` removes them.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use tollgate_api::spans::{self, Replacement, Role, Span};
 use tollgate_crds::GuardrailRule;
 use tollgate_guardrails::placeholders::{self, Hash, Placeholder};
@@ -20,9 +21,12 @@ use tollgate_telemetry::guardrails::Outcome;
 
 use super::decision::Objection;
 use super::{Guard, Recipient};
+use crate::detach::detach;
 use crate::refusal::guardrail::Cause;
 use crate::state::gateway::Gateway;
-use crate::state::kept::{Author, Entry};
+use crate::state::kept::Entry;
+use crate::state::kept::provenance::Provenance;
+use crate::state::kept::wire::Placed;
 use crate::state::kept_peers;
 use crate::state::objects::ids::Owner;
 
@@ -48,19 +52,22 @@ pub(crate) struct Vault {
     owner: Owner,
     /// Keeps the end users of one application apart.
     end_user: String,
-    author: Arc<Author>,
+    provenance: Arc<Provenance>,
+    /// The values that this call has fetched or passed on, by their IDs. Residency may forbid this node to keep them.
+    borrowed: Mutex<BTreeMap<String, Bytes>>,
     /// The placeholders that other nodes were asked for.
     fetched: Mutex<BTreeSet<Hash>>,
 }
 
 impl Vault {
-    pub(crate) fn new(gateway: &Arc<Gateway>, consumer: &Consumer, author: Author) -> Self {
-        let [_consumer, _key, _user, end_user] = &author.names;
+    pub(crate) fn new(gateway: &Arc<Gateway>, consumer: &Consumer, provenance: Provenance) -> Self {
+        let [_consumer, _key, _user, end_user] = &provenance.author.names;
         Self {
             gateway: Arc::clone(gateway),
             owner: gateway.cipher().masks_of(consumer, None),
             end_user: gateway.cipher().masks_of(consumer, Some(end_user)).to_hex(),
-            author: Arc::new(author),
+            provenance: Arc::new(provenance),
+            borrowed: Mutex::default(),
             fetched: Mutex::default(),
         }
     }
@@ -70,20 +77,21 @@ impl Vault {
         format!("mask-{kind}-{}-{hash}", self.end_user)
     }
 
-    fn store(&self, hash: Hash, MaskedValue { label, text, reach }: &MaskedValue) {
-        let items = &self.gateway.history.kept.items;
-        let id = self.id(hash, *reach);
-        // Looking an entry up protects it from eviction.
-        if items.get(&[self.owner], &id).is_none() {
-            let json = serde_json::json!([label, text]).to_string().into();
-            items.insert(self.owner, id, Entry { json, previous: None, author: Arc::clone(&self.author) });
+    fn store<'v>(&self, values: impl Iterator<Item = (Hash, &'v MaskedValue)>) {
+        let mut new = Vec::new();
+        for (hash, MaskedValue { label, text, reach }) in values {
+            let id = self.id(hash, *reach);
+            // Looking an entry up protects it from eviction.
+            if self.get(&id).is_none() {
+                new.push((id, serde_json::json!([label, text]).to_string().into()));
+            }
         }
+        self.keep(new);
     }
 
     fn load(&self, hash: Hash) -> Option<MaskedValue> {
         REACHES.into_iter().find_map(|reach| {
-            let (_, entry) = self.gateway.history.kept.items.get(&[self.owner], &self.id(hash, reach))?;
-            let (label, text) = serde_json::from_slice(&entry.json).ok()?;
+            let (label, text) = serde_json::from_slice(&self.get(&self.id(hash, reach))?).ok()?;
             Some(MaskedValue { label, text, reach })
         })
     }
@@ -99,21 +107,16 @@ impl Vault {
 
     /// Keeps the values of a turn, which are a JSON list of labels with texts.
     pub(super) fn store_turn(&self, response_id: &str, json: String) {
-        let entry = Entry { json: json.into(), previous: None, author: Arc::clone(&self.author) };
-        self.gateway.history.kept.items.insert(self.owner, self.turn_id(response_id), entry);
+        self.keep(vec![(self.turn_id(response_id), json.into())]);
     }
 
     /// The labels and texts of a turn's values, from any node.
     pub(super) async fn load_turn(&self, response_id: &str) -> Vec<(String, String)> {
         let id = self.turn_id(response_id);
-        let json = match self.gateway.history.kept.items.get(&[self.owner], &id) {
-            Some((_, entry)) => Some(entry.json),
-            None => kept_peers::fetch_items(&self.gateway, &[self.owner], &[id], &self.author)
-                .await
-                .into_values()
-                .next(),
-        };
-        json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+        if self.get(&id).is_none() {
+            self.borrow(std::slice::from_ref(&id)).await;
+        }
+        self.get(&id).and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
     }
 
     /// Copies the values that this node lacks from the others.
@@ -131,7 +134,7 @@ impl Vault {
             while !rest.is_empty() {
                 let ids: Vec<String> =
                     rest.iter().flat_map(|hash| REACHES.map(|reach| self.id(*hash, reach))).collect();
-                kept_peers::fetch_items(&self.gateway, &[self.owner], &ids, &self.author).await;
+                self.borrow(&ids).await;
                 let asked = rest.len();
                 rest.retain(|hash| self.load(*hash).is_none());
                 if rest.len() == asked {
@@ -139,6 +142,50 @@ impl Vault {
                 }
             }
         }
+    }
+
+    fn get(&self, id: &str) -> Option<Bytes> {
+        let kept = self.gateway.history.kept.get(&[self.owner], id);
+        kept.map(|placed| placed.entry.json).or_else(|| self.borrowed().get(id).cloned())
+    }
+
+    /// Fetches those of `ids` that one other node has.
+    async fn borrow(&self, ids: &[String]) {
+        let fetched = kept_peers::fetch_items(&self.gateway, &[self.owner], ids, &self.provenance).await;
+        self.borrowed().extend(fetched.into_iter().map(|(id, entry)| (id, entry.json)));
+    }
+
+    /// Keeps values on this node. If residency forbids that, passes them to another node in the background.
+    fn keep(&self, values: Vec<(String, Bytes)>) {
+        if values.is_empty() {
+            return;
+        }
+        let owner = self.owner;
+        let provenance = Arc::clone(&self.provenance);
+        let place = |(id, json)| Placed {
+            owner,
+            id,
+            entry: Entry { json, previous: None, provenance: Arc::clone(&provenance) },
+        };
+        let entries: Vec<Placed> = values.iter().cloned().map(place).collect();
+
+        let kept = Arc::clone(&self.gateway.history.kept);
+        let policy = kept.policy();
+        if policy.allows(&provenance) {
+            for placed in entries {
+                kept.insert(&policy, placed);
+            }
+            return;
+        }
+        self.borrowed().extend(values);
+        detach(async move {
+            let keepers = kept.keepers(owner, &provenance).await;
+            kept.deposit(keepers, entries).await;
+        });
+    }
+
+    fn borrowed(&self) -> MutexGuard<'_, BTreeMap<String, Bytes>> {
+        self.borrowed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -192,7 +239,7 @@ impl Guard {
     /// Stores the newly masked values in the vault, so that the caller's later calls can restore them.
     pub(super) fn store_new_values(&self) {
         if let Some(vault) = &self.vault {
-            self.masks().take_new().for_each(|(hash, value)| vault.store(hash, value));
+            vault.store(self.masks().take_new());
         }
     }
 

@@ -1,9 +1,11 @@
 //! Changes a response body on its way to the client. A stream is changed event by event, and any other body as a whole.
 
 use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response, header};
 use hyper::body::{Body, Frame};
 use tollgate_api::exchange::{Adapter, ResponseAdapter};
@@ -35,6 +37,8 @@ pub struct FilteredBody {
     events: Option<Splitter>,
     /// A body that is not a stream, so far.
     pending: BytesMut,
+    /// Gives the end of the body, once another node has its turn. The mutex only makes the body `Sync`.
+    withheld: Option<Mutex<BoxFuture<'static, Bytes>>>,
 }
 
 /// Whether a response is a stream of server-sent events.
@@ -84,6 +88,7 @@ impl FilteredBody {
         response.map(|mut inner| {
             // A complete body keeps a known length.
             if !is_stream
+                && !matches!(&filter, Filter::Turn(recorder) if recorder.deposits())
                 && let ResponseBody::Complete { chunks, .. } = &mut inner
                 && let Ok(body) = filter.apply(chunks.make_contiguous().concat().into())
             {
@@ -94,6 +99,7 @@ impl FilteredBody {
                 filter,
                 events: is_stream.then(Splitter::new),
                 pending: BytesMut::new(),
+                withheld: None,
             }))
         })
     }
@@ -110,13 +116,20 @@ impl FilteredBody {
                 // event.
                 self.inner = None;
                 self.pending.extend_from_slice(self.events.as_ref().map_or(&[], Splitter::pending));
-                self.filter.apply(self.pending.split().freeze())?
+                let last = self.filter.apply(self.pending.split().freeze())?;
+                if let Filter::Turn(recorder) = &mut self.filter {
+                    self.withheld = recorder.finish().map(Mutex::new);
+                }
+                last
             };
             if !ready.is_empty() {
                 return Poll::Ready(Some(Ok(Frame::data(ready))));
             }
         }
-        Poll::Ready(None)
+        let Some(withheld) = &mut self.withheld else { return Poll::Ready(None) };
+        let end = ready!(withheld.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(cx));
+        self.withheld = None;
+        Poll::Ready((!end.is_empty()).then(|| Ok(Frame::data(end))))
     }
 
     /// Returns the events that `chunk` completes.

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::{items, turns};
@@ -19,8 +18,9 @@ use crate::call::plan::Plan;
 use crate::call::{Call, CallContent, Ingress};
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
-use crate::state::kept::ENTRY_BYTES;
+use crate::state::kept::provenance::Provenance;
 use crate::state::kept::recorder::NewTurn;
+use crate::state::kept::{self, ENTRY_BYTES, Entry};
 use crate::state::kept_peers;
 use crate::state::objects::ids::Owner;
 use crate::state::objects::scope::Scope;
@@ -37,13 +37,15 @@ pub(crate) async fn expand(
     let references = items::references(&body);
     let previous = turns::previous(&body);
     let mut earlier = Vec::new();
+    let scope = Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects);
+    let mut provenance = content::provenance(&plan.caller);
     if !references.is_empty() || previous.is_some() {
-        let owners =
-            Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).owners().collect();
-        let mut lookup = Lookup { gateway, owners, size: body.len(), limit: ingress.max_body_bytes() };
+        let owners = scope.owners().collect();
+        let limit = ingress.max_body_bytes();
+        let mut lookup = Lookup { gateway, owners, provenance: &mut provenance, size: body.len(), limit };
         if !references.is_empty() {
-            let found = lookup.items(&references, plan).await?;
-            body = items::expand(&body, |id| found.get(id).cloned());
+            let found = lookup.items(&references).await?;
+            body = items::expand(&body, |id| found.get(id).map(|item| item.json.clone()));
         }
         if let Some(id) = &previous {
             earlier = lookup.parts(id).await?;
@@ -53,14 +55,29 @@ pub(crate) async fn expand(
     // Remember this turn without the earlier ones, so that it can be kept once it has a response.
     if call.kind == Kind::Model(Endpoint::Responses) {
         let conversation_bytes =
-            body.len() + earlier.iter().map(|part| part.len() + ENTRY_BYTES).sum::<usize>();
-        plan.turn = Some(Box::new(NewTurn { body: body.clone(), previous, conversation_bytes }));
+            body.len() + earlier.iter().map(|part| part.bytes() + ENTRY_BYTES).sum::<usize>();
+        let owner = scope.owner_with(plan.rule.objects.sharing);
+        let kept = &gateway.history.kept;
+        let policy = kept.policy();
+        let needs_keepers =
+            !policy.allows(&provenance) && policy.keeps_conversations() && items::may_store(&body);
+        let keepers =
+            if needs_keepers { Some(Box::pin(kept.keepers(owner, &provenance)).await) } else { None };
+        let provenance = Arc::new(provenance);
+        plan.turn = Some(Box::new(NewTurn {
+            body: body.clone(),
+            previous,
+            conversation_bytes,
+            owner,
+            provenance,
+            keepers,
+        }));
     }
     if !earlier.is_empty() {
         let wrong_type =
             || Refusal::Malformed(Malformed::at("input", "`input` must be a string or an array"));
         let input = turns::input(&body).ok_or_else(wrong_type)?;
-        body = turns::with_input(&body, earlier.iter().chain([&input]));
+        body = turns::with_input(&body, earlier.iter().map(|part| &part.json).chain([&input]));
     }
     let body = summary::expand(&body).unwrap_or(body);
     // If `body` is still the same buffer, nothing was expanded.
@@ -75,54 +92,60 @@ pub(crate) async fn expand(
 struct Lookup<'a> {
     gateway: &'a Gateway,
     owners: Vec<Owner>,
+    /// Whose content the request has, with everything that was found so far.
+    provenance: &'a mut Provenance,
     /// The size of the request with everything that was found so far.
     size: usize,
     limit: usize,
 }
 
 impl Lookup<'_> {
-    /// The JSON of each item by its ID. Fails if one is unknown.
-    async fn items(&mut self, ids: &[String], plan: &Plan) -> Result<BTreeMap<String, Bytes>, Refusal> {
-        let author = Arc::new(content::author(&plan.caller));
-        let mut found: BTreeMap<String, Bytes> = BTreeMap::new();
+    /// The items by their IDs. Fails if one is unknown.
+    async fn items(&mut self, ids: &[String]) -> Result<BTreeMap<String, Entry>, Refusal> {
+        let mut found = BTreeMap::new();
         for (index, id) in ids.iter().enumerate() {
             if !found.contains_key(id) {
-                match self.gateway.history.kept.items.get(&self.owners, id) {
-                    Some((_, item)) => found.extend([(id.clone(), item.json)]),
+                match self.gateway.history.kept.get(&self.owners, id) {
+                    Some(item) => found.extend([(item.id, item.entry)]),
                     None => found.extend(
-                        kept_peers::fetch_items(self.gateway, &self.owners, &ids[index..], &author).await,
+                        kept_peers::fetch_items(self.gateway, &self.owners, &ids[index..], self.provenance)
+                            .await,
                     ),
                 }
             }
-            self.count(found.get(id).ok_or_else(|| Refusal::unknown_item(id))?.len())?;
+            // A part is an array of items, and cannot stand for one.
+            let item =
+                found.get(id).filter(|_| !kept::is_part(id)).ok_or_else(|| Refusal::unknown_item(id))?;
+            self.add(item, item.json.len())?;
         }
         Ok(found)
     }
 
     /// The parts of the conversation that ends with the turn `last`, oldest first.
-    async fn parts(&mut self, last: &str) -> Result<Vec<Bytes>, Refusal> {
+    async fn parts(&mut self, last: &str) -> Result<Vec<Entry>, Refusal> {
         let mut parts = Vec::new();
         let mut fetched = BTreeMap::new();
         let mut next = Some(last.to_owned());
-        while let Some(id) = next {
-            let local = self.gateway.history.kept.turns.get(&self.owners, &id).map(|(_, part)| part);
+        while let Some(id) = next.take() {
+            let local = self.gateway.history.kept.get(&self.owners, &id).map(|part| part.entry);
             if local.is_none() && !fetched.contains_key(&id) {
                 fetched = kept_peers::fetch_parts(self.gateway, &self.owners, &id).await;
             }
             let part = local.or_else(|| fetched.remove(&id));
             let part = part.ok_or_else(|| Refusal::unknown_object(last, Some(turns::PREVIOUS)))?;
             // Empty parts count too, so that the limit also bounds their number.
-            self.count(part.json.len().max(ENTRY_BYTES))?;
-            parts.push(part.json);
-            next = part.previous;
+            self.add(&part, part.json.len().max(ENTRY_BYTES))?;
+            next.clone_from(&part.previous);
+            parts.push(part);
         }
         parts.reverse();
         Ok(parts)
     }
 
-    /// Adds `bytes` to the request's size, and fails if that exceeds the body limit.
-    fn count(&mut self, bytes: usize) -> Result<(), Refusal> {
+    /// Adds an entry that counts as `bytes` to the request, and fails if that exceeds the body limit.
+    fn add(&mut self, entry: &Entry, bytes: usize) -> Result<(), Refusal> {
+        self.provenance.include(&entry.provenance);
         self.size += bytes;
-        if self.size > self.limit { Err(Refusal::TooLarge { limit: self.limit }) } else { Ok(()) }
+        if self.size > self.limit { Err(Refusal::ConversationTooLong { limit: self.limit }) } else { Ok(()) }
     }
 }

@@ -117,6 +117,7 @@ impl<'a> Turn<'a> {
         self.may_be_stored = !is_warmup && request.get("store") != Some(false);
         // The earlier items are copied into the conversation, and from there into the request.
         create.memory.grow(2 * previous.as_ref().map_or(0, |history| history.bytes()))?;
+        let is_continued = previous.is_some();
         let conversation = Conversation::expand(request, previous.as_deref())?;
         let body = request.to_json().into();
         // After `expand`, this can only name a response that the provider has stored.
@@ -127,7 +128,11 @@ impl<'a> Turn<'a> {
         memory.shrink_to(conversation.bytes());
         self.conversation = Some((conversation, memory));
 
-        let authorized = self.client.authorize(body, context).await?;
+        let authorized = match self.client.authorize(body, context).await {
+            // The event itself was within the limit, or it would not have been read.
+            Err(Refusal::TooLarge { limit }) if is_continued => Err(Refusal::ConversationTooLong { limit }),
+            result => result,
+        }?;
         if is_warmup {
             context.operation = "responses_warmup";
             return Ok(warmup_response(authorized.call().model.name()));
