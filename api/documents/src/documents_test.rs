@@ -179,7 +179,8 @@ fn a_value_is_whole_whatever_stands_between_its_runs() {
         for character in VALUE.chars() {
             xml += &interruptions[rng.random_range(0..interruptions.len())];
             let piece = run(&character.to_string());
-            xml += &if rng.random() { format!("<w:{own}>{piece}</w:{own}>") } else { piece };
+            let tracked = format!("<w:{own}>{piece}</w:{own}>");
+            xml += if rng.random() { &tracked } else { &piece };
         }
         xml += "</w:p>";
         let text = extracted(&archive(&[("word/document.xml", &xml)])).text;

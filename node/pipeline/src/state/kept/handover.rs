@@ -73,7 +73,7 @@ impl Kept {
         {
             match reply {
                 Reply::Known(policy) => {
-                    self.offer_accepted((peer, &policy), &mut rest, request, deadline).await
+                    self.offer_accepted((peer, &policy), &mut rest, request, deadline).await;
                 }
                 Reply::OlderRelease => {
                     // Its labels are unknown. The transfer never changes, because an earlier peer may still fetch it.
