@@ -247,10 +247,7 @@ fn plan(
             let planned = planned.map_err(|error| cannot_roll_back(&error))?;
             result.warnings = planned.warnings;
             result.manual_steps = planned.manual_steps.into_iter().map(manual_step).collect();
-            apply(ApplyRequest {
-                deleted: planned.deleted,
-                ..restore_omitted(load_sources(&planned.restored), result)
-            })
+            apply(ApplyRequest { deleted: planned.deleted, ..load_sources(&planned.restored) })
         }
         ChangeRequest::Edit(edit) => apply(Manifests::Written(edit(resources, &config.snapshot)?).load()?),
         ChangeRequest::Form(form) => {

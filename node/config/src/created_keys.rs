@@ -130,6 +130,26 @@ impl ConsumerManifest {
         self.source.with_text(&self.object.to_string())
     }
 
+    /// Copies a created key of `other`, with its origin. Returns false if `other` has no such key.
+    pub(crate) fn adopt_created_key(&mut self, other: &Self, name: &str) -> bool {
+        let Some(key) = other.key(name).filter(|_| other.created.contains(name)) else { return false };
+        self.keys.push(key.clone());
+        self.created.insert(name.to_owned());
+        if let Some(origin) = other.origins.get(name) {
+            self.origins.insert(name.to_owned(), origin.clone());
+        }
+        true
+    }
+
+    /// Copies the successors that only `other` lists. Returns whether there were any.
+    pub(crate) fn inherit_successors(&mut self, other: &Self) -> bool {
+        let mut missing = other.successors.0.clone();
+        missing.retain(|successor| self.successors.0.iter().all(|own| own.key != successor.key));
+        let is_changed = !missing.is_empty();
+        self.successors.0.extend(missing);
+        is_changed
+    }
+
     /// Forgets each chain of replacements whose successors are all deleted.
     fn forget_ended_chains(&mut self) {
         let existing = self.successors.0.iter().filter(|successor| self.key(&successor.key).is_some());
@@ -204,9 +224,7 @@ fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Bo
 
     let count = manifest.keys.len();
     let written = manifest.successors.clone();
-    let is_listed = |key: &str| written.0.iter().any(|successor| successor.key == key);
-    let kept = stored.successors.0.iter().filter(|successor| !is_listed(&successor.key));
-    manifest.successors.0.extend(kept.cloned());
+    manifest.inherit_successors(&stored);
 
     // A created key that the manifest's own annotation lists is left to the manifest, which may have removed it.
     for name in stored.created.difference(&manifest.created.clone()) {
@@ -219,11 +237,7 @@ fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Bo
                 return Err(Box::new(applied.problem("spec.apiKeys", name.clone(), expected)));
             }
             None => {
-                manifest.keys.push(key.clone());
-                manifest.created.insert(name.clone());
-                if let Some(origin) = stored.origins.get(name) {
-                    manifest.origins.insert(name.clone(), origin.clone());
-                }
+                manifest.adopt_created_key(&stored, name);
             }
         }
     }

@@ -3,6 +3,7 @@
 mod editor;
 mod files;
 mod history;
+mod later_keys;
 mod messages;
 mod previews;
 mod seeded;

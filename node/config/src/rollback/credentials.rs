@@ -19,7 +19,7 @@ use crate::resource_map::of_kind;
 use crate::revoked_keys::is_revocation;
 
 /// The fields of a Consumer that name a credential other than an API key.
-const SUBJECT_FIELDS: [&str; 2] = ["jwt", "certificate"];
+pub(super) const SUBJECT_FIELDS: [&str; 2] = ["jwt", "certificate"];
 /// Each kind that can refer to Secrets with credentials of clients, and the field that does.
 const SECRET_FIELDS: [(&str, &str); 4] = [
     (CONSUMER, "secretRef"),
@@ -177,18 +177,18 @@ impl<'a> LiveCredentials<'a> {
 }
 
 /// The valid version of a resource that serves now.
-fn active<'r>(resources: &'r ResourceMap, key: &ResourceKey) -> Option<&'r Loaded> {
+pub(crate) fn active<'r>(resources: &'r ResourceMap, key: &ResourceKey) -> Option<&'r Loaded> {
     let stored = resources.get(key)?;
     let loaded = stored.good.as_deref().or(stored.written.as_deref())?;
     if loaded.is_rejected() { None } else { Some(loaded) }
 }
 
-fn api_keys(spec: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn api_keys(spec: &Value) -> impl Iterator<Item = &Value> {
     spec["apiKeys"].as_array().into_iter().flatten()
 }
 
 /// What makes two entries of `apiKeys` the same key: its hash, or the Secret that holds it.
-fn key_identity(consumer: &ResourceKey, key: &Value) -> String {
+pub(crate) fn key_identity(consumer: &ResourceKey, key: &Value) -> String {
     match key["hash"].as_str() {
         Some(hash) => hash.to_ascii_lowercase(),
         None => format!("{} {}", consumer.namespace, key["secretRef"]),

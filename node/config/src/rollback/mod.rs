@@ -1,9 +1,11 @@
 //! Computes the change that undoes revisions. It is applied like any other change, and becomes a new revision.
 //!
-//! A rollback never revives a credential: see `credentials`. A resource that a file or Kubernetes owns cannot be
-//! changed here, so it becomes a step for the operator. This module does no I/O.
+//! A rollback never revives a credential (see `credentials`), and never destroys one that was created later (see
+//! `later_keys`). A resource that a file or Kubernetes owns cannot be changed here, so it becomes a step for the
+//! operator. This module does no I/O.
 
-mod credentials;
+pub(crate) mod credentials;
+mod later_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +14,12 @@ use tollgate_cluster::state::revisions::ChangeSource;
 use tollgate_crds::ResourceSource;
 
 use self::credentials::LiveCredentials;
+use self::later_keys::Undone;
 use super::defaults::ENVIRONMENT_FILE;
 use super::entry::{Entry, ResourceMap, Source, name_of};
 use super::fields::is_equivalent;
 use super::people::People;
-use super::store::{History, PastRevision};
+use super::store::{History, PastChange, PastRevision};
 
 /// Which revisions to undo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,9 +73,11 @@ pub fn plan(
     resources: &ResourceMap,
     people: &People,
 ) -> Result<Rollback, RollbackError> {
+    let undone = undone_changes(history, target)?;
     // The old entry of each resource, or `None` if the rollback should delete it.
     let mut wanted = BTreeMap::new();
-    for (key, version) in old_versions(history, target)? {
+    for (&key, changes) in &undone {
+        let version = changes.last().and_then(|oldest| oldest.before);
         let open =
             |version| history.open(key, version).ok_or_else(|| RollbackError::Unreadable(name_of(key)));
         wanted.insert(key, version.map(open).transpose()?);
@@ -87,18 +92,22 @@ pub fn plan(
         if owner.written.file == ENVIRONMENT_FILE || credentials::is_protected(key) {
             continue;
         }
-        let manifest = match old {
-            Some(old) => {
-                let Some(manifest) = live.restrict(key, &old.written, &mut rollback.warnings) else {
-                    continue;
-                };
-                if current.is_some_and(|current| is_equivalent(&current.written, &manifest)) {
-                    continue;
-                }
-                Some(manifest)
+        let mut manifest = None;
+        if let Some(old) = old {
+            manifest = live.restrict(key, &old.written, &mut rollback.warnings);
+            if manifest.is_none() {
+                continue;
             }
-            None => None,
-        };
+        }
+        if let Some(current) = credentials::active(resources, key) {
+            let resource = Undone { history, key, current, changes: &undone[key] };
+            manifest = resource.keep_later_credentials(manifest, &mut rollback.warnings);
+        }
+        if let (Some(current), Some(manifest)) = (current, &manifest)
+            && is_equivalent(&current.written, manifest)
+        {
+            continue;
+        }
         rollback.add(key, owner, manifest);
     }
     Ok(rollback)
@@ -122,11 +131,11 @@ impl Rollback {
     }
 }
 
-/// The resources that the revisions have changed, as they were before. `None` is a resource that did not exist.
-fn old_versions(
+/// The changes to undo, by resource and newest first.
+fn undone_changes(
     history: &History,
     target: Target,
-) -> Result<BTreeMap<&ResourceKey, Option<&Resource>>, RollbackError> {
+) -> Result<BTreeMap<&ResourceKey, Vec<PastChange<'_>>>, RollbackError> {
     let (Target::Only(number) | Target::After(number)) = target;
     let mut later: Vec<_> = history.newest_first().take_while(|revision| revision.number >= number).collect();
     let named = later.pop_if(|revision| revision.number == number).ok_or(RollbackError::Unknown(number))?;
@@ -134,17 +143,19 @@ fn old_versions(
     let is_about_keys = |revision: &PastRevision<'_>| revision.authorship.source == ChangeSource::Keys;
     later.retain(|revision| !is_about_keys(revision));
 
-    if let Target::After(_) = target {
-        // `later` is newest first, so for each key the version from before the oldest revision ends up in the map.
-        let changes = later.iter().flat_map(|revision| &revision.changes);
-        return Ok(changes.map(|change| (change.key, change.before)).collect());
+    let revisions = match target {
+        Target::After(_) => later,
+        Target::Only(_) if is_about_keys(&named) => return Err(RollbackError::Keys(number)),
+        Target::Only(_) => {
+            check_not_changed_again(history, &named, &later)?;
+            vec![named]
+        }
+    };
+    let mut changes = BTreeMap::<_, Vec<_>>::new();
+    for change in revisions.into_iter().flat_map(|revision| revision.changes) {
+        changes.entry(change.key).or_default().push(change);
     }
-    if is_about_keys(&named) {
-        return Err(RollbackError::Keys(number));
-    }
-    let versions: BTreeMap<_, _> = named.changes.iter().map(|change| (change.key, change.before)).collect();
-    check_not_changed_again(history, &named, &later)?;
-    Ok(versions)
+    Ok(changes)
 }
 
 /// Fails if undoing `named` would lose a change of one of the `later` revisions, which are newest first. A later change
