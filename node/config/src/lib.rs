@@ -47,6 +47,7 @@ mod reload;
 pub mod replacement;
 pub mod resource_map;
 pub mod revision;
+pub mod revived;
 pub mod revocation;
 pub mod revoked_keys;
 pub mod rollback;

@@ -14,6 +14,9 @@ use super::plan::Change;
 use super::records::{self, Record};
 use super::resource_map::{Difference, differences};
 
+/// The action that [`describe`] names for an offboarding.
+pub(crate) const OFFBOARDED: &str = "offboarded";
+
 /// A confirmation is stored again after this fraction of `confirmWithin`, so that most sign-ins write nothing.
 const CONFIRMATIONS_PER_PERIOD: u64 = 20;
 
@@ -153,7 +156,7 @@ impl People {
 pub(crate) fn describe(manifest: &ResourceSource) -> Option<(&'static str, String)> {
     let (loaded, _problems) = manifest.load();
     let event: Event = serde_json::from_value(records::content_of(&loaded?)?).ok()?;
-    Some((if event.undone { "readmitted" } else { "offboarded" }, format!("user {}", event.user)))
+    Some((if event.undone { "readmitted" } else { OFFBOARDED }, format!("user {}", event.user)))
 }
 
 fn find<'e>(events: &'e imbl::HashMap<String, Event>, user: &str) -> Option<&'e Event> {

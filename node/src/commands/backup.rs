@@ -8,7 +8,10 @@ use tollgate_admin_types::budgets::BudgetList;
 use tollgate_cluster::backup::{BackupKey, RestoreDirectory};
 use tollgate_cluster::identity::wrapping::Wrapping;
 use tollgate_cluster::state::archive::Digest;
-use tollgate_ledger::backup::{self, BackupOptions, BackupSource, OnMissing, Report, RestoreOptions};
+use tollgate_config::revived;
+use tollgate_ledger::backup::{
+    self, BackupOptions, BackupSource, Comparison, OnMissing, Report, RestoreOptions,
+};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -71,21 +74,43 @@ fn prepare_data(args: &RestoreArgs) -> Result<String, String> {
     let target = RestoreDirectory::begin(&data)?.with_wrapping(Wrapping { current, previous: None });
     let passphrase = args.passphrase.read()?;
     let operator = operator_name().unwrap_or_else(|| "somebody".to_owned());
-    let report = backup::restore(
-        target,
-        &RestoreOptions {
-            source: &args.source,
-            id: args.backup.as_deref(),
-            passphrase: &passphrase,
-            operator: &operator,
-            on_missing: if args.partial { OnMissing::Skip } else { OnMissing::Fail },
-        },
-    )?;
+    let options = RestoreOptions {
+        source: &args.source,
+        id: args.backup.as_deref(),
+        passphrase: &passphrase,
+        operator: &operator,
+        on_missing: if args.partial { OnMissing::Skip } else { OnMissing::Fail },
+    };
+    let report = backup::restore(target, &options)?;
+    warn_of_revived_credentials(&options, &report);
     Ok(format!(
         "restored {}\nStart the new cluster with: tollgate run --data {}{with_key}\nOther nodes join it with the token {token}\n",
         summarize(&report),
         data.display()
     ))
+}
+
+/// Warns that a restore undoes revocations, and names those that a newer backup has.
+fn warn_of_revived_credentials(options: &RestoreOptions<'_>, restored: &Report) {
+    let warn = |text: &str| super::report(&format!("tollgate: warning: {text}"));
+    let mut known_until = restored.id.clone();
+    let compared = backup::compare_with_newest(options, restored).and_then(|comparison| {
+        let Some(Comparison { restored, newest, newest_id }) = comparison else { return Ok(Vec::new()) };
+        let names = revived::credentials(&restored, &newest)?;
+        known_until = newest_id;
+        Ok(names)
+    });
+    match compared {
+        Ok(names) => {
+            for name in names {
+                warn(&format!("revoked after this backup, and valid again: {name}"));
+            }
+        }
+        Err(error) => warn(&format!("cannot compare with the newest backup: {error}")),
+    }
+    warn(&format!(
+        "keys and tokens that were revoked after the backup {known_until} are valid again; revoke them anew"
+    ));
 }
 
 /// Also prints a warning for each skipped segment.

@@ -153,3 +153,28 @@ async fn no_node_starts_after_a_failed_restore() {
         check(&["restore", &store, "--data", &data], 0, " 0 skipped").await;
     }
 }
+
+#[tokio::test]
+async fn a_restore_names_the_keys_that_a_newer_backup_has_revoked() {
+    let node =
+        Gateway::start("kind: Consumer\nmetadata: {name: ann}\nspec: {apiKeys: [{name: main, key: sk-ann}]}")
+            .await;
+    let admin = node.admin.address.to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let [store, data] =
+        ["store", "data"].map(|name| directory.path().join(name).to_str().unwrap().to_owned());
+    for consumer in ["bob", "cy"] {
+        check(&["key", "create", consumer, "--admin", &admin], 0, "sk-").await;
+    }
+    check(&["backup", &store, "--admin", &admin], 0, "wrote").await;
+    let older = files(&Path::new(&store).join("states")).remove(0);
+    check(&["key", "delete", "ann/main", "--admin", &admin], 0, "").await;
+    check(&["delete", "consumer", "bob", "--admin", &admin], 0, "").await;
+    check(&["backup", &store, "--admin", &admin], 0, "wrote").await;
+
+    let older = older.file_name().unwrap().to_str().unwrap();
+    let (code, text) =
+        Process::run(&["restore", &store, "--backup", older, "--data", &data], &[PASSPHRASE]).await;
+    let named = ["ann", "bob", "cy"].map(|name| text.contains(&format!("valid again: key default/{name}/")));
+    assert_eq!((code, named), (0, [true, true, false]), "{text}");
+}

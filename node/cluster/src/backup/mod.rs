@@ -23,6 +23,7 @@ use crate::raft::replica::Replica;
 use crate::state::State;
 use crate::state::archive::Segment;
 use crate::state::ciphertext::Ciphertext;
+use crate::state::resources::Resources;
 use crate::state::snapshot::Restored;
 
 /// The PBKDF2-HMAC-SHA256 iteration count. It is part of the backup format.
@@ -113,6 +114,16 @@ impl Backup {
     /// The cluster that the state was copied from.
     pub const fn cluster(&self) -> ClusterId {
         self.cluster
+    }
+
+    /// The configuration resources.
+    pub const fn resources(&self) -> &Resources {
+        self.state.resources()
+    }
+
+    /// The keys that decrypt the resources.
+    pub fn keyring(&self) -> Keyring {
+        Keyring::fixed(self.cluster, self.secret.clone())
     }
 
     /// The segments that complete the state. The rows of a segment that was being closed are in the state itself.

@@ -23,7 +23,7 @@ use tollgate_cluster::state::archive::Digest;
 use tollgate_upstream::store::Store;
 
 pub use self::create::{BackupOptions, BackupSource, create};
-pub use self::restore::{RestoreOptions, restore};
+pub use self::restore::{Comparison, RestoreOptions, compare_with_newest, restore};
 pub use self::schedule::{Schedule, ScheduleStatus};
 use crate::verify::{damage, finish, is_damage};
 

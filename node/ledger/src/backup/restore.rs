@@ -24,6 +24,16 @@ pub struct RestoreOptions<'a> {
     pub on_missing: OnMissing,
 }
 
+/// A restored backup, and the newest backup of the same cluster.
+pub struct Comparison {
+    /// The backup that was restored.
+    pub restored: Backup,
+    /// The newest backup.
+    pub newest: Backup,
+    /// The ID of the newest backup.
+    pub newest_id: String,
+}
+
 /// Prepares the data directory of a new cluster's first node. The caller must create `target` before it does anything
 /// else that can fail, so that no node starts as an empty cluster after a failed restore.
 pub fn restore(target: RestoreDirectory, options: &RestoreOptions<'_>) -> Result<Report, String> {
@@ -58,6 +68,25 @@ pub fn restore(target: RestoreDirectory, options: &RestoreOptions<'_>) -> Result
     };
     target.finish(backup, &entry)?;
     Ok(report)
+}
+
+/// Reads the backup that `report` describes and its cluster's newest one. Returns `None` if they are the same.
+pub fn compare_with_newest(
+    options: &RestoreOptions<'_>,
+    report: &Report,
+) -> Result<Option<Comparison>, String> {
+    let store = Store::open(options.source)?;
+    let mut ids = manifest::list(&store)?;
+    while let Some(newest_id) = id::newest(&ids).filter(|id| **id != report.id).cloned() {
+        let failed = |error| format!("backup {newest_id}: {error}");
+        if Manifest::read(&store, &newest_id).map_err(failed)?.cluster == report.cluster.to_string() {
+            let newest = read_state(&store, &newest_id, options.passphrase).map_err(failed)?;
+            let restored = read_state(&store, &report.id, options.passphrase)?;
+            return Ok(Some(Comparison { restored, newest, newest_id }));
+        }
+        ids.retain(|id| *id != newest_id);
+    }
+    Ok(None)
 }
 
 fn read_state(store: &Store, id: &str, passphrase: &str) -> Result<Backup, String> {
