@@ -33,7 +33,7 @@ fn main() -> ExitCode {
         Command::History(settings) => commands::history::history(&settings),
         Command::Rollback(settings) => commands::history::rollback(&settings),
         Command::Apply(settings) => commands::resources::apply(&settings),
-        Command::Get(settings) => commands::resources::get(&settings),
+        Command::Get(settings) => commands::get::get(&settings),
         Command::Delete(settings) => commands::resources::delete(&settings),
         Command::Status(args) => commands::status::run(&args),
         Command::Top(settings) => commands::top::top(&settings),

@@ -229,6 +229,7 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
                 ("status", _) => "=5xx".to_owned(),
                 ("min-cost" | "min-duration-ms", _) => "=5".to_owned(),
                 ("before", "string") => "=1-a".to_owned(),
+                ("after", _) => "=".to_owned(),
                 ("kind", _) if path == "/v1/requests" => "=any".to_owned(),
                 ("time_zone", _) => "=UTC".to_owned(),
                 (_, "integer") => "=1".to_owned(),

@@ -15,7 +15,7 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
 use super::admin_request::AdminRequest;
-use super::listing::Listing;
+use super::listing::{Listing, Page};
 use super::missing_regions;
 use super::reply::{Json, JsonResult};
 use super::selection::Selection;
@@ -70,13 +70,14 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     }
 
     let erased = ErasedNames::read(&admin.gateway.history.cluster);
-    let page = listing.page(&listed).map(|entry| {
+    let Page { entries, next } = listing.page(&listed, |entry| entry.id)?;
+    let page = entries.iter().map(|entry| {
         let reserved =
             replica.with_state(|state| state.quota().reserved(entry.id).cloned().unwrap_or_default());
         budget_status(entry, &erased, reserved, now)
     });
     let missing_regions = missing_regions::in_replica(&admin.gateway.member);
-    Ok(Json(BudgetList { budgets: page.collect(), total: listed.len(), missing_regions }))
+    Ok(Json(BudgetList { budgets: page.collect(), total: listed.len(), next, missing_regions }))
 }
 
 /// The smallest capacity of the buckets that the selected callers would use in a budget, or `None` if they would use

@@ -1,5 +1,6 @@
 //! Budget forecasts: spending history and projection for each bucket.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
 
 use super::admin_request::AdminRequest;
-use super::listing::{self, Listing};
+use super::listing::{self, Listing, Page};
 use super::params::{Parameter, Values, pairs};
 use super::reply::{Json, JsonResult};
 use super::selection::Selection;
@@ -24,7 +25,12 @@ const DEFAULT_LIMIT: usize = 200;
 pub(super) fn parameters() -> Vec<Parameter> {
     let unused =
         Parameter::new("unused", Values::Boolean, "Also list the buckets of known callers without usage.");
-    listing::parameters().into_iter().chain([unused]).collect()
+    let order = Parameter::new(
+        "order",
+        Values::OneOf(&["usage", "name"]),
+        "By default, the most used buckets come first. With `name`, usage moves no bucket to another page.",
+    );
+    listing::parameters().into_iter().chain([unused, order]).collect()
 }
 
 /// Handles `/v1/budgets/forecast`.
@@ -55,13 +61,16 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     all.retain(|usage| {
         listing.matches_search(|| format!("{} {}", usage.budget.name, usage.describe(&erased)))
     });
-    all.sort_by(|one, other| {
-        let most_used_first = other.spent_millionths().cmp(&one.spent_millionths());
-        most_used_first.then_with(|| bucket_name(one).cmp(bucket_name(other)))
-    });
+    let is_by_name = pairs(uri.query()).iter().any(|(name, value)| name == "order" && value == "name");
+    let sort_key = |usage: &BucketUsage| {
+        let used = if is_by_name { 0 } else { usage.spent_millionths() };
+        (Reverse(used), bucket_name(usage).clone())
+    };
+    all.sort_by_cached_key(sort_key);
 
-    let buckets = listing.page(&all).map(|one| bucket_forecast(cluster, one, &erased)).collect();
-    Ok(Json(Forecast { now_ms: clock::stamp().0, total: all.len(), buckets }))
+    let Page { entries, next } = listing.page(&all, sort_key)?;
+    let buckets = entries.iter().map(|one| bucket_forecast(cluster, one, &erased)).collect();
+    Ok(Json(Forecast { now_ms: clock::stamp().0, total: all.len(), next, buckets }))
 }
 
 fn bucket_name(BucketUsage { bucket: (_, name), .. }: &BucketUsage) -> &BucketName {

@@ -22,7 +22,7 @@ use tollgate_crds::{Kind, Problem, Severity};
 
 use super::admin_request::{AdminRequest, RequestBody};
 use super::change::{ChangeOptions, ChangeRequest, Manifests, change};
-use super::listing::Listing;
+use super::listing::{self, Listing, Page};
 use super::params::{Parameter, Values, only, pairs};
 use super::principal::{Credential, Principal};
 use super::reply::{Content, JSON, Json, JsonResult};
@@ -30,7 +30,7 @@ use super::reply::{Content, JSON, Json, JsonResult};
 /// The maximum size of a request body.
 const MAX_BODY_BYTES: usize = 64 << 20;
 
-pub(super) const LIST_PARAMETERS: [Parameter; 4] = [
+pub(super) const LIST_PARAMETERS: [Parameter; 5] = [
     Parameter::new("search", Values::Text, "Only resources whose name contains all of these words."),
     Parameter::new("kind", Values::Text, "Only resources of this kind."),
     Parameter::new(
@@ -38,7 +38,8 @@ pub(super) const LIST_PARAMETERS: [Parameter; 4] = [
         Values::PositiveInteger,
         "The size of a page. By default, all resources are on one page.",
     ),
-    Parameter::new("page", Values::PositiveInteger, "The page to return. The first is 1."),
+    listing::AFTER,
+    listing::PAGE,
 ];
 pub(super) const CHANGE_PARAMETERS: [Parameter; 3] = [
     Parameter::new("dry-run", Values::Boolean, "Validate the change without storing it."),
@@ -163,9 +164,10 @@ pub(super) async fn list(
 ) -> JsonResult<ResourceList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
 
-    // `Listing` has parsed `limit`, `page` and `search`. Remove them from the query: the function `only` then returns
-    // the value of `kind`, and fails on any other parameter.
-    let is_listing = |pair: &str| ["limit=", "page=", "search="].iter().any(|name| pair.starts_with(name));
+    // `Listing` has parsed `limit`, `page`, `after` and `search`. Remove them from the query: the function `only`
+    // then returns the value of `kind`, and fails on any other parameter.
+    let is_listing =
+        |pair: &str| ["limit=", "page=", "after=", "search="].iter().any(|name| pair.starts_with(name));
     let others = uri.query().unwrap_or_default().split('&').filter(|pair| !is_listing(pair));
     let kind = only(Some(&others.collect::<Vec<_>>().join("&")), "kind", |_, kind| Ok(kind.to_owned()));
     let kind = kind.map_err(ApiError::bad_request)?;
@@ -173,19 +175,28 @@ pub(super) async fn list(
     let active = admin.gateway.config.latest();
     let resources = &active.view.resources;
     let mut all: Vec<_> = match kind {
-        Some(kind) => known_kinds(&kind).flat_map(|known| of_kind(resources, known.kind)).collect(),
+        Some(kind) => {
+            let known = known_kinds(&kind).next();
+            known.into_iter().flat_map(|known| of_kind(resources, known.kind)).collect()
+        }
         None => resources.iter().collect(),
     };
     all.retain(|(key, _)| listing.matches_search(|| format!("{}/{}", key.namespace, key.name)));
+    let Page { entries, next } = listing.page(&all, |(key, _)| ResourceKey::clone(key))?;
 
     let mut problems: HashMap<&str, Vec<&Problem>> = HashMap::new();
     for problem in &active.problems {
         problems.entry(&problem.resource).or_default().push(problem);
     }
-    let page = listing.page(&all).map(|(key, stored)| {
+    let page = entries.iter().map(|(key, stored)| {
         resource_status(problems.remove(&*name_of(key)).unwrap_or_default(), &principal, key, stored)
     });
-    Ok(Json(ResourceList { revision: active.view.revision, resources: page.collect(), total: all.len() }))
+    Ok(Json(ResourceList {
+        revision: active.view.revision,
+        resources: page.collect(),
+        total: all.len(),
+        next,
+    }))
 }
 
 /// The resource kinds that match the name that a client has given.

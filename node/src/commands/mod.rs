@@ -11,6 +11,7 @@ pub(crate) mod crds;
 pub(crate) mod doctor;
 pub(crate) mod explain;
 mod forms;
+pub(crate) mod get;
 pub(crate) mod guardrail;
 pub(crate) mod help;
 pub(crate) mod history;

@@ -1,26 +1,20 @@
-//! `tollgate apply`, `diff`, `get` and `delete`: manage resources through a node's admin API.
+//! `tollgate apply`, `diff` and `delete`: manage resources through a node's admin API.
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
-use tollgate_admin_types::resources::{
-    ChangeResult, ConfigProblem, DIFF_PATH, Location, PATH, ResourceList, ResourceStatus, WRITTEN_MEDIA_TYPE,
-    is_kind,
-};
+use tollgate_admin_types::resources::{ChangeResult, DIFF_PATH, PATH, WRITTEN_MEDIA_TYPE};
 use tollgate_config::{self as config, batches};
-use tollgate_crds::{Loaded, ResourceSource, Severity, kinds};
+use tollgate_crds::{Loaded, ResourceSource, Severity};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::changes::{UNCHANGED, format_result};
-use super::output::{align, cell, fetch, parse_response, print_result, sanitize};
+use super::output::{parse_response, print_result, sanitize};
 use super::{fail, print};
-use crate::settings::{AdminArgs, Apply, Delete, Diff, Get, Output};
+use crate::settings::{AdminArgs, Apply, Delete, Diff};
 
-const PAGE_RESOURCES: usize = 20_000;
 /// The exit status of `diff` after an error. As with `kubectl diff`, 1 means that there are differences.
 const DIFF_FAILED: u8 = 2;
 
@@ -132,78 +126,6 @@ pub(crate) fn delete(settings: &Delete) -> ExitCode {
     ))
 }
 
-pub(crate) fn get(settings: &Get) -> ExitCode {
-    let Get { target, kind, name, output } = settings;
-    if let Some(kind) = kind
-        && !kinds().iter().any(|one| is_kind(kind, one.kind))
-    {
-        let names: Vec<&str> = kinds().iter().map(|one| one.kind).collect();
-        return fail(&format!("unknown kind `{kind}`; expected one of {}", names.join(", ")));
-    }
-
-    let all = match (kind, name) {
-        (Some(kind), Some(name)) => fetch(target, &path(target, kind, name)).map(|one| vec![one]),
-        (Some(kind), None) => fetch_list(target, &format!("{PATH}?kind={}&", escape_segment(kind))),
-        (None, _) => fetch_list(target, &format!("{PATH}?")),
-    };
-    let all = match all {
-        Ok(all) => all,
-        Err(message) => return fail(&message),
-    };
-
-    match output {
-        Some(Output::Json) if name.is_some() => print(&format!("{:#}\n", all[0].object)),
-        Some(Output::Json) => {
-            let objects: Vec<&Value> = all.iter().map(|one| &one.object).collect();
-            let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
-            print(&format!("{list:#}\n"))
-        }
-        Some(Output::Yaml) => {
-            let documents: Vec<String> = all.iter().map(|one| tollgate_crds::yaml_of(&one.object)).collect();
-            print(&documents.join("---\n"))
-        }
-        Some(Output::Name) => {
-            let line = |one: &ResourceStatus| format!("{} {}\n", one.kind, qualified_name(one));
-            print(&all.iter().map(line).collect::<Vec<_>>().concat())
-        }
-        None => print(&format_resources(&all)),
-    }
-}
-
-/// Formats the table of resources, followed by their problems.
-fn format_resources(all: &[ResourceStatus]) -> String {
-    let rows = all.iter().map(|one| json!([one.kind, one.namespace, one.name, one.source, one.status]));
-    let table = align(&["KIND", "NAMESPACE", "NAME", "SOURCE", "STATUS"], rows);
-    let problems: Vec<String> = all.iter().flat_map(|one| &one.problems).map(format_problem).collect();
-    if problems.is_empty() { table } else { format!("{table}\n{}\n", problems.join("\n")) }
-}
-
-/// Fetches all pages of a list, and shows the progress on a terminal. `path` ends where a parameter can start.
-fn fetch_list(target: &AdminArgs, path: &str) -> Result<Vec<ResourceStatus>, String> {
-    let mut all: Vec<ResourceStatus> = Vec::new();
-    for page in 1_usize.. {
-        let mut response = fetch(target, &format!("{path}limit={PAGE_RESOURCES}&page={page}"));
-        if response.is_err() && page == 1 {
-            // Older nodes refuse these parameters.
-            response = fetch(target, path.trim_end_matches(['?', '&']));
-        }
-        let ResourceList { resources, total, .. } = response?;
-
-        all.extend(resources);
-        if page * PAGE_RESOURCES >= total {
-            break;
-        }
-        if std::io::stderr().is_terminal() {
-            eprintln!("{} of {total} resources", all.len());
-        }
-    }
-    // A resource that is created meanwhile moves another one to the next page, where it is listed a second time.
-    all.dedup_by(|one, other| {
-        one.kind == other.kind && one.namespace == other.namespace && one.name == other.name
-    });
-    Ok(all)
-}
-
 /// Loads resources from files and substitutes environment variables. Reports problems before any request is sent.
 fn read(files: &[PathBuf], variable: &dyn Fn(&str) -> Option<String>) -> Result<Vec<Loaded>, String> {
     let mut loaded = Vec::new();
@@ -254,7 +176,7 @@ pub(super) fn print_changes(response: Result<String, String>) -> ExitCode {
 
 /// Returns a resource's API path. `name` is `NAMESPACE/NAME`, a name in the `default` namespace, or a cluster-scoped
 /// name.
-fn path(target: &AdminArgs, kind: &str, name: &str) -> String {
+pub(super) fn path(target: &AdminArgs, kind: &str, name: &str) -> String {
     let (namespace, bare) = name.split_once('/').unwrap_or(("default", name));
     let cluster_scoped = format!("{PATH}/{}/{}", escape_segment(kind), escape_segment(bare));
     // Only the node knows which kinds are cluster-scoped.
@@ -264,22 +186,8 @@ fn path(target: &AdminArgs, kind: &str, name: &str) -> String {
     format!("{PATH}/{}/{}/{}", escape_segment(kind), escape_segment(namespace), escape_segment(bare))
 }
 
-fn qualified_name(ResourceStatus { namespace, name, .. }: &ResourceStatus) -> String {
-    if namespace.is_empty() { name.clone() } else { format!("{namespace}/{name}") }
-}
-
-fn format_problem(ConfigProblem { resource, field, value, expected, at, .. }: &ConfigProblem) -> String {
-    let location = match at {
-        Some(Location { file, line }) => format!("{}:{line}: ", cell(file)),
-        None => String::new(),
-    };
-    let field = if field.is_empty() { String::new() } else { format!("{field}: ") };
-    let got = if value.is_empty() { String::new() } else { format!(", got {value}") };
-    format!("{location}{resource}: {field}expected {expected}{got}")
-}
-
 /// Percent-encodes a path segment.
-fn escape_segment(text: &str) -> String {
+pub(super) fn escape_segment(text: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, ESCAPED).to_string()
 }

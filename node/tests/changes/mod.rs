@@ -4,6 +4,7 @@ mod editor;
 mod files;
 mod history;
 mod later_keys;
+mod lists;
 mod messages;
 mod previews;
 mod seeded;

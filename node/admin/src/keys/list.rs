@@ -12,7 +12,7 @@ use tollgate_ratelimit::quota_state::rows::{Column, Granularity, TimePeriod};
 use super::short_name;
 use crate::Admin;
 use crate::admin_request::AdminRequest;
-use crate::listing::Listing;
+use crate::listing::{Listing, Page};
 use crate::names::Kind;
 use crate::reply::{Json, JsonResult};
 
@@ -40,12 +40,14 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
         listing.filters.iter().all(|filter| matches(filter, record)) && listing.matches_search(text)
     });
     keys.sort_by(|(one, _), (other, _)| one.key.cmp(&other.key));
+    let Page { entries, next } =
+        listing.page(&keys, |(record, revoked)| (record.key.to_string(), *revoked))?;
 
     // List keys even if the ledger query fails, because an operator may need to revoke one.
     let last = last_used(&admin, principal.scope())
         .inspect_err(|error| tracing::warn!("cannot determine when keys were last used: {error}"))
         .unwrap_or_default();
-    let statuses = listing.page(&keys).map(|(record, revoked)| KeyStatus {
+    let statuses = entries.iter().map(|(record, revoked)| KeyStatus {
         consumer: record.consumer.full_name.clone(),
         team: record.consumer.team.clone(),
         user: record.consumer.user.clone(),
@@ -56,7 +58,7 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
         // A key lapses if its user has not signed in for too long.
         lapsed: config.check_user(record, person::is_own_consumer) == Err(Inactive::Lapsed),
     });
-    Ok(Json(KeyList { total: keys.len(), keys: statuses.collect() }))
+    Ok(Json(KeyList { total: keys.len(), next, keys: statuses.collect() }))
 }
 
 /// A filter on the team, user or consumer compares that name. A filter on the model asks whether the key may use it.

@@ -20,14 +20,15 @@ use super::Admin;
 use super::admin_request::AdminRequest;
 use super::cluster_health::ClusterHealth;
 use super::forms::{self, Written};
-use super::listing::Listing;
+use super::listing::{self, Listing};
 use super::params::{Parameter, Values};
 use super::reply::{Json, JsonResult};
 
-pub(super) const LIST_PARAMETERS: [Parameter; 3] = [
+pub(super) const LIST_PARAMETERS: [Parameter; 4] = [
     Parameter::new("search", Values::Text, "Only entries whose name or backends contain all of these words."),
     Parameter::new("limit", Values::PositiveInteger, "The size of a page. By default, there is one page."),
-    Parameter::new("page", Values::PositiveInteger, "The page to return. The first is 1."),
+    listing::AFTER,
+    listing::PAGE,
 ];
 
 /// A form that edits routes.
@@ -48,10 +49,15 @@ pub(super) async fn list(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonR
             backends.chain([entry.name.as_str()]).collect::<Vec<_>>().join(" ")
         })
     });
-    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    let sort_key = |entry: &table::Entry| {
+        let route = &table.routes[entry.route].name;
+        (entry.name.clone(), route.namespace.clone(), route.name.clone(), entry.rule)
+    };
+    entries.sort_by_cached_key(sort_key);
+    let page = listing.page(&entries, sort_key)?;
 
     let mut models = Vec::new();
-    for entry in listing.page(&entries) {
+    for entry in page.entries {
         let route = &table.routes[entry.route];
         let mut targets = Vec::new();
         for target in &entry.targets {
@@ -74,7 +80,7 @@ pub(super) async fn list(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonR
             targets,
         });
     }
-    Ok(Json(RoutingList { models, total: entries.len() }))
+    Ok(Json(RoutingList { models, total: entries.len(), next: page.next }))
 }
 
 /// Handles `POST /v1/routing`.

@@ -11,7 +11,7 @@ use super::edit::key_of;
 use super::limits::{Holder, TeamBudget};
 use crate::admin_request::AdminRequest;
 use crate::forms;
-use crate::listing::Listing;
+use crate::listing::{Listing, Page};
 use crate::names::Kind;
 use crate::principal::Principal;
 use crate::reply::{Json, JsonResult};
@@ -28,8 +28,9 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     let config = admin.gateway.config.latest();
     let mut teams = visible_teams(&config, &principal, &mut listing);
     teams.retain(|team| listing.matches_search(|| team.name.to_owned()));
-    let page = listing.page(&teams).map(|team| status(team, &config, &principal));
-    Ok(Json(TeamList { teams: page.collect(), total: teams.len() }))
+    let Page { entries, next } = listing.page(&teams, |team| team.name.to_owned())?;
+    let page = entries.iter().map(|team| status(team, &config, &principal));
+    Ok(Json(TeamList { teams: page.collect(), total: teams.len(), next }))
 }
 
 /// Handles `/v1/teams/members`.
@@ -48,12 +49,13 @@ pub(crate) async fn members(
     }
     let found: Vec<_> =
         by_user.into_iter().filter(|(user, _)| listing.matches_search(|| (*user).to_owned())).collect();
-    let page = listing.page(&found).map(|(user, consumers)| TeamMember {
+    let Page { entries, next } = listing.page(&found, |(user, _)| (*user).to_owned())?;
+    let page = entries.iter().map(|(user, consumers)| TeamMember {
         user: (*user).to_owned(),
         consumers: consumers.iter().map(|consumer| consumer.full_name.clone()).collect(),
         key_count: key_count(&config, consumers),
     });
-    Ok(Json(MemberList { members: page.collect(), total: found.len() }))
+    Ok(Json(MemberList { members: page.collect(), total: found.len(), next }))
 }
 
 /// The teams that the caller may see and that pass the filter on the team, ordered by name.

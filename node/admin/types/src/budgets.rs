@@ -20,6 +20,9 @@ pub struct BudgetList {
     pub budgets: Vec<BudgetStatus>,
     /// The number of budgets on all pages.
     pub total: usize,
+    /// The value of `after` for the next page. Omitted on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     /// The regions whose recent usage is not included. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing_regions: Vec<MissingRegion>,

@@ -13,6 +13,9 @@ pub struct Forecast {
     pub now_ms: u64,
     /// The number of buckets on all pages.
     pub total: usize,
+    /// The value of `after` for the next page. Omitted on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     pub buckets: Vec<BucketForecast>,
 }
 

@@ -74,6 +74,9 @@ pub struct AddedKey {
 pub struct KeyList {
     /// The number of keys on all pages.
     pub total: usize,
+    /// The value of `after` for the next page. Omitted on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     pub keys: Vec<KeyStatus>,
 }
 

@@ -21,6 +21,9 @@ pub struct ResourceList {
     pub resources: Vec<ResourceStatus>,
     /// The number of resources on all pages.
     pub total: usize,
+    /// The value of `after` for the next page. Omitted on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }
 
 /// A stored resource and its problems.

@@ -12,6 +12,9 @@ pub struct RoutingList {
     pub models: Vec<ModelRouting>,
     /// The number of entries on all pages.
     pub total: usize,
+    /// The value of `after` for the next page. Omitted on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }
 
 /// A name that clients can request, in one rule of a route.

@@ -23,6 +23,9 @@ pub struct TeamList {
     pub teams: Vec<TeamStatus>,
     /// The number of teams on all pages.
     pub total: usize,
+    /// The value of `after` for the next page. Omitted on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }
 
 /// A team that has a Team resource or a Consumer.
@@ -94,6 +97,9 @@ pub struct MemberList {
     pub members: Vec<TeamMember>,
     /// The number of members on all pages.
     pub total: usize,
+    /// The value of `after` for the next page. Omitted on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }
 
 /// A user who has a Consumer in a team.
