@@ -9,7 +9,7 @@ use super::{Applied, UnsupportedFormat};
 
 /// The newest data format (proposals, state and snapshots) that this version supports. A cluster uses the format that
 /// it was created with or upgraded to, and every node must support it.
-pub const FORMAT: u32 = 9;
+pub const FORMAT: u32 = 10;
 
 /// The maximum size of a certificate or an encrypted secret.
 pub const MAX_SECRET_BYTES: usize = 16 << 10;

@@ -321,7 +321,7 @@ fn newer_snapshot_format_is_reported() {
     assert!(why.may_be_intact(), "no fallback to an older snapshot");
     assert_eq!(
         why.to_string(),
-        "the cluster uses data format 10, but this version supports up to 9: upgrade Tollgate"
+        "the cluster uses data format 11, but this version supports up to 10: upgrade Tollgate"
     );
 }
 
