@@ -49,7 +49,7 @@ use self::history::History;
 use self::keys::{KeyChange, Keys, NewAuthority, Rotation};
 use self::nodes::{NodeRemoval, Nodes, Registration};
 use self::resources::{Capacity, Resources};
-use self::revisions::{RecordedEdit, Revisions};
+use self::revisions::{Limits, RecordedEdit, Revisions};
 
 pub use self::proposal::{Applied, Proposal};
 pub use self::refused::Refused;
@@ -220,7 +220,8 @@ impl State {
     fn apply_recorded_edit(&mut self, index: u64, edit: &RecordedEdit) -> Result<Applied, Refused> {
         let revision = edit.revision(index, &self.resources);
         let applied = self.resources.edit(index, &edit.edits, self.capacity())?;
-        self.revisions.push(revision);
+        let is_separate = self.has_format(revisions::SEPARATE_LIMITS_FORMAT);
+        self.revisions.push(revision, if is_separate { Limits::Separate } else { Limits::Shared });
         for entry in &edit.audit {
             self.history.audit(entry);
         }

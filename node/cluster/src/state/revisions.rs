@@ -4,8 +4,11 @@
 //! value is not stored again: it is the previous value in the next revision that changed the same resource, or else the
 //! current value in the resource store. A revision that only creates resources, such as a large import, therefore
 //! stores little more than their keys.
+//!
+//! Any member can change their own keys, so those revisions have limits of their own. Evicting one leaves a gap, and
+//! the revision before the gap then takes over the values that it wrote.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
 use std::sync::Arc;
 
@@ -19,6 +22,8 @@ use super::resources::{Edit, Manifest, Resource, ResourceKey, Resources};
 
 /// The first data format that keeps revisions.
 pub const SINCE_FORMAT: u32 = 9;
+/// The first data format in which key changes do not count towards the limits of other revisions.
+pub const SEPARATE_LIMITS_FORMAT: u32 = 10;
 /// The oldest revisions are evicted beyond this number, or beyond [`MAX_BYTES`]. The newest is always kept.
 pub const MAX_REVISIONS: usize = 10_000;
 /// The total size of the keys and manifests in all revisions.
@@ -28,6 +33,8 @@ pub const MAX_BYTES: u64 = 16 << 20;
 /// header, because an item must fit into one chunk.
 pub(super) const HEADERS: u8 = 153;
 pub(super) const CHANGES: u8 = 154;
+/// Since data format 10.
+pub(super) const RESULTS: u8 = 156;
 
 /// A proposal that changes resources atomically, and records that as a revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +85,8 @@ pub struct Revision {
     pub authorship: Authorship,
     /// The resources that it has created, changed or deleted.
     pub changes: Vec<Replaced>,
+    /// The new values of those resources whose next revision was evicted. `None` is a deletion.
+    pub results: BTreeMap<ResourceKey, Option<Arc<Resource>>>,
 }
 
 /// A resource as it was before a revision.
@@ -94,7 +103,21 @@ pub struct Replaced {
 pub struct Revisions {
     /// Oldest first.
     all: VecDeque<Arc<Revision>>,
-    /// The sum of [`Replaced::size`] over all changes.
+    key_changes: Size,
+    others: Size,
+}
+
+/// Whether key changes and other revisions count towards the same limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Limits {
+    Shared,
+    Separate,
+}
+
+/// The total size of some revisions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Size {
+    count: usize,
     bytes: u64,
 }
 
@@ -111,7 +134,7 @@ impl RecordedEdit {
         }
         let mut authorship = self.authorship.clone();
         truncate(&mut authorship.by);
-        Revision { number: index, authorship, changes }
+        Revision { number: index, authorship, changes, results: BTreeMap::new() }
     }
 }
 
@@ -122,14 +145,60 @@ impl Revisions {
     }
 
     /// Adds a revision, unless it has no changes.
-    pub(super) fn push(&mut self, revision: Revision) {
+    pub(super) fn push(&mut self, revision: Revision, limits: Limits) {
         if revision.changes.is_empty() {
             return;
         }
-        self.bytes += revision.size();
+        self.size_of(revision.authorship.source).add(&revision);
         self.all.push_back(Arc::new(revision));
-        while self.all.len() > MAX_REVISIONS || (self.bytes > MAX_BYTES && self.all.len() > 1) {
-            self.bytes -= self.all.pop_front().map_or(0, |evicted| evicted.size());
+
+        while limits == Limits::Separate && self.key_changes.exceeds_limits() {
+            self.evict_key_change();
+        }
+        // This also evicts older key changes: a rollback to one of them would miss the revisions in the gap.
+        while self.limited_size(limits).exceeds_limits()
+            && let Some(evicted) = self.all.pop_front()
+        {
+            self.size_of(evicted.authorship.source).subtract(&evicted);
+        }
+    }
+
+    /// The size that decides whether the oldest revision is evicted.
+    const fn limited_size(&self, limits: Limits) -> Size {
+        match limits {
+            Limits::Separate => self.others,
+            Limits::Shared => Size {
+                count: self.others.count + self.key_changes.count,
+                bytes: self.others.bytes + self.key_changes.bytes,
+            },
+        }
+    }
+
+    fn size_of(&mut self, source: ChangeSource) -> &mut Size {
+        if source == ChangeSource::Keys { &mut self.key_changes } else { &mut self.others }
+    }
+
+    /// Evicts the oldest key change, and hands each value that it replaced to the revision that wrote the value.
+    fn evict_key_change(&mut self) {
+        let position = self.all.iter().position(|revision| revision.authorship.source == ChangeSource::Keys);
+        let position = position.expect("key changes exceed their limits");
+        let evicted = self.all.remove(position).expect("the position was just found");
+        self.key_changes.subtract(&evicted);
+
+        let mut replaced: BTreeMap<_, _> =
+            evicted.changes.iter().map(|change| (&change.key, &change.before)).collect();
+        for earlier in self.all.range_mut(..position).rev() {
+            if replaced.is_empty() {
+                return;
+            }
+            let written: Vec<_> =
+                earlier.changes.iter().filter_map(|change| replaced.remove_entry(&change.key)).collect();
+            for (key, value) in written {
+                if !earlier.results.contains_key(key) {
+                    self.others.bytes += stored_bytes(key, value.as_deref());
+                    Arc::make_mut(earlier).results.insert(key.clone(), value.clone());
+                }
+            }
         }
     }
 
@@ -139,15 +208,22 @@ impl Revisions {
         convert: impl Fn(&ResourceKey, &Ciphertext) -> Result<Ciphertext, String>,
     ) -> Result<(), String> {
         for revision in &mut self.all {
-            for Replaced { key, before } in &mut Arc::make_mut(revision).changes {
-                if let Some(resource) = before
+            let Revision { changes, results, .. } = Arc::make_mut(revision);
+            let replaced = changes.iter_mut().map(|Replaced { key, before }| (&*key, before));
+            for (key, value) in replaced.chain(results) {
+                if let Some(resource) = value
                     && let Manifest::Encrypted(old) = &resource.manifest
                 {
                     Arc::make_mut(resource).manifest = Manifest::Encrypted(convert(key, old)?);
                 }
             }
         }
-        self.bytes = self.all.iter().map(|revision| revision.size()).sum();
+
+        self.key_changes = Size::default();
+        self.others = Size::default();
+        for revision in self.all.clone() {
+            self.size_of(revision.authorship.source).add(&revision);
+        }
         Ok(())
     }
 
@@ -159,50 +235,79 @@ impl Revisions {
         for revision in &self.all {
             revision.changes.iter().try_for_each(|change| out.item(CHANGES, &(revision.number, change)))?;
         }
+        for revision in &self.all {
+            revision.results.iter().try_for_each(|result| out.item(RESULTS, &(revision.number, result)))?;
+        }
         Ok(())
     }
 
-    /// Restores a chunk of [`HEADERS`] or [`CHANGES`].
+    /// Restores a chunk of [`HEADERS`], [`CHANGES`] or [`RESULTS`].
     pub(super) fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         if chunk.section == HEADERS {
             for (number, authorship) in chunk.items()? {
-                self.all.push_back(Arc::new(Revision { number, authorship, changes: Vec::new() }));
+                let revision = Revision { number, authorship, changes: Vec::new(), results: BTreeMap::new() };
+                self.size_of(revision.authorship.source).add(&revision);
+                self.all.push_back(Arc::new(revision));
             }
             return Ok(());
         }
-        for (number, change) in chunk.items::<(u64, Replaced)>()? {
+        for (number, (key, value)) in chunk.items::<(u64, (ResourceKey, Option<Arc<Resource>>))>()? {
             let position = self.all.binary_search_by_key(&number, |revision| revision.number);
             let position = position.map_err(|_| chunk.unknown())?;
-            self.bytes += change.size();
-            Arc::make_mut(&mut self.all[position]).changes.push(change);
+            let source = self.all[position].authorship.source;
+            self.size_of(source).bytes += stored_bytes(&key, value.as_deref());
+            let revision = Arc::make_mut(&mut self.all[position]);
+            if chunk.section == CHANGES {
+                revision.changes.push(Replaced { key, before: value });
+            } else {
+                revision.results.insert(key, value);
+            }
         }
         Ok(())
     }
 }
 
 impl Revision {
-    fn size(&self) -> u64 {
-        self.changes.iter().map(Replaced::size).sum()
+    fn bytes(&self) -> u64 {
+        let replaced = self.changes.iter().map(|change| (&change.key, &change.before));
+        replaced.chain(&self.results).map(|(key, value)| stored_bytes(key, value.as_deref())).sum()
     }
 }
 
-impl Replaced {
-    fn size(&self) -> u64 {
-        let ResourceKey { group, kind, namespace, name } = &self.key;
-        let key_bytes = group.len() + kind.len() + namespace.len() + name.len();
-        key_bytes as u64 + self.before.as_ref().map_or(0, |resource| resource.manifest.size())
+impl Size {
+    fn add(&mut self, revision: &Revision) {
+        self.count += 1;
+        self.bytes += revision.bytes();
     }
+
+    fn subtract(&mut self, revision: &Revision) {
+        self.count -= 1;
+        self.bytes -= revision.bytes();
+    }
+
+    const fn exceeds_limits(self) -> bool {
+        self.count > MAX_REVISIONS || (self.bytes > MAX_BYTES && self.count > 1)
+    }
+}
+
+/// The size of one version of a resource.
+fn stored_bytes(key: &ResourceKey, value: Option<&Resource>) -> u64 {
+    let ResourceKey { group, kind, namespace, name } = key;
+    let key_bytes = group.len() + kind.len() + namespace.len() + name.len();
+    key_bytes as u64 + value.map_or(0, |resource| resource.manifest.size())
 }
 
 #[cfg(test)]
 mod tests {
+    use tollgate_ratelimit::wire::snapshot::Reader;
+
     use super::*;
 
     fn revision(number: u64, bytes: usize) -> Revision {
         let before = Resource { revision: 1, manifest: Manifest::Plain(vec![0; bytes]) };
         let change = Replaced { key: ResourceKey::first_of("", "Secret"), before: Some(Arc::new(before)) };
         let authorship = Authorship { at: Timestamp(0), by: String::new(), source: ChangeSource::Api };
-        Revision { number, authorship, changes: vec![change] }
+        Revision { number, authorship, changes: vec![change], results: BTreeMap::new() }
     }
 
     #[test]
@@ -210,14 +315,67 @@ mod tests {
         let oldest = |revisions: &Revisions| revisions.all().next().map(|revision| revision.number);
         let mut revisions = Revisions::default();
         for number in 1..=10_002 {
-            revisions.push(revision(number, 10));
+            revisions.push(revision(number, 10), Limits::Separate);
         }
         assert_eq!(oldest(&revisions), Some(3));
 
-        revisions.push(revision(20_000, 9 << 20));
-        revisions.push(revision(20_001, 9 << 20));
+        revisions.push(revision(20_000, 9 << 20), Limits::Separate);
+        revisions.push(revision(20_001, 9 << 20), Limits::Separate);
         assert_eq!(oldest(&revisions), Some(20_001));
-        revisions.push(revision(20_002, 17 << 20));
+        revisions.push(revision(20_002, 17 << 20), Limits::Separate);
         assert_eq!(oldest(&revisions), Some(20_002), "the newest is kept whatever its size");
+    }
+
+    fn key_change(number: u64, bytes: usize) -> Revision {
+        let mut revision = revision(number, bytes);
+        revision.authorship.source = ChangeSource::Keys;
+        revision
+    }
+
+    fn numbers(revisions: &Revisions) -> Vec<u64> {
+        revisions.all().map(|revision| revision.number).collect()
+    }
+
+    fn after_key_changes(limits: Limits) -> Revisions {
+        let mut revisions = Revisions::default();
+        revisions.push(revision(1, 10), limits);
+        revisions.push(key_change(2, 20), limits);
+        for number in 3..=6 {
+            revisions.push(key_change(number, 7 << 20), limits);
+        }
+        revisions
+    }
+
+    #[test]
+    fn key_changes_evict_only_key_changes() {
+        assert_eq!(numbers(&after_key_changes(Limits::Shared)), [5, 6], "as in data format 9");
+        let mut revisions = after_key_changes(Limits::Separate);
+        assert_eq!(numbers(&revisions), [1, 5, 6]);
+        let written: Vec<_> = revisions.all[0].results.values().cloned().collect();
+        assert_eq!(written, [key_change(2, 20).changes.remove(0).before]);
+
+        revisions.push(revision(7, 9 << 20), Limits::Separate);
+        revisions.push(revision(8, 9 << 20), Limits::Separate);
+        assert_eq!(numbers(&revisions), [8], "no key change is older than an evicted revision");
+    }
+
+    #[test]
+    fn a_history_with_a_gap_survives_a_snapshot() {
+        let mut revisions = Revisions::default();
+        revisions.push(revision(1, 10), Limits::Separate);
+        for number in 2..=10_003 {
+            revisions.push(key_change(number, 20), Limits::Separate);
+        }
+        assert_eq!(numbers(&revisions)[..2], [1, 4]);
+
+        let mut out = Writer::begin([0; 16], Vec::new()).unwrap();
+        revisions.write(&mut out).unwrap();
+        let bytes = out.finish().unwrap();
+        let mut reader = Reader::begin(&bytes[..]).unwrap();
+        let mut restored = Revisions::default();
+        while let Some(chunk) = reader.chunk().unwrap() {
+            restored.restore_chunk(&chunk).unwrap();
+        }
+        assert_eq!(restored, revisions);
     }
 }

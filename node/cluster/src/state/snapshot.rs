@@ -33,7 +33,7 @@ const OBJECT_KEY: u8 = 150;
 /// Since data format 9. Both are omitted if they are empty.
 const EXPIRED: u8 = 151;
 const PRESENCE: u8 = 152;
-/// Since data format 9, and omitted if it is empty. The revisions have the sections 153 and 154.
+/// Since data format 9, and omitted if it is empty. The revisions have the sections 153, 154 and 156.
 const FILE_VERSIONS: u8 = 155;
 /// Since data format 9. Each is omitted if it is empty.
 const KEY_HOLDERS: u8 = 160;
@@ -165,7 +165,9 @@ impl State {
                 }
             }
             REVISION => self.resources.revision = chunk.items::<u64>()?.pop().unwrap_or_default(),
-            revisions::HEADERS | revisions::CHANGES => self.revisions.restore_chunk(chunk)?,
+            revisions::HEADERS | revisions::CHANGES | revisions::RESULTS => {
+                self.revisions.restore_chunk(chunk)?
+            }
             FILE_VERSIONS => self.file_versions = chunk.items()?.pop().unwrap_or_default(),
             KEY_HOLDERS => self.keys.holders.extend(chunk.items::<(u64, Holder)>()?),
             KEY_ROTATION => self.keys.latest = chunk.items()?.pop(),

@@ -57,7 +57,10 @@ impl History {
             let changes = revision.changes.iter().map(|change| {
                 let before = change.before.as_deref();
                 let current = || self.current.resource(&change.key).map(Arc::as_ref);
-                let after = replaced_later.insert(&change.key, before).unwrap_or_else(current);
+                let next = replaced_later.insert(&change.key, before);
+                // `results` has the new version if the revision that replaced it was evicted.
+                let result = revision.results.get(&change.key).map(Option::as_deref);
+                let after = result.or(next).unwrap_or_else(current);
                 PastChange { key: &change.key, before, after }
             });
             PastRevision {
