@@ -2,6 +2,7 @@
 //! the lists of upcoming window boundaries of calendar budgets.
 
 use tollgate_ratelimit::RowKey;
+use tollgate_ratelimit::quota_state::AdjustmentKind;
 use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment, Command};
 use tollgate_ratelimit::quota_state::rows::Change;
 use tollgate_ratelimit::time::{Span, Timestamp};
@@ -60,9 +61,11 @@ impl World {
     }
 
     fn adjust(&mut self, buckets: Vec<BucketAdjustment>, rows: Vec<(RowKey, Change)>) {
+        // The time and the number of events scheduled so far serve as an id.
+        let id = format!("entry-{}-{}", self.now_ms, self.events.pushed());
+        let is_credit = buckets.iter().any(|change| change.amount > 0);
         let adjustment = Adjustment {
-            // The time and the number of events scheduled so far serve as an id.
-            id: format!("entry-{}-{}", self.now_ms, self.events.pushed()),
+            id: if is_credit { AdjustmentKind::TopUp.stored_id(&id) } else { id },
             by: "operator".to_owned(),
             reason: "to see what happens".to_owned(),
             buckets,

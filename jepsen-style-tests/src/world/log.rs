@@ -92,6 +92,7 @@ impl Log {
             quota_state.set_time_ahead(config.time_ahead);
             quota_state.set_renews_shared_sessions(true);
             quota_state.set_grants_margins_last(true);
+            quota_state.set_keeps_top_ups(true);
             quota_state
         };
         let follower = match config.detail {
@@ -194,6 +195,7 @@ impl Log {
         follower.quota_state.set_time_ahead(self.time_ahead);
         follower.quota_state.set_renews_shared_sessions(true);
         follower.quota_state.set_grants_margins_last(true);
+        follower.quota_state.set_keeps_top_ups(true);
         Ok(())
     }
 

@@ -2,13 +2,14 @@
 //! current window, a *take-back* withdraws top-ups, and a *reset* gives buckets back what they have spent.
 //!
 //! Each adjustment is an entry in the quota state, with a reason and an operator, and is recorded separately from
-//! spending. A strict budget therefore never spends more than its limit plus its adjustments. Requests with the same ID
-//! are idempotent.
+//! spending. A strict budget therefore never spends more than its limit plus its adjustments. Requests of one kind with
+//! the same ID are idempotent.
 //!
 //! The API calls a top-up "give". A request's `for` field, `whom` in the struct and `selector` below, picks buckets by
 //! their `per` values. The *operator* is the caller. One with a *scope*, such as a team admin, sees only some buckets.
 
 mod delegation;
+mod ids;
 mod new_bucket;
 mod top_ups;
 
@@ -26,11 +27,12 @@ use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment};
 use tollgate_ratelimit::quota_state::limits::MAX_ADJUSTMENT_CHANGES;
 use tollgate_ratelimit::quota_state::outcome::{Outcome, Rejected};
-use tollgate_ratelimit::quota_state::{AppliedAdjustment, BucketView};
+use tollgate_ratelimit::quota_state::{AdjustmentKind, AppliedAdjustment, BucketView, TopUps};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 use tollgate_ratelimit::{Command, QuotaState};
 
+use self::ids::{IdFormat, RequestId};
 use super::admin_request::AdminRequest;
 use super::consensus::{catch_up, write_idempotent};
 use super::principal::Principal;
@@ -67,6 +69,14 @@ impl<'a> Kind<'a> {
             Some(_) | None => Err(ApiError::bad_request("amount: required for give, not allowed for reset")),
         }
     }
+
+    const fn without_amount(self) -> AdjustmentKind {
+        match self {
+            Self::TopUp(_) => AdjustmentKind::TopUp,
+            Self::TakeBack(_) => AdjustmentKind::TakeBack,
+            Self::Reset => AdjustmentKind::Reset,
+        }
+    }
 }
 
 /// What `entries` needs, besides the request, to build an adjustment.
@@ -75,8 +85,7 @@ struct Adjuster<'a> {
     quota_state: &'a QuotaState,
     operator: Operator<'a>,
     kind: Kind<'a>,
-    /// Whether the cluster's data format allows the ID suffix that tells top-ups from resets: see [`top_ups`].
-    marks_top_ups: bool,
+    id_format: IdFormat,
 }
 
 /// Handles a top-up, its withdrawal or a reset. Records the adjustment and returns its quota state entry.
@@ -111,9 +120,9 @@ pub(super) async fn adjust(
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
     // No entries are returned for a retry, which goes straight to reading the recorded one.
     let entries = member.node.replica().with_state(|state| {
-        let marks_top_ups = state.has_format(top_ups::SINCE_FORMAT);
+        let id_format = IdFormat::of(state);
         entries(
-            Adjuster { quota_state: state.quota(), operator, kind, marks_top_ups },
+            Adjuster { quota_state: state.quota(), operator, kind, id_format },
             &request,
             &id,
             clock::stamp(),
@@ -131,8 +140,9 @@ pub(super) async fn adjust(
 
     member.node.replica().with_state(|state| {
         let quota_state = state.quota();
+        let request_id = RequestId { id: &id, kind: kind.without_amount() };
         let recorded =
-            find_recorded(quota_state, &id).ok_or_else(|| outcome_unknown(&"entry not found in the log"))?;
+            request_id.find(quota_state).ok_or_else(|| outcome_unknown(&"entry not found in the log"))?;
         Ok(Json(adjustment_record(quota_state, recorded)))
     })
 }
@@ -155,48 +165,58 @@ struct BudgetContext<'l> {
     now: Timestamp,
 }
 
+impl<'l> BudgetContext<'l> {
+    fn new(
+        quota_state: &'l QuotaState,
+        operator: Operator<'l>,
+        name: &str,
+        now: Timestamp,
+    ) -> Result<Self, ApiError> {
+        let (budget_id, budget) = find(quota_state, operator, name)?;
+        // The quota state's clock never goes back, so a node whose clock is behind uses that time.
+        Ok(Self { quota_state, operator, budget_id, budget, now: now.max(quota_state.now()) })
+    }
+}
+
 /// Builds the quota state entries for a request. Returns none if `id` is already recorded.
 fn entries(
-    Adjuster { quota_state, operator, kind, marks_top_ups }: Adjuster<'_>,
+    Adjuster { quota_state, operator, kind, id_format }: Adjuster<'_>,
     request: &AdjustmentRequest,
     id: &str,
     now: Timestamp,
 ) -> Result<Vec<Adjustment>, ApiError> {
-    if let Some(recorded) = find_recorded(quota_state, id) {
+    let request_id = RequestId { id, kind: kind.without_amount() };
+    if let Some(recorded) = request_id.find(quota_state) {
         // A caller with a limited scope must not get another operator's entry as the response to a retry.
         if operator.principal.scope().is_some() && Some(&recorded.entry.by) != request.by.as_ref() {
             return Err(ApiError::conflict("id: somebody else has used this ID"));
         }
+        if let Kind::TakeBack(_) = kind {
+            let context = BudgetContext::new(quota_state, operator, &request.budget, now)?;
+            top_ups::check_repeat(context, request, &recorded.entry)?;
+        }
         return Ok(Vec::new());
     }
+    request_id.check_unused(quota_state, id_format)?;
 
     check_texts(request)?;
-    let (budget_id, budget) = find(quota_state, operator, &request.budget)?;
-    // The quota state's clock never goes back, so a node whose clock is behind uses that time.
-    let context = BudgetContext { quota_state, operator, budget_id, budget, now: now.max(quota_state.now()) };
+    let context = BudgetContext::new(quota_state, operator, &request.budget, now)?;
     let selector = request.whom.as_deref();
     let changes = match kind {
         Kind::TopUp(amount) => vec![top_up(context, selector, amount)?],
         Kind::TakeBack(amount) => vec![top_ups::take_back(context, selector, amount, request.by.as_deref())?],
         Kind::Reset => reset(context, selector)?,
     };
-    let is_reset = matches!(kind, Kind::Reset);
-    let id = if marks_top_ups && !is_reset { top_ups::stored_id(id) } else { id.to_owned() };
 
     // A reset of many buckets needs several entries. The first has the request's ID, so that a retry finds it.
     let adjustments = changes.chunks(MAX_ADJUSTMENT_CHANGES).enumerate().map(|(index, changes)| Adjustment {
-        id: if index == 0 { id.clone() } else { format!("{id}/{index}") },
+        id: request_id.stored(index, id_format),
         by: request.by.clone().unwrap_or_else(|| DEFAULT_OPERATOR.to_owned()),
         reason: request.reason.clone(),
         buckets: changes.to_vec(),
         rows: Vec::new(),
     });
     Ok(adjustments.collect())
-}
-
-/// The entry that an earlier request with this ID has recorded.
-fn find_recorded<'l>(quota_state: &'l QuotaState, id: &str) -> Option<&'l AppliedAdjustment> {
-    quota_state.adjustments().find(|recorded| top_ups::given_id(&recorded.entry.id) == id)
 }
 
 /// Rejects control characters in the request's free-text fields.
@@ -295,14 +315,14 @@ fn read_amount(budget: &Budget, amount: &Value) -> Result<i64, ApiError> {
 
 /// Builds the adjustments that reset the selected buckets. Each then has its limit and its top-ups left.
 fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketAdjustment>, ApiError> {
-    let top_ups = top_ups::sums(context, None);
+    let top_ups = top_ups::in_current_window(context);
     let mut changes = Vec::new();
     for bucket in select_buckets(context, selector)? {
         let missing = match context.budget.window {
             // A rolling bucket has no window for which a top-up would last.
             Window::Rolling(_) => i128::from(bucket.missing),
             Window::Fixed(_) | Window::Lifetime => {
-                let top_up = top_ups.get(&bucket.name.key).copied().unwrap_or(0);
+                let top_up = top_ups.get(&bucket.name.key).map_or(0, TopUps::total);
                 let full = i128::from(bucket.limit.capacity) + i128::from(top_up);
                 // What is free, or leased to nodes (`outstanding`), is not spent.
                 full - bucket.free - i128::from(bucket.outstanding)
@@ -335,12 +355,8 @@ fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<
     let all: Vec<BucketView> = open.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };
 
-    // A selector may be a filter, or repeat a key in the form that listings show.
-    let (mut found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
-        let key = &bucket.name.key;
-        key.matches_filter(&budget.per, selector)
-            || (!budget.per.is_empty() && key.describe(&budget.per) == selector)
-    });
+    let (mut found, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|bucket| matches_selector(budget, &bucket.name.key, selector));
     // Without an exact match, it may name one bucket in a short form or in another spelling.
     if found.is_empty()
         && let Some(named) = new_bucket::key(context, selector)
@@ -348,6 +364,12 @@ fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<
         found.extend(others.iter().find(|bucket| bucket.name.key == named).cloned());
     }
     if found.is_empty() { Err(selector_error(budget, Some(selector), &others)) } else { Ok(found) }
+}
+
+/// Whether a selector matches a key as a filter, or repeats it in the form that listings show.
+fn matches_selector(budget: &Budget, key: &Key, selector: &str) -> bool {
+    key.matches_filter(&budget.per, selector)
+        || (!budget.per.is_empty() && key.describe(&budget.per) == selector)
 }
 
 /// Builds the error for a missing, unknown or ambiguous `for`, listing the candidate buckets.
@@ -440,7 +462,7 @@ fn adjustment_record(
         }
     });
     AdjustmentRecord {
-        id: top_ups::given_id(&entry.id).to_owned(),
+        id: entry.given_id().to_owned(),
         at_ms: at.0,
         by: entry.by.clone(),
         reason: entry.reason.clone(),

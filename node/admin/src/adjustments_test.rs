@@ -1,8 +1,11 @@
 //! Tests operator adjustments against a quota state that has recorded usage.
 
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
 use tollgate_ratelimit::quota_state::command::{Batch, Item, Keep, NodeId, SessionId, Target};
+use tollgate_ratelimit::quota_state::limits::{MAX_ADJUSTMENTS, MAX_NAME_BYTES};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
@@ -41,6 +44,7 @@ fn spends(budget: u32, key: &str) -> Item {
 /// Returns a quota state with 30 spent in `a/all`, and 30 each by alice and bob in `a/each`.
 fn quota_state() -> QuotaState {
     let mut quota_state = QuotaState::new(1);
+    quota_state.set_keeps_top_ups(true);
     let items = vec![spends(1, ""), spends(2, "alice"), spends(2, "bob")];
     let commands = [
         Command::SetBudget(Box::new(budget("a/all", Unit::TotalTokens, Vec::new()))),
@@ -62,6 +66,15 @@ fn admin_entries(
     request: &AdjustmentRequest,
     id: &str,
 ) -> Result<Vec<Adjustment>, ApiError> {
+    entries_in(IdFormat::ByKind, quota_state, request, id)
+}
+
+fn entries_in(
+    id_format: IdFormat,
+    quota_state: &QuotaState,
+    request: &AdjustmentRequest,
+    id: &str,
+) -> Result<Vec<Adjustment>, ApiError> {
     // The reason stands in for the path.
     let kind = match request.amount.as_ref() {
         amount if request.reason == "take back" => Kind::TakeBack(amount),
@@ -71,7 +84,7 @@ fn admin_entries(
     let principal = Principal::admin(crate::principal::Credential::SharedToken);
     let operator =
         Operator { principal: &principal, selection: &Selection::default(), snapshot: &Snapshot::default() };
-    entries(Adjuster { quota_state, operator, kind, marks_top_ups: true }, request, id, NOW)
+    entries(Adjuster { quota_state, operator, kind, id_format }, request, id, NOW)
 }
 
 /// Returns the bucket key and amount of each resulting change, or the error message.
@@ -176,6 +189,159 @@ fn a_top_up_survives_a_reset_and_can_be_taken_back() {
             }
             (Err(error), Err(want)) => assert!(error.message.contains(want), "{why}: {}", error.message),
             (got, want) => panic!("{why}: {:?}, not {want:?}", got.map_err(|error| error.message)),
+        }
+    }
+}
+
+/// Plans and applies an adjustment of `a/each`. Returns the amount that it has added.
+fn submit(quota_state: &mut QuotaState, format: IdFormat, mut request: Value) -> Result<i64, String> {
+    request["budget"] = json!("a/each");
+    let request: AdjustmentRequest = serde_json::from_value(request).expect("a valid request");
+    let id = request.id.as_deref().expect("an ID");
+    let mut added = 0;
+    for entry in entries_in(format, quota_state, &request, id).map_err(|error| error.message)? {
+        added += entry.buckets[0].amount;
+        assert_eq!(quota_state.apply(&Command::Adjust(Box::new(entry)), NOW).outcome, Outcome::Done);
+    }
+    Ok(added)
+}
+
+fn request(reason: &str, user: &str, amount: Option<i64>, id: &str) -> Value {
+    json!({"reason": reason, "for": user, "amount": amount, "id": id})
+}
+
+#[test]
+fn a_refund_may_have_the_id_of_its_payment() {
+    let mut quota_state = quota_state();
+    #[rustfmt::skip]
+    let steps = [
+        // reason     for      amount    added               why
+        ("give",      "alice", Some(50), Ok(50),             "a payment"),
+        ("take back", "alice", Some(20), Ok(-20),            "its refund"),
+        ("take back", "alice", Some(20), Ok(0),              "a retry"),
+        ("take back", "alice", Some(10), Err("use a new"),   "a second refund is no retry"),
+        ("take back", "bob",   Some(20), Err("use a new"),   "nor is somebody else's"),
+        ("give",      "alice", Some(50), Ok(0),              "the payment is still known"),
+        ("reset",     "alice", None,     Ok(30),             "resets have their own IDs too"),
+    ];
+    for (reason, user, amount, want, why) in steps {
+        match (submit(&mut quota_state, IdFormat::ByKind, request(reason, user, amount, "p")), want) {
+            (Ok(got), Ok(want)) => assert_eq!(got, want, "{why}"),
+            (Err(got), Err(want)) => assert!(got.contains(want), "{why}: {got}"),
+            (got, want) => panic!("{why}: {got:?}, not {want:?}"),
+        }
+    }
+}
+
+#[test]
+fn top_ups_of_data_format_9_can_be_taken_back_after_the_upgrade() {
+    let mut quota_state = quota_state();
+    quota_state.set_keeps_top_ups(false);
+    let mut old = |request| submit(&mut quota_state, IdFormat::MarkedTopUps, request);
+    assert_eq!(old(request("give", "alice", Some(50), "logged")), Ok(50));
+    assert!(old(request("take back", "alice", None, "logged")).unwrap_err().contains("use a new"));
+    assert_eq!(old(request("reset", "bob", None, "reset")), Ok(30));
+    assert_eq!(old(request("give", "bob", Some(70), &"x".repeat(MAX_NAME_BYTES))), Ok(70));
+
+    quota_state.recover_top_ups();
+    quota_state.set_keeps_top_ups(true);
+    let mut new = |request| submit(&mut quota_state, IdFormat::ByKind, request);
+    assert_eq!(new(request("give", "alice", Some(50), "logged")), Ok(0));
+    assert_eq!(new(request("take back", "alice", None, "logged")), Ok(-50));
+    assert_eq!(new(request("take back", "bob", None, "unmarked")), Ok(-70));
+}
+
+/// One bucket of `a/each`.
+#[derive(Clone, Copy)]
+struct Balance {
+    left: i64,
+    top_ups: i64,
+}
+
+impl Balance {
+    /// Applies an adjustment. Returns the amount that it adds, or `None` if it is refused.
+    fn adjust(&mut self, reason: &str, amount: Option<i64>) -> Option<i64> {
+        let added = match reason {
+            "give" => amount?,
+            "take back" => {
+                let max = self.top_ups.min(self.left);
+                -Some(amount.unwrap_or(max)).filter(|amount| (1..=max).contains(amount))?
+            }
+            _ => Some(100 + self.top_ups - self.left).filter(|missing| *missing > 0)?,
+        };
+        self.left += added;
+        if reason != "reset" {
+            self.top_ups += added;
+        }
+        Some(added)
+    }
+}
+
+/// Makes the log forget every earlier adjustment.
+fn fill_log(quota_state: &mut QuotaState) {
+    let bucket = BucketName { budget: BudgetId(1), key: Key::default() };
+    for number in 0..MAX_ADJUSTMENTS {
+        let entry = Adjustment {
+            id: number.to_string(),
+            by: "billing".to_owned(),
+            reason: "payment".to_owned(),
+            buckets: vec![BucketAdjustment { bucket: bucket.clone(), window: None, amount: 1 }],
+            rows: Vec::new(),
+        };
+        quota_state.apply(&Command::Adjust(Box::new(entry)), NOW);
+    }
+}
+
+#[test]
+fn seeded_top_ups_debits_and_resets_match_a_model() {
+    for seed in 0..20 {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut quota_state = quota_state();
+        let mut balances = [Balance { left: 70, top_ups: 0 }; 2];
+        let mut sequence = 1;
+        for step in 0..60 {
+            if seed == 0 && step == 40 {
+                fill_log(&mut quota_state);
+            }
+            let index = rng.random_range(0..2);
+            let user = ["alice", "bob"][index];
+            let balance = &mut balances[index];
+            // All kinds use the same ID, which has any length and may end like a stored one.
+            let ending =
+                ["", "/top-up", "/reset", &"x".repeat(MAX_NAME_BYTES - 3)][rng.random_range(0..4)].to_owned();
+            let id = format!("p{step}{ending}");
+
+            for reason in ["give", "spend", "take back", "reset"] {
+                if rng.random_bool(0.5) {
+                    continue;
+                }
+                if reason == "spend" {
+                    sequence += 1;
+                    let batch = Batch {
+                        session: SessionId(1),
+                        sequence,
+                        items: vec![spends(2, user)],
+                        rows: Vec::new(),
+                    };
+                    quota_state.apply(&Command::Batches(vec![batch]), NOW);
+                    balance.left -= 30;
+                    continue;
+                }
+                let has_amount = reason == "give" || (reason == "take back" && rng.random_bool(0.8));
+                let amount = has_amount.then(|| rng.random_range(1..80));
+                let request = request(reason, user, amount, &id);
+                let got = submit(&mut quota_state, IdFormat::ByKind, request.clone());
+                assert_eq!(
+                    got.clone().ok(),
+                    balance.adjust(reason, amount),
+                    "seed {seed}: {request}: {got:?}"
+                );
+                if got.is_ok() {
+                    assert_eq!(submit(&mut quota_state, IdFormat::ByKind, request), Ok(0), "a retry");
+                }
+            }
+            let bucket = quota_state.buckets().find(|bucket| *bucket.name.key.0 == *user).unwrap();
+            assert_eq!(bucket.free, i128::from(balance.left), "seed {seed}, step {step}");
         }
     }
 }

@@ -36,6 +36,7 @@ impl QuotaState {
         for change in &entry.buckets {
             // Validated above: the bucket exists or can be opened.
             let Ok(slot) = self.adjusted_bucket(change) else { continue };
+            self.record_top_up(slot, entry, change);
             self.change_balance(slot, change, notifications);
         }
         for (key, change) in &entry.rows {
@@ -80,10 +81,12 @@ impl QuotaState {
     }
 
     fn validate_adjustment(&self, entry: &Adjustment) -> Result<(), Rejected> {
+        // Before data format 10, the suffix counts towards the length.
+        let id = if self.keeps_top_ups { entry.given_id() } else { &entry.id };
         for (field, text, max) in [
-            ("id", &entry.id, MAX_NAME_BYTES),
-            ("by", &entry.by, MAX_NAME_BYTES),
-            ("reason", &entry.reason, MAX_REASON_BYTES),
+            ("id", id, MAX_NAME_BYTES),
+            ("by", entry.by.as_str(), MAX_NAME_BYTES),
+            ("reason", entry.reason.as_str(), MAX_REASON_BYTES),
         ] {
             if text.is_empty() || text.len() > max {
                 return Err(Rejected::invalid(field, format!("1 to {max} bytes")));
@@ -98,7 +101,8 @@ impl QuotaState {
         if names.any(|name| name.len() > MAX_KEY_BYTES) {
             return Err(Rejected::invalid("rows", format!("names of at most {MAX_KEY_BYTES} bytes")));
         }
-        self.validate_bucket_changes(&entry.buckets)
+        self.validate_bucket_changes(&entry.buckets)?;
+        self.validate_take_back(entry)
     }
 
     /// Checks that the buckets to be opened fit, and that no bucket's adjustments exceed `MAX_AMOUNT` in total.

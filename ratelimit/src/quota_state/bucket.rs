@@ -99,7 +99,7 @@ impl Bucket {
     }
 
     /// The amount that is free or leased.
-    fn unspent(&self, rule: &Budget) -> i128 {
+    pub(crate) fn unspent(&self, rule: &Budget) -> i128 {
         self.free(rule) + i128::from(self.outstanding)
     }
 

@@ -38,6 +38,11 @@ impl QuotaState {
         if let Some(slot) = indebted.find(|slot| self.buckets.get(**slot).is_none()) {
             return Err(Violation(format!("debt recorded for missing bucket {slot}")));
         }
+        for (slot, top_ups) in &self.top_ups {
+            if self.buckets.get(*slot).is_none() || top_ups.total() <= 0 {
+                return Err(Violation(format!("bucket {slot} is missing or has no top-ups: {top_ups:?}")));
+            }
+        }
         for (slot, forfeited) in &self.forfeited {
             let spent = self.buckets.get(*slot).map_or(0, |bucket| bucket.spent);
             if *forfeited > spent {

@@ -131,6 +131,7 @@ impl QuotaState {
         self.index.remove(slot, &self.buckets);
         self.overruns.remove(&slot);
         self.excess.remove(&slot);
+        self.top_ups.remove(&slot);
         self.regions.forget_bucket(slot);
         self.shares.forget_bucket(slot);
         let Some(bucket) = self.buckets.remove(slot) else { return };

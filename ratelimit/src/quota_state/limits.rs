@@ -18,6 +18,8 @@ pub const MAX_ITEMS: usize = 4_096;
 pub const MAX_BATCH_ROWS: usize = 4_096;
 /// Max adjustments kept in the history. The oldest are dropped.
 pub const MAX_ADJUSTMENTS: usize = 10_000;
+/// Max operators whose top-ups one bucket tells apart. Those of further operators count only in its total.
+pub const MAX_TOP_UP_OPERATORS: usize = 32;
 /// Max buckets and rows that one adjustment may change.
 pub const MAX_ADJUSTMENT_CHANGES: usize = 1_000;
 

@@ -55,6 +55,7 @@ mod slots;
 mod snapshot;
 mod tick;
 mod timeline;
+mod top_ups;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -84,6 +85,7 @@ pub use resize::Resizing;
 pub use session::{FENCED_AFTER_MS, VALIDITY_MS};
 pub use snapshot::{QuotaStateRestorer, RestoreError, SECTIONS};
 pub use timeline::TimeAhead;
+pub use top_ups::{AdjustmentKind, TopUps};
 pub use view::{BucketView, LeaseView};
 
 /// The replicated state of all budgets, buckets, leases, sessions and usage rows.
@@ -106,12 +108,15 @@ pub struct QuotaState {
     overruns: BTreeMap<u32, Amount>,
     /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
     excess: BTreeMap<u32, Excess>,
-    /// This and the next four fields select behavior that depends on the cluster's data format.
+    /// By bucket, the top-ups that were not taken back.
+    top_ups: BTreeMap<u32, TopUps>,
+    /// This and the next five fields select behavior that depends on the cluster's data format.
     resizing: Resizing,
     late_refunds: jobs::LateRefunds,
     time_ahead: TimeAhead,
     renews_shared_sessions: bool,
     grants_margins_last: bool,
+    keeps_top_ups: bool,
     /// See `set_max_budgets`.
     max_budgets: Option<usize>,
     sessions: BTreeMap<SessionId, Session>,

@@ -62,6 +62,9 @@ impl QuotaState {
         for (name, totals) in future_buckets {
             self.charge_current_window(&name, &totals);
         }
+        if self.keeps_top_ups {
+            self.recover_top_ups();
+        }
         self.reschedule_checks();
         Outcome::Done
     }
@@ -97,6 +100,7 @@ impl QuotaState {
 
             let forfeited = self.forfeited.remove(&slot).unwrap_or(0);
             self.overruns.remove(&slot);
+            self.top_ups.remove(&slot);
             let bucket = &mut self.buckets[slot];
             let spent = std::mem::take(&mut bucket.spent);
             let adjusted = std::mem::take(&mut bucket.adjusted);

@@ -72,6 +72,7 @@ impl QuotaState {
                 adjusted: std::mem::take(&mut bucket.adjusted),
             });
             self.overruns.remove(&slot);
+            self.top_ups.remove(&slot);
         }
         self.touch_shared_session(slot);
         self.notify_denied(slot, notifications);

@@ -34,6 +34,8 @@ const EMPTY_LEASES: u8 = 8;
 const FORFEITED: u8 = 9;
 const OVERRUNS: u8 = 10;
 const ADJUSTMENTS: u8 = 11;
+/// Since data format 10.
+const TOP_UPS: u8 = 27;
 
 // Each of these sections is a single value, split into chunks, and is omitted if the value is the default.
 /// Since data format 3.
@@ -145,11 +147,13 @@ impl QuotaState {
             forfeits,
             overruns,
             excess,
+            top_ups,
             resizing: _,
             late_refunds: _,
             time_ahead: _,
             renews_shared_sessions: _,
             grants_margins_last: _,
+            keeps_top_ups: _,
             max_budgets: _,
             sessions,
             next_session,
@@ -179,6 +183,7 @@ impl QuotaState {
         write_section(out, FORFEITED, forfeited.iter())?;
         write_section(out, OVERRUNS, overruns.iter())?;
         write_section(out, ADJUSTMENTS, adjustments.iter())?;
+        write_section(out, TOP_UPS, top_ups.iter())?;
         write_value(out, REGIONS, regions)?;
         write_value(out, RULES, rules)?;
         write_value(out, DEMAND, demand)?;
@@ -223,6 +228,7 @@ impl QuotaState {
             FORFEITED => self.forfeited.extend(chunk.items::<(u32, Amount)>()?),
             OVERRUNS => self.overruns.extend(chunk.items::<(u32, Amount)>()?),
             ADJUSTMENTS => self.adjustments.extend(chunk.items()?),
+            TOP_UPS => self.top_ups.extend(chunk.items()?),
             _ => self.rows.restore(chunk)?,
         }
         Ok(())

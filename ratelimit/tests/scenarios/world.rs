@@ -39,7 +39,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new() -> Self {
         Self {
-            quota_state: QuotaState::new(1),
+            quota_state: replica(1),
             log: Vec::new(),
             now: START,
             stamps_behind_ms: 0,
@@ -188,7 +188,7 @@ impl World {
     /// restored snapshot.
     pub(crate) fn end(&self) -> Result<(), String> {
         let bytes = written(&self.quota_state)?;
-        let mut other = QuotaState::new(2);
+        let mut other = replica(2);
         for (command, stamp) in &self.log {
             other.apply(command, *stamp);
         }
@@ -250,4 +250,11 @@ pub(crate) fn written(quota_state: &QuotaState) -> Result<Vec<u8>, String> {
 pub(crate) fn restored(bytes: &[u8]) -> Result<QuotaState, String> {
     let mut reader = snapshot::Reader::begin(bytes).map_err(|error| format!("{error:?}"))?;
     QuotaState::read(&mut reader, 3).map_err(|error| format!("{error:?}"))
+}
+
+/// An empty quota state whose buckets keep their top-ups.
+fn replica(seed: u64) -> QuotaState {
+    let mut quota_state = QuotaState::new(seed);
+    quota_state.set_keeps_top_ups(true);
+    quota_state
 }

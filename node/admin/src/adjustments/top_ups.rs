@@ -1,50 +1,22 @@
-//! Tracks top-ups, so that they can be taken back. A *top-up* adds an amount to a bucket for its current window.
-//!
-//! A bucket stores only the sum of its adjustments, which also includes resets. The top-ups are therefore summed from
-//! the quota state's log of adjustments. To mark them there, a top-up or its withdrawal with the ID `abc` is stored as
-//! `abc/top-up`. The API does not show the suffix, and an entry without it counts as a reset.
+//! Takes top-ups back. A *top-up* adds an amount to a bucket for its current window.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use tollgate_admin_types::adjustments::AdjustmentRequest;
 use tollgate_admin_types::error::ApiError;
 use tollgate_ratelimit::budget::Key;
 use tollgate_ratelimit::money::format_usd;
-use tollgate_ratelimit::quota_state::command::BucketAdjustment;
-use tollgate_ratelimit::quota_state::limits::MAX_NAME_BYTES;
+use tollgate_ratelimit::quota_state::TopUps;
+use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment};
 use tollgate_ratelimit::unit::Unit;
 
-use super::{BudgetContext, read_amount, select_buckets, selector_error};
+use super::{BudgetContext, matches_selector, new_bucket, read_amount, select_buckets, selector_error};
 
-/// The data format from which every node recognizes a retried top-up by its ID with the suffix.
-pub(super) const SINCE_FORMAT: u32 = 9;
-const SUFFIX: &str = "/top-up";
-
-/// The ID under which the top-up with the ID `id` is stored. An ID that is too long for the suffix stays unmarked.
-pub(super) fn stored_id(id: &str) -> String {
-    if id.len() + SUFFIX.len() > MAX_NAME_BYTES { id.to_owned() } else { format!("{id}{SUFFIX}") }
-}
-
-/// The ID that the operator has given an entry.
-pub(super) fn given_id(stored: &str) -> &str {
-    stored.strip_suffix(SUFFIX).unwrap_or(stored)
-}
-
-/// The top-ups of each bucket in the current window, minus those that were taken back. If `by` is set, only that
-/// operator's entries count.
-pub(super) fn sums<'l>(context: BudgetContext<'l>, by: Option<&str>) -> BTreeMap<&'l Key, i64> {
-    let window = context.budget.window.span_at(context.now).map(|span| span.start);
-    let mut sums = BTreeMap::<_, i64>::new();
-    for recorded in context.quota_state.adjustments().filter(|recorded| recorded.entry.id.ends_with(SUFFIX)) {
-        let is_own = by.is_none_or(|by| by == recorded.entry.by);
-        for change in &recorded.entry.buckets {
-            if is_own && change.bucket.budget == context.budget_id && change.window == window {
-                let sum = sums.entry(&change.bucket.key).or_default();
-                *sum = sum.saturating_add(change.amount);
-            }
-        }
-    }
-    sums
+/// The top-ups of each bucket in the current window.
+pub(super) fn in_current_window(context: BudgetContext<'_>) -> BTreeMap<&Key, TopUps> {
+    let window = context.budget.window.span_at(context.now);
+    window.map(|window| context.quota_state.top_ups(context.budget_id, window.start)).unwrap_or_default()
 }
 
 /// Builds the adjustment that takes back `amount` of one bucket's top-ups, or without an amount as much as possible. It
@@ -89,19 +61,35 @@ pub(super) fn take_back(
     Ok(BucketAdjustment { bucket: bucket.name.clone(), window: Some(bucket.window.start), amount: -amount })
 }
 
-/// By bucket, the top-ups that the caller `by` may take back.
-fn withdrawable<'l>(context: BudgetContext<'l>, by: Option<&str>) -> BTreeMap<&'l Key, i64> {
-    let of_everybody = sums(context, None);
-    let is_team_admin = context.operator.principal.scope().is_some();
-    if !is_team_admin {
-        return of_everybody;
+/// Fails unless `request` repeats the take-back `recorded`, which has its ID. A second refund of one payment must not
+/// pass for a retry.
+pub(super) fn check_repeat(
+    context: BudgetContext<'_>,
+    request: &AdjustmentRequest,
+    recorded: &Adjustment,
+) -> Result<(), ApiError> {
+    let amount = request.amount.as_ref().map(|amount| read_amount(context.budget, amount)).transpose()?;
+    let is_selected = |key: &Key| {
+        request.whom.as_deref().is_none_or(|selector| {
+            matches_selector(context.budget, key, selector)
+                || new_bucket::key(context, selector).as_ref() == Some(key)
+        })
+    };
+    let is_repeat = recorded.buckets.iter().all(|change| {
+        let has_same_amount = amount.is_none_or(|amount| change.amount == -amount);
+        change.bucket.budget == context.budget_id && has_same_amount && is_selected(&change.bucket.key)
+    });
+    if is_repeat {
+        return Ok(());
     }
+    Err(ApiError::conflict("id: a debit with another budget, bucket or amount has this ID; use a new one"))
+}
 
-    // A team admin may take back only their own top-ups. Somebody else may have taken those back already, so the
-    // bucket's total is an upper bound.
-    let mut own = sums(context, by);
-    for (key, sum) in &mut own {
-        *sum = of_everybody[key].min(*sum);
-    }
-    own
+/// By bucket, the top-ups that the caller `by` may take back. A team admin may take back only their own.
+fn withdrawable<'l>(context: BudgetContext<'l>, by: Option<&str>) -> BTreeMap<&'l Key, i64> {
+    let is_team_admin = context.operator.principal.scope().is_some();
+    let amount = |top_ups: &TopUps| {
+        if is_team_admin { top_ups.given_by(by.unwrap_or_default()) } else { top_ups.total() }
+    };
+    in_current_window(context).into_iter().map(|(key, top_ups)| (key, amount(&top_ups))).collect()
 }

@@ -156,10 +156,7 @@ impl State {
 
             // These change one part of the state, after which the quota state's settings are refreshed.
             Proposal::Bootstrap(bootstrap) => (self.bootstrap(index, bootstrap)?, Part::Cluster),
-            Proposal::Change(change) => {
-                let cluster = self.cluster.as_mut().ok_or(Refused::NotBootstrapped)?;
-                (cluster.change(index, change)?, Part::Cluster)
-            }
+            Proposal::Change(change) => (self.change_setting(index, change)?, Part::Cluster),
             Proposal::Register(request) => (self.nodes.register(index, request)?, Part::Nodes),
             Proposal::RecordStart(start) => (self.nodes.record_start(start)?, Part::Nodes),
             Proposal::Presence(change) => {
@@ -184,6 +181,16 @@ impl State {
         };
         self.configure_quota_state();
         Ok(Effect::new(applied, Some(part)))
+    }
+
+    /// Changes a cluster setting, and migrates the state if that is the data format.
+    fn change_setting(&mut self, index: u64, change: &cluster::Change) -> Result<Applied, Refused> {
+        let kept_top_ups = self.has_format(quota::TOP_UPS_FORMAT);
+        let applied = self.cluster.as_mut().ok_or(Refused::NotBootstrapped)?.change(index, change)?;
+        if !kept_top_ups && self.has_format(quota::TOP_UPS_FORMAT) {
+            self.quota.recover_top_ups();
+        }
+        Ok(applied)
     }
 
     /// Fails if a proposal needs a newer data format than the cluster's.
@@ -284,6 +291,7 @@ impl State {
         self.quota.set_time_ahead(if can_rewind { TimeAhead::Runs } else { TimeAhead::Stops });
         self.quota.set_renews_shared_sessions(self.has_format(quota::SHARED_SESSIONS_FORMAT));
         self.quota.set_grants_margins_last(self.has_format(quota::MARGINS_LAST_FORMAT));
+        self.quota.set_keeps_top_ups(self.has_format(quota::TOP_UPS_FORMAT));
         self.quota.set_max_budgets(if self.has_large_limits() { MAX_BUDGETS } else { FORMER_MAX_BUDGETS });
     }
 

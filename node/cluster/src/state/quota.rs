@@ -43,6 +43,8 @@ pub const SLOTS_FORMAT: u32 = 9;
 pub const SHARED_SESSIONS_FORMAT: u32 = 9;
 /// The first data format in which the shares of a limit on requests get their margins only from what no node needs.
 pub const MARGINS_LAST_FORMAT: u32 = 9;
+/// The first data format in which buckets keep their top-ups, and each kind of adjustment has its own IDs.
+pub const TOP_UPS_FORMAT: u32 = 10;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(

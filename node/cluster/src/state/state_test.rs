@@ -416,3 +416,49 @@ fn the_resource_limit_rises_with_format_8() {
         assert_eq!(state.resources.all().count(), stored, "format {format}");
     }
 }
+
+#[test]
+fn buckets_keep_their_top_ups_from_format_10_on() {
+    use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
+    use tollgate_ratelimit::quota_state::AdjustmentKind;
+    use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment};
+
+    let quota = |command| Proposal::Quota { at: Timestamp(1), commands: vec![command] };
+    let budget = Budget {
+        name: "b".to_owned(),
+        covers: BudgetSelector::default(),
+        per: Vec::new(),
+        unit: Unit::Requests,
+        limit: 1,
+        window: Window::Lifetime,
+        enforcement: Enforcement::Strict,
+        on_exhausted: OnExhausted::Refuse,
+    };
+    let adjust = |kind: AdjustmentKind, id, amount| {
+        let bucket = BucketName { budget: BudgetId(1), key: Key::default() };
+        quota(Command::Adjust(Box::new(Adjustment {
+            id: kind.stored_id(id),
+            by: "ann".to_owned(),
+            reason: "a payment".to_owned(),
+            buckets: vec![BucketAdjustment { bucket, window: Some(Timestamp(0)), amount }],
+            rows: Vec::new(),
+        })))
+    };
+    // Format 9 applies the second take-back, as released versions do.
+    for (upgraded, adjusted) in [(9, -10), (10, 20)] {
+        let log = [
+            bootstrap_with(|founding| founding.format = 9),
+            quota(Command::SetBudget(Box::new(budget.clone()))),
+            adjust(AdjustmentKind::TopUp, "1", 50),
+            change(1, Setting::Format(upgraded)),
+            adjust(AdjustmentKind::TakeBack, "1", -30),
+            adjust(AdjustmentKind::TakeBack, "2", -30),
+        ];
+        let mut state = State::new(1);
+        for (index, proposal) in (1..).zip(&log) {
+            state = State::read(serialized(&state).as_slice(), 1).unwrap().state;
+            state.apply(index, proposal).unwrap();
+        }
+        assert_eq!(state.quota().buckets().next().unwrap().adjusted, adjusted);
+    }
+}
