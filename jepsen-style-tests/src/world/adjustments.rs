@@ -63,9 +63,14 @@ impl World {
     fn adjust(&mut self, buckets: Vec<BucketAdjustment>, rows: Vec<(RowKey, Change)>) {
         // The time and the number of events scheduled so far serve as an id.
         let id = format!("entry-{}-{}", self.now_ms, self.events.pushed());
-        let is_credit = buckets.iter().any(|change| change.amount > 0);
+        let id = match buckets.first().map(|change| change.amount) {
+            Some(1..) => AdjustmentKind::TopUp.stored_id(&id),
+            // Every second debit is a take-back, which is rejected if it exceeds the bucket's top-ups.
+            Some(_) if self.now_ms.is_multiple_of(2) => AdjustmentKind::TakeBack.stored_id(&id),
+            Some(_) | None => id,
+        };
         let adjustment = Adjustment {
-            id: if is_credit { AdjustmentKind::TopUp.stored_id(&id) } else { id },
+            id,
             by: "operator".to_owned(),
             reason: "to see what happens".to_owned(),
             buckets,
