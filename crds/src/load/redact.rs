@@ -252,7 +252,7 @@ impl Loaded {
         }
 
         let written = stored.and_then(|stored| stored.source.to_raw_json()).unwrap_or_default();
-        if let Some(field) = moved_secret(String::new(), &value, &written) {
+        if let Some(field) = moved_secret("", &value, &written) {
             let expected =
                 "the hidden values themselves, because a stored secret is not sent to a new address";
             return Err(Box::new(self.problem(&field, "", expected)));
@@ -290,20 +290,20 @@ fn restore_inline_url(value: &mut Value, stored: Option<&Loaded>) -> bool {
 }
 
 /// The path of an address that differs from the `stored` one, and that has a redacted value beside it.
-fn moved_secret(path: String, value: &Value, stored: &Value) -> Option<String> {
+fn moved_secret(path: &str, value: &Value, stored: &Value) -> Option<String> {
     if let Value::Array(items) = value {
         return items.iter().enumerate().find_map(|(i, item)| {
-            let mut path = path.clone();
+            let mut path = path.to_owned();
             push_index(&mut path, i);
-            moved_secret(path, item, counterpart(item, i, stored))
+            moved_secret(&path, item, counterpart(item, i, stored))
         });
     }
     let fields = value.as_object().filter(|_| !stored.is_null())?;
     fields.iter().find_map(|(name, field)| {
-        let mut path = path.clone();
+        let mut path = path.to_owned();
         push_key(&mut path, name);
         if !ADDRESS_FIELDS.contains(&name.as_str()) {
-            return moved_secret(path, field, &stored[name]);
+            return moved_secret(&path, field, &stored[name]);
         }
         let is_same =
             *field == stored[name] || stored[name].as_str().is_some_and(|url| *field == redact_url(url));

@@ -16,6 +16,14 @@ use super::{people, revoked_keys};
 
 const ADMIN_TOKEN: &str = "AdminToken";
 
+/// A resource in a backup that this version cannot read.
+#[derive(Debug, thiserror::Error)]
+#[error("{key}: expected {expected}")]
+pub struct Unreadable {
+    key: ResourceKey,
+    expected: String,
+}
+
 /// A key or an admin token.
 struct Credential {
     /// Such as `key default/ann/main`.
@@ -24,8 +32,8 @@ struct Credential {
 }
 
 /// Names the keys and tokens of `restored` that `newer` has revoked or given another expiry, and the users whom it has
-/// offboarded. Fails if a backup has a resource that this version cannot read.
-pub fn credentials(restored: &Backup, newer: &Backup) -> Result<Vec<String>, String> {
+/// offboarded.
+pub fn credentials(restored: &Backup, newer: &Backup) -> Result<Vec<String>, Unreadable> {
     let restored = read(restored)?;
     let newer = read(newer)?;
 
@@ -35,7 +43,7 @@ pub fn credentials(restored: &Backup, newer: &Backup) -> Result<Vec<String>, Str
         match still_valid.get(&identity).map(|later| &later.not_after) {
             None => revived.push(name),
             Some(Value::String(end)) if not_after != *end => {
-                revived.push(format!("{name}, set to end at {end}"))
+                revived.push(format!("{name}, set to end at {end}"));
             }
             Some(_) => {}
         }
@@ -46,13 +54,14 @@ pub fn credentials(restored: &Backup, newer: &Backup) -> Result<Vec<String>, Str
 }
 
 /// The resources of a backup that hold or revoke credentials.
-fn read(backup: &Backup) -> Result<ResourceMap, String> {
+fn read(backup: &Backup) -> Result<ResourceMap, Unreadable> {
     let codec = EntryCodec { keyring: backup.keyring() };
     let mut resources = ResourceMap::new();
     for (key, resource) in backup.resources().all() {
         if [CONSUMER, ADMIN_TOKEN, "Secret"].contains(&&*key.kind) {
             let decoded = codec.decode(key, &resource.manifest);
-            let (entry, _identity) = decoded.map_err(|error| format!("{key}: expected {error}"))?;
+            let (entry, _identity) =
+                decoded.map_err(|error| Unreadable { key: key.clone(), expected: error.to_string() })?;
             resources.insert(key.clone(), Arc::new(StoredResource::parse(resource.revision, entry)));
         }
     }

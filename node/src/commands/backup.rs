@@ -96,7 +96,7 @@ fn warn_of_revived_credentials(options: &RestoreOptions<'_>, restored: &Report) 
     let mut known_until = restored.id.clone();
     let compared = backup::compare_with_newest(options, restored).and_then(|comparison| {
         let Some(Comparison { restored, newest, newest_id }) = comparison else { return Ok(Vec::new()) };
-        let names = revived::credentials(&restored, &newest)?;
+        let names = revived::credentials(&restored, &newest).map_err(|error| error.to_string())?;
         known_until = newest_id;
         Ok(names)
     });

@@ -166,7 +166,7 @@ impl State {
             }
             REVISION => self.resources.revision = chunk.items::<u64>()?.pop().unwrap_or_default(),
             revisions::HEADERS | revisions::CHANGES | revisions::RESULTS => {
-                self.revisions.restore_chunk(chunk)?
+                self.revisions.restore_chunk(chunk)?;
             }
             FILE_VERSIONS => self.file_versions = chunk.items()?.pop().unwrap_or_default(),
             KEY_HOLDERS => self.keys.holders.extend(chunk.items::<(u64, Holder)>()?),

@@ -24,9 +24,9 @@ struct Path<'a> {
 /// The paths of the old configuration.
 #[derive(Default)]
 struct Earlier<'a> {
-    by_probe: HashMap<&'a Probe, Vec<&'a Path<'a>>>,
-    by_real_model: HashMap<&'a str, Vec<&'a Path<'a>>>,
-    by_backend: HashMap<&'a ResourceName, BTreeMap<&'a str, Vec<&'a Path<'a>>>>,
+    probes: HashMap<&'a Probe, Vec<&'a Path<'a>>>,
+    real_models: HashMap<&'a str, Vec<&'a Path<'a>>>,
+    backends: HashMap<&'a ResourceName, BTreeMap<&'a str, Vec<&'a Path<'a>>>>,
 }
 
 /// The old paths that a new one takes over or extends.
@@ -179,15 +179,9 @@ impl<'a> Earlier<'a> {
     fn index(paths: &'a [Path<'a>]) -> Self {
         let mut index = Self::default();
         for path in paths {
-            index.by_probe.entry(path.probe).or_default().push(path);
-            index.by_real_model.entry(&path.real_model).or_default().push(path);
-            index
-                .by_backend
-                .entry(path.backend())
-                .or_default()
-                .entry(&path.real_model)
-                .or_default()
-                .push(path);
+            index.probes.entry(path.probe).or_default().push(path);
+            index.real_models.entry(&path.real_model).or_default().push(path);
+            index.backends.entry(path.backend()).or_default().entry(&path.real_model).or_default().push(path);
         }
         index
     }
@@ -199,9 +193,9 @@ impl<'a> Earlier<'a> {
         let to_same_model = self.to_same_model(path);
         let mut origins =
             Origins { related: [self.of_same_request(path), to_same_model].concat(), ..Origins::default() };
-        origins.of_model.extend(self.by_real_model.get(&*path.real_model).into_iter().flatten());
+        origins.of_model.extend(self.real_models.get(&*path.real_model).into_iter().flatten());
         if to_same_model.is_empty() {
-            let by_model = self.by_backend.get(path.backend()).into_iter().flat_map(BTreeMap::values);
+            let by_model = self.backends.get(path.backend()).into_iter().flat_map(BTreeMap::values);
             origins.of_backend = by_model.flatten().copied().collect();
         }
         origins
@@ -214,11 +208,11 @@ impl<'a> Earlier<'a> {
     }
 
     fn of_same_request(&self, path: &Path<'_>) -> &[&'a Path<'a>] {
-        self.by_probe.get(path.probe).map_or(&[], Vec::as_slice)
+        self.probes.get(path.probe).map_or(&[], Vec::as_slice)
     }
 
     fn to_same_model(&self, path: &Path<'_>) -> &[&'a Path<'a>] {
-        let by_model = self.by_backend.get(path.backend());
+        let by_model = self.backends.get(path.backend());
         by_model.and_then(|by_model| by_model.get(&*path.real_model)).map_or(&[], Vec::as_slice)
     }
 }
