@@ -237,8 +237,12 @@ def admin_pages_and_filters(page):
         visit(page, title)
         inspect(page, title)
     visit(page, "Keys")
-    page.locator("#keys-pager").get_by_role("link", name="Next").click()
+    expect(page.locator("#keys-pager")).to_contain_text("1–15 of 41")
+    first_page = page.locator("#keys td.text").all_inner_texts()
+    with page.expect_request(lambda request: "/v1/keys?" in request.url and "after=" in request.url):
+        page.locator("#keys-pager").get_by_role("link", name="Next").click()
     expect(page.locator("#keys-pager")).to_contain_text("16–30 of 41")
+    assert len({*first_page, *page.locator("#keys td.text").all_inner_texts()}) == 30
     page.fill("#filters [name=team]", "zebra-7")
     page.keyboard.press("Enter")
     expect(page.locator("#keys td.text")).to_have_text(["zebra-7/key-1"])

@@ -20,7 +20,7 @@ export const auditPage = () => {
       .map((one) => [faint(when(one.at_ms)), one.by, one.action, one.resource, one.detail]);
     return [
       table(["Time", ["By", "wrap"], "Action", ["Resource", "text"], ["Detail", "text"]], rows, "No change matches."),
-      pager("audit", changes.length, true),
+      pager("audit", changes.length, { isOpenEnded: true }),
     ];
   }, 10_000);
   return [

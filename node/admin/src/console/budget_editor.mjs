@@ -7,7 +7,7 @@ import { budgetEffect } from "./diff.mjs";
 import { badge, button, copyable, faint, h, labelled, notes, replace, select, table } from "./dom.mjs";
 import { searchBox } from "./filters.mjs";
 import { shortName, words } from "./format.mjs";
-import { chosen, PAGE_ROWS, pageOf, pager } from "./location.mjs";
+import { chosen, pageQuery, pager } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { me } from "./session.mjs";
 import { knownSpelling } from "./suggestions.mjs";
@@ -235,11 +235,10 @@ const rowOf = (resource) => {
 
 export const limits = () => {
   const list = live(async () => {
-    const { resources, total } = await get("/v1/resources", {
+    const { resources, total, next } = await get("/v1/resources", {
       kind: "Budget",
       search: chosen("limits_search"),
-      limit: PAGE_ROWS,
-      page: pageOf("limits"),
+      ...pageQuery("limits"),
     });
     return [
       table(
@@ -253,7 +252,7 @@ export const limits = () => {
         resources.map(rowOf),
         "There is no Budget.",
       ),
-      pager("limits", total),
+      pager("limits", total, { next }),
     ];
   }, 10_000);
   return card("limits", "Limits", list, [

@@ -8,7 +8,7 @@ import { ask } from "./dialog.mjs";
 import { badge, bar, button, copyable, faint, h, labelled, notes, table } from "./dom.mjs";
 import { callerFilters, filterBar, searchBox, textFilter } from "./filters.mjs";
 import { amount, period, shortName, when, words } from "./format.mjs";
-import { CALLERS, changed, chosen, filters, link, PAGE_ROWS, pageOf, pager, pageUrl } from "./location.mjs";
+import { CALLERS, changed, chosen, filters, link, pageQuery, pager, pageUrl } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { me, seesAll } from "./session.mjs";
 
@@ -124,10 +124,9 @@ const balances = () =>
       unused: true,
       ...filters(CALLERS),
       search: chosen("budgets_search"),
-      limit: PAGE_ROWS,
-      page: pageOf("budgets"),
+      ...pageQuery("budgets"),
     };
-    const { buckets, total, now_ms } = await get("/v1/budgets/forecast", query);
+    const { buckets, total, next, now_ms } = await get("/v1/budgets/forecast", query);
     const shown =
       buckets.find((one) => one.budget === chosen("budget") && one.for === chosen("for")) ??
       buckets.find((one) => !one.is_rate);
@@ -135,7 +134,7 @@ const balances = () =>
       h("h3", {}, `Remaining balance of ${nameOf(shown)} `, faint("The dashed line is the forecast.")),
       burnDown(shown, now_ms, width),
     ];
-    return [bucketTable(buckets, changed), pager("budgets", total), forfeitHelp(buckets), chart];
+    return [bucketTable(buckets, changed), pager("budgets", total, { next }), forfeitHelp(buckets), chart];
   });
 
 export const budgetsPage = () => [

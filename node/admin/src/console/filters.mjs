@@ -17,7 +17,7 @@ const TYPING_MS = 250;
  */
 const withValue = ({ name, value }) => {
   const positions = [...new URLSearchParams(location.search).keys()].filter(
-    (key) => key.endsWith("_page") || key === "before",
+    (key) => key.endsWith("_page") || key.endsWith("_after") || key === "before",
   );
   return changed({ ...Object.fromEntries(positions.map((key) => [key, ""])), [name]: value.trim() });
 };

@@ -72,7 +72,7 @@ export const historyPage = () => {
         rows,
         "No revision matches.",
       ),
-      pager("history", revisions.length, true),
+      pager("history", revisions.length, { isOpenEnded: true }),
     ];
   }, 10_000);
   return [

@@ -7,7 +7,7 @@ import { badge, button, copyable, faint, h, notes, replace, table } from "./dom.
 import { input, itemsOf, textField } from "./fields.mjs";
 import { callerFilters, filterBar, searchBox } from "./filters.mjs";
 import { DAY_MS, day, shortName } from "./format.mjs";
-import { CALLERS, chosen, filters, link, PAGE_ROWS, pageOf, pager, pageUrl } from "./location.mjs";
+import { CALLERS, chosen, filters, link, pageQuery, pager, pageUrl } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { me } from "./session.mjs";
 import { suggesting } from "./suggestions.mjs";
@@ -91,12 +91,11 @@ export const keysCard = (team) => {
   const status = h("div", { role: "status" });
   const mayWrite = me.role !== "read-only";
   const list = live(async () => {
-    const { keys, total } = await get("/v1/keys", {
+    const { keys, total, next } = await get("/v1/keys", {
       ...filters(CALLERS),
       ...(team && { team }),
       search: chosen("keys_search"),
-      limit: PAGE_ROWS,
-      page: pageOf("keys"),
+      ...pageQuery("keys"),
     });
     const rows = keys.map((one) => {
       const name = `${shortName(one.consumer)}/${one.key}`;
@@ -115,7 +114,7 @@ export const keysCard = (team) => {
         rows,
         "There is no key.",
       ),
-      pager("keys", total),
+      pager("keys", total, { next }),
     ];
   }, 10_000);
   const create = button("New key", () => askForKey(showKey, team), { id: "new-key", class: "primary" });

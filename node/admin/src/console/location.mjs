@@ -1,5 +1,5 @@
 // The user's page and selections, which are in the URL so that a view can be shared.
-/** @import { Child } from "./types.js" */
+/** @import { Child, Query } from "./types.js" */
 
 import { faint, h } from "./dom.mjs";
 
@@ -51,6 +51,15 @@ export const link = (href, ...children) => h("a", { href }, children);
 export const pageOf = (name) => Math.max(1, Math.floor(Number(chosen(`${name}_page`))) || 1);
 
 /**
+ * The parameters that request the current page of the list `name` from the admin API.
+ * @type {(name: string) => Query}
+ */
+export const pageQuery = (name) => {
+  const after = chosen(`${name}_after`);
+  return after ? { limit: PAGE_ROWS, after } : { limit: PAGE_ROWS, page: pageOf(name) };
+};
+
+/**
  * The items of the list `name` that are on its current page.
  * @type {<T>(name: string, all: T[]) => T[]}
  */
@@ -58,18 +67,22 @@ export const onPage = (name, all) => all.slice((pageOf(name) - 1) * PAGE_ROWS, p
 
 /**
  * Links to the neighbouring pages of a list. If `isOpenEnded`, there may be more rows than `total`.
- * @type {(name: string, total: number, isOpenEnded?: boolean) => Child}
+ * `next` is the cursor of a list that the admin API pages.
+ * @type {(name: string, total: number, options?: { isOpenEnded?: boolean, next?: string }) => Child}
  */
-export const pager = (name, total, isOpenEnded = false) => {
+export const pager = (name, total, { isOpenEnded = false, next = "" } = {}) => {
   const [page, last] = [pageOf(name), Math.max(1, Math.ceil(total / PAGE_ROWS))];
-  /** @type {(text: string, to: number) => Child} */
-  const step = (text, to) =>
-    to >= 1 && to <= last ? link(changed({ [`${name}_page`]: to > 1 ? `${to}` : "" }), text) : faint(text);
+  /** @type {(text: string, to: number, after?: string) => Child} */
+  const step = (text, to, after = "") => {
+    const url = changed({ [`${name}_page`]: to > 1 ? `${to}` : "", [`${name}_after`]: after });
+    const exists = after || (to >= 1 && to <= last);
+    return exists ? link(url, text) : faint(text);
+  };
   const rows = [(page - 1) * PAGE_ROWS + 1, Math.min(total, page * PAGE_ROWS)]
     .map((row) => row.toLocaleString("en"))
     .join("–");
   const label = page <= last && (isOpenEnded ? rows : `${rows} of ${total.toLocaleString("en")}`);
-  const steps = [step("Previous", Math.min(page - 1, last)), h("span", {}, label), step("Next", page + 1)];
+  const steps = [step("Previous", Math.min(page - 1, last)), h("span", {}, label), step("Next", page + 1, next)];
   return (
     (last > 1 || page > 1) && h("nav", { id: `${name}-pager`, class: "pager", "aria-label": `Pages of ${name}` }, steps)
   );

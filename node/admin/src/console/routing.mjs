@@ -6,7 +6,7 @@ import { badge, button, faint, h, table } from "./dom.mjs";
 import { searchBox } from "./filters.mjs";
 import { qualifiedName } from "./format.mjs";
 import { healthBadge } from "./health.mjs";
-import { chosen, link, PAGE_ROWS, pageOf, pager, pageUrl } from "./location.mjs";
+import { chosen, link, pageQuery, pager, pageUrl } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { editRouting, removeRouting } from "./routing_form.mjs";
 import { isAdmin } from "./session.mjs";
@@ -20,7 +20,7 @@ export const routingCard = () => {
 
 const list = async () => {
   const search = chosen("routing_search");
-  const { models, total } = await get("/v1/routing", { search, limit: PAGE_ROWS, page: pageOf("routing") });
+  const { models, total, next } = await get("/v1/routing", { search, ...pageQuery("routing") });
   if (total === 0 && !search) {
     return emptyState("No models yet", ["Models come from ", link(pageUrl("providers"), "providers"), "."]);
   }
@@ -34,7 +34,7 @@ const list = async () => {
       models.map(rowOf),
       "No name matches.",
     ),
-    pager("routing", total),
+    pager("routing", total, { next }),
   ];
 };
 

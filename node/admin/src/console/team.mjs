@@ -7,7 +7,7 @@ import { badge, button, facts, faint, h, notes, table } from "./dom.mjs";
 import { searchBox } from "./filters.mjs";
 import { count, dollars, shortName } from "./format.mjs";
 import { keysCard } from "./keys.mjs";
-import { chosen, link, PAGE_ROWS, pageOf, pager, pageUrl } from "./location.mjs";
+import { chosen, link, pageQuery, pager, pageUrl } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { isAdmin } from "./session.mjs";
 import { editLimits, editTeam, lastDayOf, overrideLimit, removeOverride, removeTeam } from "./team_forms.mjs";
@@ -152,8 +152,8 @@ const limitRows = (team, limit, title) => {
 const membersCard = (team) => {
   const list = live(async () => {
     const search = chosen("members_search");
-    const query = { team, search, limit: PAGE_ROWS, page: pageOf("members") };
-    const { members, total } = await get("/v1/teams/members", query);
+    const query = { team, search, ...pageQuery("members") };
+    const { members, total, next } = await get("/v1/teams/members", query);
     const rows = members.map(({ user, consumers, key_count }) => [
       link(pageUrl("usage", { range: "month", team, user }), user),
       faint(consumers.map(shortName).join(", ")),
@@ -169,7 +169,7 @@ const membersCard = (team) => {
         rows,
         search ? "No member matches." : "No members yet. A person joins with their first key, or through an import.",
       ),
-      pager("members", total),
+      pager("members", total, { next }),
     ];
   }, REFRESH_MS);
   const importButton = isAdmin() && button("Import users", () => importUsers(team));

@@ -5,7 +5,7 @@ import { get } from "./api.mjs";
 import { badge, button, faint, table } from "./dom.mjs";
 import { searchBox } from "./filters.mjs";
 import { count } from "./format.mjs";
-import { chosen, link, PAGE_ROWS, pageOf, pager, pageUrl } from "./location.mjs";
+import { chosen, link, pageQuery, pager, pageUrl } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { isAdmin } from "./session.mjs";
 import { allowedModels, currentLimit, limitText, spendByTeam, teamPage } from "./team.mjs";
@@ -26,7 +26,7 @@ export const teamsPage = () => {
 const list = async () => {
   const search = chosen("teams_search");
   const spending = spendByTeam({});
-  const { teams, total } = await get("/v1/teams", { search, limit: PAGE_ROWS, page: pageOf("teams") });
+  const { teams, total, next } = await get("/v1/teams", { search, ...pageQuery("teams") });
   if (total === 0 && !search) {
     return emptyState("No teams yet", "A team gives its members and services a shared budget and a list of models.");
   }
@@ -45,7 +45,7 @@ const list = async () => {
       rows,
       "No team matches.",
     ),
-    pager("teams", total),
+    pager("teams", total, { next }),
   ];
 };
 

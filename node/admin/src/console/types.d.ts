@@ -190,19 +190,24 @@ export interface Status {
   };
 }
 
+interface ListPage {
+  total: number;
+  next?: string;
+}
+
 /** The response to a GET request, by path. */
 export interface Responses {
   "/auth/config": { login_url: string | null };
   "/v1/me": Me;
   "/v1/status": Status;
   "/v1/ledger": { rows: LedgerRow[]; unmatched: string[]; notes: string[]; missing_regions?: { message: string }[] };
-  "/v1/budgets/forecast": { now_ms: number; total: number; buckets: Bucket[] };
-  "/v1/resources": { total: number; resources: Resource[] };
-  "/v1/keys": { total: number; keys: Key[] };
-  "/v1/teams": { total: number; teams: Team[] };
-  "/v1/teams/members": { total: number; members: { user: string; consumers: string[]; key_count: number }[] };
+  "/v1/budgets/forecast": ListPage & { now_ms: number; buckets: Bucket[] };
+  "/v1/resources": ListPage & { resources: Resource[] };
+  "/v1/keys": ListPage & { keys: Key[] };
+  "/v1/teams": ListPage & { teams: Team[] };
+  "/v1/teams/members": ListPage & { members: { user: string; consumers: string[]; key_count: number }[] };
   "/v1/providers": { providers: Provider[]; presets: Preset[] };
-  "/v1/routing": { total: number; models: RoutedModel[] };
+  "/v1/routing": ListPage & { models: RoutedModel[] };
   "/v1/guardrails": { guardrails: (Listed & { summary: string })[] };
   "/v1/mcp-servers": { servers: (Listed & Texts<"route" | "url" | "health">)[] };
   "/v1/models": {

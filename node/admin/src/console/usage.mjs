@@ -199,7 +199,7 @@ export const usagePage = () => {
       { rangeName: chosen("range"), by, unit: chosen("show"), rows: [end - PAGE_ROWS, end], urlOf },
       width,
     );
-    return [content, pager("spenders", groups, true)];
+    return [content, pager("spenders", groups, { isOpenEnded: true })];
   });
   return [
     filterBar(
