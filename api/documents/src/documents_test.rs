@@ -11,6 +11,7 @@ use super::*;
 
 const FORM_DOCX: &[u8] = include_bytes!("../testdata/form.docx");
 const FORM_PDF: &[u8] = include_bytes!("../testdata/form.pdf");
+const NARROW_PDF: &[u8] = include_bytes!("../testdata/narrow.pdf");
 const REPORT_PDF_GZ: &[u8] = include_bytes!("../testdata/report.pdf.gz");
 const TOO_LARGE: Option<Unread> = Some(Unread::TooLarge);
 
@@ -140,6 +141,13 @@ fn a_printed_report_with_tables_is_read_to_its_end() {
     flate2::read::GzDecoder::new(REPORT_PDF_GZ).read_to_end(&mut report).unwrap();
     let Extracted { text, unread, .. } = extracted(&report);
     assert_eq!((missing(&text, 1..=2), unread), (vec![], None));
+}
+
+#[test]
+fn a_value_that_wraps_in_a_narrow_column_is_whole() {
+    let Extracted { text, unread, .. } = extracted(NARROW_PDF);
+    assert!(text.contains("536-\n90-\n4302"), "{text}");
+    assert_eq!((missing(&text, 1..=3), unread), (vec![], None), "{text}");
 }
 
 #[test]

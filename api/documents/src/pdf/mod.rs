@@ -6,6 +6,7 @@ mod entries;
 mod font;
 mod load;
 mod page;
+mod wrapped;
 
 use lopdf::{DecompressError, Document, Error};
 

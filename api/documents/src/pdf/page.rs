@@ -12,6 +12,7 @@ use lopdf::content::{Content, Operation};
 use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
 use super::font::{Font, number};
+use super::wrapped::rejoined_words;
 use super::{MAX_STREAM_BYTES, is_over_limit};
 use crate::{Budget, Extracted, Unread};
 
@@ -81,9 +82,11 @@ impl<'d, 'r> PageReader<'d, 'r> {
         let nodes = std::iter::successors(self.document.get_dictionary(page).ok(), parent);
         let resources = nodes.take(MAX_DEPTH).find_map(|node| self.dictionary(node, b"Resources"));
         self.end = None;
+        let start = self.extracted.text.len();
         self.draw(&content, resources, State::new(), 0)?;
         self.extracted.text.push('\n');
-        Some(())
+        let rejoined = rejoined_words(&self.extracted.text[start..]);
+        self.extracted.append(&rejoined, self.budget)
     }
 
     /// Interprets a content stream. `depth` is the number of forms that enclose it.
