@@ -24,6 +24,8 @@ use super::output::{
 use super::times::format_time;
 use crate::settings::{AdjustmentArgs, AdminArgs, BudgetCommand, QueryArgs};
 
+const TAKE_BACK_PATH: &str = "/v1/budgets/take-back";
+
 pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
     match command {
         BudgetCommand::List(query_args) => print_result(
@@ -44,7 +46,7 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
         BudgetCommand::Show { name, query_args } => print_result(show_budget(name, query_args)),
         BudgetCommand::Give { amount, entry } => submit_adjustment(entry, "/v1/budgets/give", Some(amount)),
         BudgetCommand::TakeBack { amount, entry } => {
-            submit_adjustment(entry, "/v1/budgets/take-back", amount.as_deref())
+            submit_adjustment(entry, TAKE_BACK_PATH, amount.as_deref())
         }
         BudgetCommand::Reset(entry) => submit_adjustment(entry, "/v1/budgets/reset", None),
         BudgetCommand::Log(query_args) => {
@@ -98,10 +100,22 @@ fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -
     };
     let response = send_request(&query_args.target, Method::POST, path, Some(RequestBody::json(&request)))
         .map_err(|message| format!("{message}\nThe adjustment may have been applied. Retry with --id {id}"))
-        .and_then(|response| response.into_text(&query_args.target));
+        .and_then(|response| response.into_text(&query_args.target))
+        .and_then(|text| if path == TAKE_BACK_PATH { require_debit(text) } else { Ok(text) });
     print_result(
         response.and_then(|text| render(query_args, text, |record| format_log(std::slice::from_ref(record)))),
     )
+}
+
+/// Fails if a node has responded to a debit with the top-up of the same ID, as older releases do.
+fn require_debit(response: String) -> Result<String, String> {
+    let record: AdjustmentRecord = parse_response(&response)?;
+    if record.changes.iter().any(|change| change.amount > 0) {
+        return Err(
+            "nothing was debited: this node's version needs another --id than the top-up's".to_owned()
+        );
+    }
+    Ok(response)
 }
 
 fn format_budgets(list: &BudgetList) -> String {
@@ -280,6 +294,13 @@ fn find_budget(budgets: &[BudgetStatus], name: &str) -> Result<usize, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_top_up_does_not_pass_for_a_debit() {
+        let response = |amount: i64| json!({"id": "p1", "changes": [{"amount": amount}]}).to_string();
+        assert_eq!(require_debit(response(-3)), Ok(response(-3)));
+        assert!(require_debit(response(10)).is_err_and(|message| message.contains("nothing was debited")));
+    }
 
     #[test]
     fn an_unambiguous_budget_is_found_without_its_namespace() {
