@@ -413,6 +413,21 @@ async fn long_responses_do_not_hold_back_a_limit_on_requests_per_second() {
 }
 
 #[tokio::test]
+async fn a_debit_counts_the_requests_that_have_just_ended() {
+    let (gateway, _mock_provider) =
+        setup(&budget("prepaid", "unit: requests, limit: 0, window: {every: day}")).await;
+    let adjust = async |action: &str, amount: u64| {
+        let body = format!(r#"{{"budget": "prepaid", "amount": {amount}, "reason": "test"}}"#);
+        gateway.admin.send(&TestRequest::post(&format!("/v1/budgets/{action}"), body)).await
+    };
+    adjust("give", 100).await.expect(200);
+    send_when_ready(&gateway, &TestRequest::chat("gpt")).await.expect(200);
+    let refusal = adjust("take-back", 100).await.expect(409);
+    assert!(refusal.text().contains("at most 99"), "{refusal:?}");
+    adjust("take-back", 99).await.expect(200);
+}
+
+#[tokio::test]
 async fn the_admin_api_sees_a_budget_change_at_once() {
     let limited =
         |name, limit| budget(name, &format!("unit: requests, limit: {limit}, window: {{every: day}}"));

@@ -119,15 +119,19 @@ pub(super) async fn adjust(
     let config = admin.gateway.config.latest();
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
     // No entries are returned for a retry, which goes straight to reading the recorded one.
-    let entries = member.node.replica().with_state(|state| {
-        let id_format = IdFormat::of(state);
-        entries(
-            Adjuster { quota_state: state.quota(), operator, kind, id_format },
-            &request,
-            &id,
-            clock::stamp(),
-        )
-    })?;
+    let prepare = || {
+        member.node.replica().with_state(|state| {
+            let adjuster =
+                Adjuster { quota_state: state.quota(), operator, kind, id_format: IdFormat::of(state) };
+            entries(adjuster, &request, &id, clock::stamp())
+        })
+    };
+    let mut entries = prepare()?;
+    if member.node.replica().with_state(|state| top_ups::debits_leased_bucket(state.quota(), &entries)) {
+        tokio::time::sleep(top_ups::REPORT_DELAY).await;
+        catch_up(member).await.map_err(|error| outcome_unknown(&error))?;
+        entries = prepare()?;
+    }
 
     if !entries.is_empty() {
         let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();

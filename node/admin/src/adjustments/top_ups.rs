@@ -1,10 +1,12 @@
 //! Takes top-ups back. A *top-up* adds an amount to a bucket for its current window.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::Value;
 use tollgate_admin_types::adjustments::AdjustmentRequest;
 use tollgate_admin_types::error::ApiError;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::Key;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::quota_state::TopUps;
@@ -12,6 +14,16 @@ use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment};
 use tollgate_ratelimit::unit::Unit;
 
 use super::{BudgetContext, matches_selector, new_bucket, read_amount, select_buckets, selector_error};
+
+/// How long usage normally takes to reach the quota state: a second from the node, and one from its regional group.
+pub(super) const REPORT_DELAY: Duration = Duration::from_secs(2);
+
+/// Whether `entries` debit a bucket of which nodes hold leases. They may have spent more than they have reported.
+pub(super) fn debits_leased_bucket(quota_state: &QuotaState, entries: &[Adjustment]) -> bool {
+    let debits = entries.iter().flat_map(|entry| &entry.buckets).filter(|change| change.amount < 0);
+    let mut buckets = debits.filter_map(|change| quota_state.bucket(&change.bucket, change.window?));
+    buckets.any(|bucket| bucket.outstanding > 0)
+}
 
 /// The top-ups of each bucket in the current window.
 pub(super) fn in_current_window(context: BudgetContext<'_>) -> BTreeMap<&Key, TopUps> {
