@@ -156,6 +156,35 @@ async fn nothing_is_kept_against_the_will_of_the_client_or_the_operator() {
 }
 
 #[tokio::test]
+async fn a_turn_that_is_not_kept_says_so_whatever_the_server_claims() {
+    let mock = Mock::start(|request| {
+        let response =
+            json!({"id": "resp_1", "object": "response", "status": "completed", "store": true, "output": []});
+        let body: Value = serde_json::from_slice(request.body()).unwrap();
+        if body["stream"] == true {
+            let event = json!({"type": "response.completed", "response": response});
+            Script::stream(vec![format!("event: response.completed\ndata: {event}\n\n")])
+        } else {
+            Script::json(200, response.to_string())
+        }
+    })
+    .await;
+    let manifest = manifest(&mock);
+    for size in ["0", "64Ki"] {
+        let arguments = &["--kept-turns-size", size];
+        let gateway = Gateway::with(Settings { manifest: &manifest, arguments, variables: &[] }).await;
+        let request = turn("alice", "stateless", &"long ".repeat(10_000), &Value::Null);
+        assert_eq!(gateway.send(&request).await.expect(200).json()["store"], false, "{size}");
+        let stream = gateway.send(&request.with("stream", true)).await.expect(200);
+        assert_eq!(stream.events().pop().unwrap().json()["response"]["store"], false, "{size}");
+
+        // What a provider stores itself stays stored.
+        let stored = turn("alice", "gpt-5", "Hi", &Value::Null);
+        assert_eq!(gateway.send(&stored).await.expect(200).json()["store"], true, "{size}");
+    }
+}
+
+#[tokio::test]
 async fn one_caller_cannot_evict_the_conversations_of_another() {
     let (_mock, manifest) = provider().await;
     let arguments = &["--kept-turns-size", "256Ki"];
@@ -244,6 +273,31 @@ async fn deleting_and_pseudonymizing_reach_the_copies_on_all_nodes() {
         assert_unknown(node, "alice", &ids[1]).await;
         ask(node, "bob", "And?", &ids[2]).await;
     }
+}
+
+#[tokio::test]
+async fn a_deletion_reaches_a_node_that_was_away() {
+    let (_mock, manifest) = provider().await;
+    let cluster = Cluster::start(3, &manifest).await;
+    let nodes: Vec<&Gateway> = cluster.running().collect();
+    let (serving, away) = (nodes[0], nodes[2]);
+    let deleted = ask(serving, "alice", "Hi", &Value::Null).await;
+    ask(away, "alice", "And?", &deleted).await;
+    let other = ask(away, "alice", "Hi", &Value::Null).await;
+
+    away.process.signal("-STOP");
+    let path = format!("/v1/responses/{}", deleted.as_str().unwrap());
+    let delete = of("alice", TestRequest { method: Method::DELETE, ..TestRequest::get(&path) });
+    let is_gone = |node: &Value| node["seen"] == false;
+    let lacks_node = async || serving.admin_json("/v1/nodes").await.as_array().unwrap().iter().any(is_gone);
+    until("the node to be missed", async || lacks_node().await.then_some(())).await;
+    serving.send(&delete).await.expect(200);
+    away.process.signal("-CONT");
+
+    let continued = turn("alice", "claude", "And?", &deleted);
+    until("the deletion", async || (away.send(&continued).await.status == 404).then_some(())).await;
+    assert_unknown(serving, "alice", &deleted).await;
+    ask(away, "alice", "And?", &other).await;
 }
 
 #[tokio::test]

@@ -4,6 +4,8 @@
 //! response an ID that names that node. When a later request continues the turn, the stored items are put in front of
 //! its input. This module has the IDs and the edits of the bodies, but not the storage.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use memchr::memmem;
 use serde_json::json;
@@ -76,18 +78,9 @@ pub struct Labelled {
 impl Label {
     /// Writes the label into a whole response, or into an event that has the response. Other events are unchanged.
     pub fn apply(&self, text: Bytes) -> Labelled {
-        // The members of a response are at the top level of a body, and in `response` in an event.
-        if text.trim_ascii_start().starts_with(b"{") {
-            return self.apply_to_response(text);
-        }
-        let data =
-            memmem::find(&text, b"data:").map(|start| text[start + b"data:".len()..].trim_ascii_start());
-        let Some(response) = data.and_then(|data| scan::member(data, "response")) else {
-            return Labelled { text, output: None };
-        };
-        let range = scan::range(&text, response);
+        let Some(range) = response_range(&text) else { return Labelled { text, output: None } };
         let Labelled { text: response, output } = self.apply_to_response(text.slice(range.clone()));
-        Labelled { text: [&text[..range.start], &response, &text[range.end..]].concat().into(), output }
+        Labelled { text: replaced(&text, range, response), output }
     }
 
     fn apply_to_response(&self, response: Bytes) -> Labelled {
@@ -104,6 +97,34 @@ impl Label {
             output: output.map(|output| Bytes::copy_from_slice(&output)),
         }
     }
+}
+
+/// Corrects a whole response, or an event that has the response, if it claims to be stored. A server that stores
+/// nothing may still echo the request's `store`.
+pub fn mark_unstored(text: Bytes) -> Bytes {
+    let Some(range) = response_range(&text) else { return text };
+    let mut draft = Draft::read(text.slice(range.clone()));
+    if draft.value("store").is_none_or(|store| store != "true") {
+        return text;
+    }
+    draft.set("store", Bytes::from_static(b"false"));
+    replaced(&text, range, draft.finish().concat())
+}
+
+/// Where the response is: it is the whole of a body, and the member `response` of an event.
+fn response_range(text: &Bytes) -> Option<Range<usize>> {
+    if text.trim_ascii_start().starts_with(b"{") {
+        return Some(0..text.len());
+    }
+    let data = text[memmem::find(text, b"data:")? + b"data:".len()..].trim_ascii_start();
+    Some(scan::range(text, scan::member(data, "response")?))
+}
+
+fn replaced(text: &[u8], range: Range<usize>, part: Bytes) -> Bytes {
+    if range.len() == text.len() {
+        return part;
+    }
+    [&text[..range.start], &part, &text[range.end..]].concat().into()
 }
 
 /// Whether an output has a compaction item, which stands for everything before it.

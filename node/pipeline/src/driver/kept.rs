@@ -8,7 +8,6 @@ use tollgate_api::objects::turns;
 use super::{Authorized, State};
 use crate::refusal::Refusal;
 use crate::state::kept::recorder::{NewTurn, Recorder};
-use crate::state::kept_peers;
 use crate::state::objects::scope::Scope;
 
 impl State {
@@ -25,7 +24,7 @@ impl Authorized {
         let State { gateway, plan, .. } = &*self.0;
         let owners: Vec<_> =
             Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).owners().collect();
-        kept_peers::delete(gateway, &owners, id).await.ok_or_else(|| Refusal::Unreachable {
+        gateway.history.kept.delete_everywhere(&owners, id).await.ok_or_else(|| Refusal::Unreachable {
             backend: "of this response".to_owned(),
             reason: "a node that may keep a copy did not respond; try again",
         })

@@ -1,5 +1,5 @@
-//! Fetches pieces of Responses API conversations from the other nodes that [keep](super::kept) them in memory, deletes
-//! them there, and responds to such queries. A client's next request may reach any node.
+//! Fetches pieces of Responses API conversations from the other nodes that [keep](super::kept) them in memory, and
+//! responds to their queries. A client's next request may reach any node.
 //!
 //! An *item* is one element of a response's output. A *turn* is a request with its response, and is kept as two
 //! *parts*. An ID names the node that issued it, which is asked first. A long result is fetched in pages.
@@ -21,12 +21,12 @@ use crate::state::gateway::Gateway;
 use crate::state::objects::ids::Owner;
 use crate::state::peer::{ItemQuery, KeptRequest, PeerRequest};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// The max number of nodes that are asked at a time.
-const MAX_CONCURRENT: usize = 16;
+pub(super) const MAX_CONCURRENT: usize = 16;
 /// The max IDs in one query. With `MAX_ID_BYTES`, this keeps a query within its limit of 4 KiB.
 const MAX_IDS: usize = 48;
-const MAX_ID_BYTES: usize = 72;
+pub(super) const MAX_ID_BYTES: usize = 72;
 /// How many of a request's IDs are searched for those of one node. The search is bounded, because it may run once for
 /// each ID.
 const MAX_SEARCHED_IDS: usize = 16 * MAX_IDS;
@@ -88,27 +88,6 @@ fn keep_copies(gateway: &Gateway, mut encoded: &[u8]) -> BTreeMap<String, Entry>
         entries.insert(placed.id, placed.entry);
     }
     entries
-}
-
-/// Deletes a turn on all live nodes. Returns whether any had it, or `None` if one did not respond.
-pub(crate) async fn delete(gateway: &Gateway, owners: &[Owner], id: &str) -> Option<bool> {
-    if id.len() > MAX_ID_BYTES {
-        return Some(false);
-    }
-    let mut had_turn = gateway.history.kept.delete(owners, id);
-    let query = PeerRequest::Kept(KeptRequest::Delete { owners: raw(owners), id: id.to_owned() }).encode();
-    let peer_query = gateway.member.node.peer_query().clone();
-    let ask = move |peer| {
-        let peer_query = peer_query.clone();
-        let query = query.clone();
-        async move { peer_query.query(peer, query, TIMEOUT).await.ok() }
-    };
-    let replies = stream::iter(live_peers(&gateway.member.node)).map(ask).buffer_unordered(MAX_CONCURRENT);
-    let replies = gateway.member.runtime().spawn(replies.collect::<Vec<_>>()).await.ok()?;
-    for reply in replies {
-        had_turn |= reply? == "true";
-    }
-    Some(had_turn)
 }
 
 /// The whole result of `query` from the node that issued `id`. If that node has restarted or left, another one has
@@ -176,7 +155,7 @@ fn peers_to_ask(node: &Node, id: &str) -> [Vec<Peer>; 2] {
 }
 
 /// The other nodes that gossip shows, with those of this region first.
-fn live_peers(node: &Node) -> Vec<Peer> {
+pub(super) fn live_peers(node: &Node) -> Vec<Peer> {
     let view = node.gossip().peers();
     let view = view.borrow();
     let mut peers: Vec<_> = view.iter().filter(|(id, _)| **id != node.id()).collect();
@@ -184,7 +163,7 @@ fn live_peers(node: &Node) -> Vec<Peer> {
     peers.into_iter().map(|(id, peer)| (*id, peer.info.member.address.clone())).collect()
 }
 
-fn raw(owners: &[Owner]) -> Vec<[u8; 8]> {
+pub(super) fn raw(owners: &[Owner]) -> Vec<[u8; 8]> {
     owners.iter().map(|owner| owner.0).collect()
 }
 

@@ -53,6 +53,8 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(10);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 /// How often kept turns are checked for their age.
 const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
+/// How often to check for a node that is back and has missed the deletion of a turn.
+const DELETION_INTERVAL: Duration = Duration::from_millis(500);
 /// Why a node withholds records.
 const NOT_CURRENT: &str =
     "older records are withheld until the node has reached a leader and applied any erasures that it missed";
@@ -344,6 +346,11 @@ fn start_log_tasks(logs: &Arc<Logs>, eraser: &Arc<Eraser>, kept: Arc<Kept>) -> R
         export_content(&content, &eraser).map_err(text)
     })?;
 
+    let deleting = Arc::clone(&kept);
+    spawn_periodic("turn deletions", DELETION_INTERVAL, move || {
+        deleting.repeat_missed_deletions();
+        Ok(())
+    })?;
     spawn_periodic("kept turns", EXPIRY_INTERVAL, move || {
         kept.remove_expired(unix_ms());
         Ok::<(), String>(())

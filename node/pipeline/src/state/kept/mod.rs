@@ -10,6 +10,7 @@
 //!
 //! Every entry is stored by [`Kept::insert`], which applies the node's [`policy`] and the recent erasures.
 
+mod deletion;
 pub(crate) mod handover;
 pub(crate) mod policy;
 pub(crate) mod provenance;
@@ -55,6 +56,7 @@ pub(crate) struct Kept {
     settings: Settings,
     /// The recent erasures with their times, oldest first. A response or a copy may arrive after an erasure has run.
     erasures: RwLock<VecDeque<(u64, Pseudonymizer)>>,
+    unfinished_deletions: deletion::Unfinished,
     outgoing: handover::Outgoing,
     peer_policies: policy::Replies,
 }
@@ -91,6 +93,7 @@ impl Kept {
             config,
             settings,
             erasures: RwLock::default(),
+            unfinished_deletions: deletion::Unfinished::default(),
             outgoing: handover::Outgoing::default(),
             peer_policies: policy::Replies::default(),
         }

@@ -72,11 +72,11 @@ struct Withheld {
 }
 
 impl Recorder {
-    /// Keeps the input of the turn `id`. Returns `None` if the client or the operator wants nothing stored.
+    /// Keeps the input of the turn `id`. Returns `None` if the client wants nothing stored.
     pub(crate) fn start(kept: &Arc<Kept>, id: String, turn: NewTurn) -> Option<Self> {
         let NewTurn { body, previous, conversation_bytes, owner, provenance, keepers } = turn;
         let policy = kept.policy();
-        if !policy.keeps_conversations() || !items::may_store(&body) {
+        if !items::may_store(&body) {
             return None;
         }
         let input = turns::input(&body)?;
@@ -125,7 +125,7 @@ impl Recorder {
             }
         }
 
-        let Some(label) = &self.label else { return text };
+        let Some(label) = &self.label else { return turns::mark_unstored(text) };
         let labelled = label.apply(text.clone());
         // A compaction that has failed cannot be continued, so its output is not stored.
         let output = labelled.output.filter(|output| !self.is_compaction || turns::has_compaction(output));
@@ -133,10 +133,14 @@ impl Recorder {
         // The output of a compaction starts a new chain. Any other output follows the input.
         let follows_input = !self.is_compaction;
         let previous = follows_input.then(|| input_id(&label.id));
-        self.needs_input = self.store(label.id.clone(), output, previous) && follows_input;
+        if !self.store(label.id.clone(), output, previous) {
+            return turns::mark_unstored(text);
+        }
+        self.needs_input = follows_input;
 
         let Destination::Peer(deposit) = &mut self.destination else { return labelled.text };
-        deposit.withheld = Some(Withheld { labelled: labelled.text.into(), unlabelled: text.into() });
+        deposit.withheld =
+            Some(Withheld { labelled: labelled.text.into(), unlabelled: turns::mark_unstored(text).into() });
         Bytes::new()
     }
 
