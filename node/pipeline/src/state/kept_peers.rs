@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
@@ -15,18 +14,15 @@ use tollgate_api::objects::items;
 use tollgate_cluster::run::Node;
 
 use super::kept::provenance::Provenance;
+use super::kept::queries::{MAX_CONCURRENT, MAX_ID_BYTES, TIMEOUT, live_peers, raw};
 use super::kept::wire::{self, PAGE_BYTES, Placed};
 use super::kept::{Entry, Peer};
 use crate::state::gateway::Gateway;
 use crate::state::objects::ids::Owner;
 use crate::state::peer::{ItemQuery, KeptRequest, PeerRequest};
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
-/// The max number of nodes that are asked at a time.
-pub(super) const MAX_CONCURRENT: usize = 16;
 /// The max IDs in one query. With `MAX_ID_BYTES`, this keeps a query within its limit of 4 KiB.
 const MAX_IDS: usize = 48;
-pub(super) const MAX_ID_BYTES: usize = 72;
 /// How many of a request's IDs are searched for those of one node. The search is bounded, because it may run once for
 /// each ID.
 const MAX_SEARCHED_IDS: usize = 16 * MAX_IDS;
@@ -152,19 +148,6 @@ fn peers_to_ask(node: &Node, id: &str) -> [Vec<Peer>; 2] {
     }
     others.extend(issuer);
     [Vec::new(), others]
-}
-
-/// The other nodes that gossip shows, with those of this region first.
-pub(super) fn live_peers(node: &Node) -> Vec<Peer> {
-    let view = node.gossip().peers();
-    let view = view.borrow();
-    let mut peers: Vec<_> = view.iter().filter(|(id, _)| **id != node.id()).collect();
-    peers.sort_by_key(|(_, peer)| peer.info.member.region != node.member().region);
-    peers.into_iter().map(|(id, peer)| (*id, peer.info.member.address.clone())).collect()
-}
-
-pub(super) fn raw(owners: &[Owner]) -> Vec<[u8; 8]> {
-    owners.iter().map(|owner| owner.0).collect()
 }
 
 fn typed(owners: &[[u8; 8]]) -> Vec<Owner> {

@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::{StreamExt as _, stream};
 
+use super::queries::{MAX_CONCURRENT, MAX_ID_BYTES, TIMEOUT, live_peers, raw};
 use super::{Kept, Peer};
-use crate::state::kept_peers::{MAX_CONCURRENT, MAX_ID_BYTES, TIMEOUT, live_peers, raw};
 use crate::state::objects::ids::Owner;
 use crate::state::peer::{KeptRequest, PeerRequest};
 

@@ -14,6 +14,7 @@ mod deletion;
 pub(crate) mod handover;
 pub(crate) mod policy;
 pub(crate) mod provenance;
+pub(crate) mod queries;
 pub(crate) mod recorder;
 mod shelf;
 pub(crate) mod wire;
