@@ -32,6 +32,9 @@ const NEIGHBORS: usize = 2;
 /// The first interval between comparisons. It doubles while the clock is in doubt.
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a joining node checks whether it is a member. It begins to serve soon afterwards, and needs the right time
+/// by then.
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A peer's clocks, and the time on this node at which the peer read them.
 struct PeerReading {
@@ -65,7 +68,14 @@ pub(super) async fn before_start(peers: &Peers, members: &Membership<u64, Member
 
 /// Runs for as long as the node does.
 pub(crate) async fn run(peers: Peers, replica: Replica) {
+    let is_member = || replica.position().1.get_node(&peers.local_id()).is_some();
     let mut interval = MIN_INTERVAL;
+    if !is_member() {
+        while !is_member() {
+            sleep(JOIN_POLL_INTERVAL).await;
+        }
+        interval = Duration::ZERO;
+    }
     loop {
         sleep(interval).await;
         let (_applied, members) = replica.position();
@@ -77,7 +87,7 @@ pub(crate) async fn run(peers: Peers, replica: Replica) {
         let targets = targets(&peers, members.membership());
         let responses: Vec<_> = ask(&peers, &targets).collect().await;
         decide(&responses, targets.len());
-        interval = (2 * interval).min(MAX_INTERVAL);
+        interval = (2 * interval).clamp(MIN_INTERVAL, MAX_INTERVAL);
     }
 }
 
