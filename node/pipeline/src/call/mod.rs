@@ -210,7 +210,7 @@ impl Call {
 
     /// Stores the fields that were read from the body.
     pub fn set_peek(&mut self, peek: Peek) -> Result<(), Refusal> {
-        model::header_value(&peek.written_model)?;
+        model::check_name(&peek.written_model)?;
         self.peek = peek;
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! cannot use [`Call::read_model`] to read that name again.
 
 use http::HeaderValue;
+use smol_str::SmolStr;
 use tollgate_api::error::Malformed;
 use tollgate_crds::Consumer;
 
@@ -14,9 +15,9 @@ use crate::refusal::Refusal;
 /// The model by which a call is routed, authorized, guarded and charged. It is empty if the call names none.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
-    name: String,
+    name: SmolStr,
     /// The name that the client wrote, if it is an alias for `name`.
-    alias: Option<String>,
+    alias: Option<SmolStr>,
 }
 
 impl Model {
@@ -35,7 +36,7 @@ impl Call {
     /// Takes the model from the body of a call to a model, and copies it into [`MODEL_HEADER`] for routing.
     pub(crate) fn read_model(mut self) -> Result<Self, Refusal> {
         if self.kind.endpoint().is_some() {
-            self.set_model(Model { name: self.peek.written_model.clone(), alias: None })?;
+            self.set_model(Model { name: SmolStr::new(&self.peek.written_model), alias: None })?;
         }
         Ok(self)
     }
@@ -43,7 +44,7 @@ impl Call {
     /// If the call's model is one of the consumer's aliases, replaces it with the real model. Returns whether it did.
     pub(crate) fn resolve_alias(&mut self, consumer: &Consumer) -> Result<bool, Refusal> {
         let Some(target) = self.alias_target(consumer) else { return Ok(false) };
-        self.set_model(Model { name: target.clone(), alias: Some(self.model.name.clone()) })?;
+        self.set_model(Model { name: SmolStr::new(target), alias: Some(self.model.name.clone()) })?;
         Ok(true)
     }
 
@@ -53,28 +54,36 @@ impl Call {
         if self.kind.endpoint().is_none() || self.model.alias.is_some() {
             return None;
         }
-        consumer.model_aliases.get(&self.model.name)
+        consumer.model_aliases.get(self.model.name())
     }
 
     /// Turns an MCP message into a call of `tool`. Budgets and prices match a tool's name as they match a model's.
     pub(crate) fn select_tool(&mut self, tool: &str) {
         self.kind = Kind::ToolCall;
-        self.model = Model { name: tool.to_owned(), alias: None };
+        self.model = Model { name: SmolStr::new(tool), alias: None };
     }
 
     fn set_model(&mut self, model: Model) -> Result<(), Refusal> {
-        self.headers.insert(MODEL_HEADER, header_value(&model.name)?);
+        check_name(&model.name)?;
+        let value = HeaderValue::from_str(&model.name).map_err(|_| unknown(&model.name))?;
+        self.headers.insert(MODEL_HEADER, value);
         self.model = model;
         Ok(())
     }
 }
 
-/// Validates a model's name. One that is no valid header value cannot match any rule, so it is refused as unknown.
-pub(super) fn header_value(model: &str) -> Result<HeaderValue, Refusal> {
+/// Fails if a name is too long, or has a character that no header can hold.
+pub(super) fn check_name(model: &str) -> Result<(), Refusal> {
     if model.len() > MAX_MODEL_BYTES {
         let message = format!("`model` has {} bytes; the limit is {MAX_MODEL_BYTES}", model.len());
         return Err(Refusal::Malformed(Malformed::at("model", message)));
     }
-    HeaderValue::from_str(model)
-        .map_err(|_| Refusal::UnknownModel { model: model.escape_default().to_string() })
+    if model.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t') {
+        return Err(unknown(model));
+    }
+    Ok(())
+}
+
+fn unknown(model: &str) -> Refusal {
+    Refusal::UnknownModel { model: model.escape_default().to_string() }
 }
