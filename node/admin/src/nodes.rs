@@ -10,6 +10,7 @@ use tollgate_admin_types::nodes::{
 };
 use tollgate_cluster::gossip::view::ServingState;
 use tollgate_cluster::member::Member;
+use tollgate_cluster::run::Node;
 use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
 use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::state::{Applied, Proposal};
@@ -131,6 +132,8 @@ pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> R
     let member = &admin.gateway.member;
     let node = node_id(&path[0])?;
     catch_up(member).await.map_err(ApiError::unavailable)?;
+    // Gossip takes a moment to show a node that has just joined.
+    wait_until(Node::DISCOVERY_TIMEOUT, || !member.node.unseen_members(None).contains(&node)).await;
 
     // A promotion puts the node first in the cluster's list of preferred voters, and the leader then acts on that list.
     // `expects` makes the change fail if the cluster's settings have changed in the meantime.
