@@ -59,9 +59,8 @@ def enter_with_token(page, node, token):
 
 def click(page, label):
     """Clicks a button of the open dialog, or else of the page."""
-    # A closed dialog stays in the document until its `close` event is handled.
-    dialog = page.locator("dialog[open]")
-    scope = dialog if dialog.count() else page
+    # One selector for both, because a dialog may still open or close while the click waits for its button.
+    scope = page.locator("dialog, body:not(:has(dialog))")
     scope.get_by_role("button", name=label, exact=True).click()
 
 

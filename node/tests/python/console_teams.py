@@ -147,7 +147,8 @@ def users_are_imported_after_a_preview(page, node):
     rows = list(csv.DictReader(download.value.path().read_text("utf-8-sig").splitlines()))
     assert [row["team"] for row in rows] == [MARKUP, f"'{FORMULA}"], rows
     until("the imported key", lambda: node.chat("gpt-5", rows[0]["key"]) is None)
-    click(page, "Done")
+    click_and_read = "async button => { button.click(); await null; return document.body.innerHTML; }"
+    assert rows[0]["key"] not in page.get_by_role("button", name="Done").evaluate(click_and_read)
     expect(page.locator("#members")).to_contain_text("ann@example.com")
     assert rows[0]["key"] not in page.content()
 

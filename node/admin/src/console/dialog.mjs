@@ -7,14 +7,11 @@ import { reasonOf } from "./format.mjs";
 /** @type {(id: string, title: string, content: Child) => HTMLDialogElement} */
 export const open = (id, title, content) => {
   /** @type {HTMLDialogElement} */
-  const dialog = h(
-    "dialog",
-    { id, "aria-labelledby": `${id}-title`, onclose: () => dialog.remove() },
-    h("h2", { id: `${id}-title` }, title),
-    content,
-  );
+  const dialog = h("dialog", { id, "aria-labelledby": `${id}-title` }, h("h2", { id: `${id}-title` }, title), content);
   document.body.append(dialog);
   dialog.showModal();
+  // The `close` event can come much later. Until then, the dialog's IDs and secrets would stay in the document.
+  new MutationObserver(() => dialog.remove()).observe(dialog, { attributeFilter: ["open"] });
   return dialog;
 };
 
