@@ -53,6 +53,7 @@ pub(super) enum Fault {
 /// A running proxy, which stops when dropped.
 pub(super) struct Front {
     pub(super) address: SocketAddr,
+    listener: Arc<TcpListener>,
     state: Arc<State>,
     serving: JoinSet<()>,
 }
@@ -85,7 +86,8 @@ impl Front {
             group: Mutex::default(),
         });
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::reserve()));
-        let mut front = Self { address, state, serving: JoinSet::new() };
+        let listener = Arc::new(TcpListener::bind(address).await.unwrap());
+        let mut front = Self { address, listener, state, serving: JoinSet::new() };
         front.restart(address.ip()).await;
         front
     }
@@ -93,8 +95,12 @@ impl Front {
     /// Closes all connections, and listens on `ip`.
     pub(super) async fn restart(&mut self, ip: IpAddr) {
         self.serving.shutdown().await;
-        self.address.set_ip(ip);
-        let listener = TcpListener::bind(self.address).await.unwrap();
+        // A port cannot be bound again at once: a child process that is just starting may have a copy of its listener.
+        if ip != self.address.ip() {
+            self.address.set_ip(ip);
+            self.listener = Arc::new(TcpListener::bind(self.address).await.unwrap());
+        }
+        let listener = Arc::clone(&self.listener);
         let state = Arc::clone(&self.state);
         self.serving.spawn(async move {
             let mut connections = JoinSet::new();

@@ -198,7 +198,8 @@ impl Provider {
     async fn prepare(&mut self, caller: &mut Caller<'_>, fault: Fault, marker: &str) {
         let mut ip = self.front.address.ip();
         if fault == Fault::DnsChange {
-            ip = IpAddr::from([127, 0, 0, if ip == Ipv4Addr::LOCALHOST { 2 } else { 1 }]);
+            let IpAddr::V4(old) = ip else { panic!("the front listens on {ip}") };
+            ip = Ipv4Addr::from_bits(old.to_bits() + 1).into();
             self.system.resolve(HOST, ip);
         } else if fault == Fault::ClosedIdle {
             for request in warm_up_requests() {
