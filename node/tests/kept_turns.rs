@@ -10,6 +10,7 @@ use tollgate_harness::formats::Format;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route};
 use tollgate_harness::mock::{Mock, Script, Step};
+use tollgate_harness::process::Signal;
 use tollgate_harness::{Gateway, Process, TestRequest, until};
 
 const ANSWER: &str = "It is sunny.";
@@ -285,14 +286,14 @@ async fn a_deletion_reaches_a_node_that_was_away() {
     ask(away, "alice", "And?", &deleted).await;
     let other = ask(away, "alice", "Hi", &Value::Null).await;
 
-    away.process.signal("-STOP");
+    away.process.signal(Signal::STOP);
     let path = format!("/v1/responses/{}", deleted.as_str().unwrap());
     let delete = of("alice", TestRequest { method: Method::DELETE, ..TestRequest::get(&path) });
     let is_gone = |node: &Value| node["seen"] == false;
     let lacks_node = async || serving.admin_json("/v1/nodes").await.as_array().unwrap().iter().any(is_gone);
     until("the node to be missed", async || lacks_node().await.then_some(())).await;
     serving.send(&delete).await.expect(200);
-    away.process.signal("-CONT");
+    away.process.signal(Signal::CONT);
 
     let continued = turn("alice", "claude", "And?", &deleted);
     until("the deletion", async || (away.send(&continued).await.status == 404).then_some(())).await;

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::GATEWAY;
+use tollgate_harness::process::Signal;
 use tollgate_harness::{Client, Gateway, Process, TestRequest, until};
 
 const FROM_FILE: &str = "---
@@ -164,8 +165,7 @@ async fn commands_name_the_regions_that_do_not_respond() {
 async fn a_starting_node_is_not_ready_before_it_accepts_clients() {
     let mut cluster = start(&["eu", "us", "us"]).await;
     cluster.kill(2);
-    let paused = node(&cluster, 1).process.id().to_string();
-    assert!(std::process::Command::new("kill").args(["-STOP", &paused]).status().unwrap().success());
+    node(&cluster, 1).process.signal(Signal::STOP);
 
     let flags = "run --listen 127.0.0.1:0 --admin 127.0.0.1:0 --node node-2 --region us --voters 1 --data";
     let arguments: Vec<_> = flags.split(' ').chain(cluster.data(2).to_str()).collect();

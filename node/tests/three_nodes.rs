@@ -4,7 +4,6 @@
 //! The model gets output caps, so the limit holds however slow the nodes are. A reservation that grows can be exceeded
 //! if its node stalls; `fast_providers` and `traffic` test those.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,6 +13,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::process::Signal;
 use tollgate_harness::{Client, MockProvider, TestRequest, TestResponse, until};
 
 const LIMIT: u64 = 100_000;
@@ -106,10 +106,10 @@ async fn run(fault: Fault) {
             cluster.restart(follower).await;
         }
         Fault::Paused => {
-            let follower = cluster.nodes[(leader + 1) % 3].as_ref().unwrap().process.id();
-            signal("-STOP", follower);
+            let follower = &cluster.nodes[(leader + 1) % 3].as_ref().unwrap().process;
+            follower.signal(Signal::STOP);
             tokio::time::sleep(Duration::from_secs(3)).await;
-            signal("-CONT", follower);
+            follower.signal(Signal::CONT);
         }
     }
     clients.join_all().await;
@@ -135,10 +135,6 @@ async fn run(fault: Fault) {
     } else {
         assert!(matches!(fault, Fault::LeaderKilled | Fault::FollowerKilledAndBack), "{fault:?}: {totals:?}");
     }
-}
-
-fn signal(which: &str, process: u32) {
-    assert!(Command::new("kill").args([which, &process.to_string()]).status().unwrap().success());
 }
 
 #[derive(Debug)]

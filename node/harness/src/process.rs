@@ -6,6 +6,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+pub use rustix::process::Signal;
+use rustix::process::{Pid, kill_process};
+
 use super::until;
 
 /// A variable that sets the hard limit on open files before `tollgate` starts. A node derives its limit of
@@ -110,13 +113,12 @@ impl Process {
 
     /// Sends SIGTERM.
     pub fn terminate(&self) {
-        self.signal("-TERM");
+        self.signal(Signal::TERM);
     }
 
-    /// Sends a signal, such as `-STOP`.
-    pub fn signal(&self, signal: &str) {
-        let sent = Command::new("kill").args([signal, &self.child.id().to_string()]).status();
-        assert!(sent.unwrap().success());
+    /// Sends a signal.
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// Sets the process's limit on open files. The trailing colon tells `prlimit` to change only the soft limit.

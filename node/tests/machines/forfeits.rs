@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tollgate_harness::cluster::Cluster;
+use tollgate_harness::process::Signal;
 use tollgate_harness::{until, until_within};
 
 use super::{budget, members, node, run, serve, serve_one, wait_for_budget};
@@ -56,14 +57,14 @@ async fn absent_nodes_are_removed_and_return_with_their_usage() {
     serve(node(&cluster, killed), 2).await;
     serve(node(&cluster, frozen), 2).await;
     cluster.kill(killed);
-    node(&cluster, frozen).process.signal("-STOP");
+    node(&cluster, frozen).process.signal(Signal::STOP);
     cluster.restart(0).await;
 
     let is_alone = async || (members(node(&cluster, 0), "name").await == ["node-0"]).then_some(());
     until_within(EXPIRY_TIMEOUT, "the removal of three nodes", is_alone).await;
     wait_for_budget(node(&cluster, 0), "forfeits", |all| all["forfeited"] != 0 && all["held"] == 0).await;
 
-    node(&cluster, frozen).process.signal("-CONT");
+    node(&cluster, frozen).process.signal(Signal::CONT);
     cluster.restart(killed).await;
     cluster.restart(stopped).await;
     for index in [killed, frozen, stopped] {

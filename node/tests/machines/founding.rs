@@ -6,6 +6,7 @@ use std::process::Command;
 use futures_util::future::join_all;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
+use tollgate_harness::process::Signal;
 use tollgate_harness::{Gateway, Process, ports, until};
 
 use super::{budget, members, node, request, run, serve_one, stop, wait_for_budget, wait_until_not_ready};
@@ -99,12 +100,12 @@ async fn a_machine_that_finds_the_store_of_a_running_cluster_emptied_joins_it() 
     until("a filled store", async || files.join("token").exists().then_some(())).await;
 
     // The pause makes sure that the new machine looks before the founder does.
-    founder.process.signal("-STOP");
+    founder.process.signal(Signal::STOP);
     std::fs::remove_dir_all(&files).unwrap();
     let run = ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0"];
     let mut machine = Process::start(&[&run[..], &joining].concat(), &[]);
     machine.announced("is empty: ").await;
-    founder.process.signal("-CONT");
+    founder.process.signal(Signal::CONT);
 
     machine.announced("clients on ").await;
     assert_eq!(members(&founder, "id").await.len(), 2);
@@ -186,14 +187,14 @@ async fn a_paused_node_stops_when_a_copy_has_taken_its_place() {
     let mut cluster = Cluster::with_voters(1, 1, &budget(1_000_000)).await;
     cluster.add_learner().await;
     let mut original = cluster.nodes[1].take().unwrap();
-    original.process.signal("-STOP");
+    original.process.signal(Signal::STOP);
     let copy = tempfile::tempdir().unwrap();
     let copied = Command::new("cp").arg("-a").arg(cluster.data(1).join(".")).arg(copy.path()).status();
     assert!(copied.unwrap().success());
     let successor = start_with("", &["--data", copy.path().to_str().unwrap()]).await;
     serve_one(&successor).await;
 
-    original.process.signal("-CONT");
+    original.process.signal(Signal::CONT);
     assert!(!original.process.exited().await.success());
     assert!(original.process.output().contains("another process has started"));
     serve_one(&successor).await;

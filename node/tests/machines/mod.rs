@@ -20,6 +20,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
+use tollgate_harness::process::Signal;
 use tollgate_harness::{Gateway, Process, TestRequest, until};
 
 /// A lifetime budget named `all`.
@@ -106,14 +107,14 @@ async fn members(node: &Gateway, field: &str) -> Vec<Value> {
 async fn hide_from_gossip(cluster: &Cluster, index: usize, observer: usize) {
     let is_seen = async || members(node(cluster, observer), "seen").await.get(index)?.as_bool();
     until("the node in gossip", async || is_seen().await?.then_some(())).await;
-    node(cluster, index).process.signal("-STOP");
+    node(cluster, index).process.signal(Signal::STOP);
     until("the node's absence", async || (!is_seen().await?).then_some(())).await;
 }
 
 /// Resumes a node from `hide_from_gossip`, after a time in which a node that does not wait for it would have stopped.
 async fn show_late(gateway: &Gateway) {
     tokio::time::sleep(Duration::from_secs(1)).await;
-    gateway.process.signal("-CONT");
+    gateway.process.signal(Signal::CONT);
 }
 
 /// The variables that shift a process's clock, for example by `+1d`.

@@ -1,6 +1,7 @@
 //! SIGTERM is enough to replace a machine, also a voter.
 
 use tollgate_harness::cluster::Cluster;
+use tollgate_harness::process::Signal;
 use tollgate_harness::{WAIT_TIMEOUT, until, until_within};
 
 use super::{budget, hide_from_gossip, members, node, serve, serve_one, show_late, wait_for_budget};
@@ -93,13 +94,13 @@ async fn a_node_that_cannot_report_its_usage_stays_a_member_with_it() {
     cluster.add_learner().await;
     serve_one(node(&cluster, 1)).await;
 
-    node(&cluster, 0).process.signal("-STOP");
+    node(&cluster, 0).process.signal(Signal::STOP);
     serve(node(&cluster, 1), 3).await;
     let mut leaving = cluster.nodes[1].take().unwrap();
     leaving.process.terminate();
     let has_given_up = async || leaving.process.output().contains("usage was not reported").then_some(());
     until_within(2 * WAIT_TIMEOUT, "the node to give up reporting", has_given_up).await;
-    node(&cluster, 0).process.signal("-CONT");
+    node(&cluster, 0).process.signal(Signal::CONT);
     leaving.process.exited().await;
     assert_eq!(members(node(&cluster, 0), "name").await, ["node-0", "node-1", "node-2"]);
 

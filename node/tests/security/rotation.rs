@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::mock::Mock;
+use tollgate_harness::process::Signal;
 use tollgate_harness::{Gateway, Process, TestRequest, until};
 
 use crate::every_route::{consumer, resource};
@@ -76,7 +77,7 @@ async fn no_request_fails_while_everything_is_rotated_and_the_leader_is_killed()
     };
     let rotations = async {
         assert!(succeeds(survivors[0], "rotate cluster-key").await.contains("3 of 3 nodes are current"));
-        node(&cluster, leader).process.signal("-KILL");
+        node(&cluster, leader).process.signal(Signal::KILL);
         let output = succeeds(survivors[1], "rotate ca").await;
         assert!(output.contains("2 of 3 nodes are current") && output.contains("pending"), "{output}");
         for command in ["rotate gossip-key", "rotate ca", "rotate join-token"] {

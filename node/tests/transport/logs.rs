@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use tollgate_harness::client::Client;
 use tollgate_harness::gateway::Settings;
+use tollgate_harness::process::Signal;
 use tollgate_harness::{Gateway, MockProvider, TestRequest, ports, until};
 
 use super::routes;
@@ -42,7 +43,7 @@ async fn the_access_log_follows_a_rotation_with_or_without_a_signal() {
     let running =
         gateway.client.open(&TestRequest::chat("gpt").streamed().simulate("tokens=4,slow=300ms")).await;
     fs::rename(&path, path.with_extension("2")).unwrap();
-    gateway.process.signal("-HUP");
+    gateway.process.signal(Signal::HUP);
     until("the new file", async || path.exists().then_some(())).await;
     let response = running.rest().await.expect(200);
     assert!(response.text().ends_with("data: [DONE]\n\n"));
