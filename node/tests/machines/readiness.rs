@@ -1,8 +1,9 @@
 //! A node that cannot do its work says so.
 
 use tollgate_harness::gateway::Settings;
+use tollgate_harness::skip::skip;
 use tollgate_harness::slow_link::SlowLink;
-use tollgate_harness::{Gateway, ports};
+use tollgate_harness::{Gateway, Process, ports};
 
 use super::founding::join;
 use super::{budget, start, wait_until_not_ready, wait_until_ready};
@@ -24,6 +25,10 @@ async fn a_node_whose_replica_is_stuck_is_not_ready() {
 
 #[tokio::test]
 async fn a_node_whose_task_has_died_says_so() {
+    let (_, version) = Process::run(&["--version"], &[]).await;
+    if !version.contains("planted faults") {
+        return skip("this build has no planted faults", "deploy/test, which builds with them");
+    }
     for task in ["wallet", "membership"] {
         let fault = format!("PanicIn:{task}");
         let variables = [("TOLLGATE_PLANTED_FAULT", fault.as_str())];
