@@ -114,7 +114,7 @@ fn run_page(page: &str) -> (tempfile::TempDir, Output) {
     std::os::unix::fs::symlink(PROGRAM, programs.join("tollgate-program")).unwrap();
     std::os::unix::fs::symlink(root().join("deploy"), work.join("deploy")).unwrap();
     let paths = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
-    let output = Command::new("bash")
+    let output = isolated_bash()
         .args(["-c", &script(page, &work), "manual"])
         .arg(&work)
         .env_clear()
@@ -123,6 +123,19 @@ fn run_page(page: &str) -> (tempfile::TempDir, Output) {
         .output()
         .unwrap();
     (directory, output)
+}
+
+/// A shell with a loopback interface of its own, where the system allows that. The pages use fixed ports, which a
+/// running gateway or another test run could otherwise hold, or call.
+fn isolated_bash() -> Command {
+    let isolated = |program: &str| {
+        let mut unshare = Command::new("unshare");
+        let script = r#"PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@""#;
+        unshare.args(["--net", "--map-root-user", "sh", "-c", script, "sh", program]);
+        unshare
+    };
+    let is_allowed = isolated("true").output().is_ok_and(|output| output.status.success());
+    if is_allowed { isolated("bash") } else { Command::new("bash") }
 }
 
 /// Pages run sequentially, because they all use the ports given in the manual.
