@@ -1,6 +1,3 @@
-//! This crate's integration tests, as one binary. Each file or directory next to this one is a module of it.
+//! The integration tests that `cargo test` runs. They need only Rust. All others belong in `slow`.
 
-#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
-
-mod hostile;
 mod public_api;

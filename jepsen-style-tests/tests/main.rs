@@ -1,22 +1,5 @@
-//! This crate's integration tests, as one binary. Each file or directory next to this one is a module of it.
+//! The integration tests that `cargo test` runs. They need only Rust. All others belong in `slow`.
 
-mod capacity_sim;
-mod efficiency;
-mod health_sim;
-mod machine_sim;
-mod model;
-mod model_faults;
-mod raft_sim;
-mod real;
-mod region_sim;
-mod sim;
+mod short_simulations;
+mod test_sets;
 mod tidy;
-
-/// Whether this build has planted faults. If not, reports the test as skipped.
-fn has_planted_faults() -> bool {
-    let built = cfg!(feature = "planted-faults");
-    if !built {
-        tollgate_harness::skip::skip("this build has no planted faults", "--features planted-faults");
-    }
-    built
-}

@@ -66,12 +66,12 @@ const STEPS: [&str; 11] = [
 const TYPED_ERRORS: [&str; 9] =
     ["admin", "config", "identity", "import", "kubernetes", "mcp", "pipeline", "protocols", "telemetry"];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace").to_owned()
 }
 
 /// Every Rust file of the workspace, with its text.
-fn sources() -> Vec<(PathBuf, String)> {
+pub(crate) fn sources() -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     let mut directories: Vec<PathBuf> = CRATES.iter().map(|name| root().join(name)).collect();
     while let Some(directory) = directories.pop() {
@@ -95,7 +95,7 @@ fn is_test(path: &Path) -> bool {
 }
 
 /// Panics with all offenders at once, one a line.
-fn check(rule: &str, offenders: &[String]) {
+pub(crate) fn check(rule: &str, offenders: &[String]) {
     assert!(offenders.is_empty(), "{rule}:\n  {}", offenders.join("\n  "));
 }
 
@@ -223,7 +223,7 @@ fn no_default_build_has_planted_faults() {
     assert!(!packages.contains("planted-faults"), "{packages}");
 }
 
-/// CI builds only with planted faults. That also checks the ordinary build, as long as both compile the same source.
+/// CI lints the crates only without planted faults. That covers both builds, as long as they compile the same source.
 #[test]
 fn planted_faults_use_no_conditional_compilation() {
     let is_conditional = |text: &str| {

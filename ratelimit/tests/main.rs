@@ -1,4 +1,4 @@
-//! This crate's integration tests, as one binary. Each file or directory next to this one is a module of it.
+//! The integration tests that `cargo test` runs. They need only Rust. All others belong in `slow`.
 
 #![cfg_attr(not(loom), expect(clippy::unwrap_used, reason = "a failed unwrap fails the test"))]
 
@@ -6,10 +6,6 @@
 mod garbage;
 #[cfg(not(loom))]
 mod golden;
-#[cfg(not(loom))]
-mod journal;
 mod loom;
-#[cfg(not(loom))]
-mod regions;
 #[cfg(not(loom))]
 mod scenarios;

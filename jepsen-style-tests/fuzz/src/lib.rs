@@ -4,11 +4,11 @@
 //! which selects among the parser's settings, such as the endpoint and the provider. The rest is the parser's input.
 
 mod bills;
-#[path = "../../../api/tests/hostile/corpus.rs"]
+#[path = "../../../api/tests/slow/hostile/corpus.rs"]
 #[expect(clippy::unwrap_used, reason = "the file is test code")]
 mod corpus;
 mod event_streams;
-#[path = "../../../api/tests/hostile/exchanges.rs"]
+#[path = "../../../api/tests/slow/hostile/exchanges.rs"]
 #[expect(clippy::unwrap_used, reason = "the file is test code")]
 mod exchanges;
 mod forms;

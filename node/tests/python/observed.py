@@ -72,7 +72,7 @@ def cluster() -> list[Node]:
         **S3,
     }
     (WORK / "content.yaml").write_text(CONTENT_LOG)
-    options = ["-f", ROOT / "node/tests/ledger/company.yaml", "-f", WORK / "content.yaml"]
+    options = ["-f", ROOT / "node/tests/slow/ledger/company.yaml", "-f", WORK / "content.yaml"]
     options += ["--ledger-export", "s3://bills/llm"]
     first = Node(Path(os.environ.get("TOLLGATE_TEST_DATA", WORK / "one")), *options, **variables)
     return [first, *(Node(WORK / name, *first.join, **variables) for name in ["two", "three"])]

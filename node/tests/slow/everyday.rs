@@ -20,7 +20,7 @@ async fn the_openai_sdk_works_at_real_sizes() {
         Err(reason) => return skip(&reason, PYTHON),
     };
     let mock = Mock::start(respond).await;
-    let (_, from_manifest) = include_str!("../../README.md").split_once("# tollgate.yaml").unwrap();
+    let (_, from_manifest) = include_str!("../../../README.md").split_once("# tollgate.yaml").unwrap();
     let (manifest, _) = from_manifest.split_once("```").unwrap();
     let base = format!("http://{}", mock.address);
     let variables = [

@@ -6,7 +6,7 @@ mod jobs;
 mod overrides;
 mod rules;
 mod seeded;
-#[path = "../../src/test_rng.rs"]
+#[path = "../../../src/test_rng.rs"]
 mod test_rng;
 
 use harness::{GLOBAL, Harness, LIMIT, Node, ROLLING, bucket, item, minutes};

@@ -45,7 +45,9 @@ async fn metric_value(node: &Gateway, name: &str) -> f64 {
 
 /// Waits until the condition of the alert `TollgateNoLeader` is `expected` on every running node.
 async fn until_no_leader_alert(cluster: &Cluster, expected: bool) {
-    assert!(include_str!("../../deploy/monitoring/alerts.yaml").contains("expr: tollgate_raft_leader == 0"));
+    assert!(
+        include_str!("../../../deploy/monitoring/alerts.yaml").contains("expr: tollgate_raft_leader == 0")
+    );
     for node in cluster.running() {
         until(&format!("the alert's condition to be {expected}"), async || {
             (node.metrics().await.contains("\ntollgate_raft_leader 0\n") == expected).then_some(())

@@ -2,7 +2,7 @@
 //! loaded one.
 
 #[expect(dead_code, reason = "shared with the gateway, which uses all of them")]
-#[path = "../upstream/src/pool/picker/messages.rs"]
+#[path = "../../upstream/src/pool/picker/messages.rs"]
 mod messages;
 mod picker;
 mod server;

@@ -1,5 +1,5 @@
 //! Searches every state of small scopes for property violations. The large scopes take minutes each:
-//! `cargo test -p tollgate-jepsen --test integration model:: -- --ignored --nocapture`.
+//! `cargo test --profile slow -p tollgate-jepsen --test slow model:: -- --ignored --nocapture`.
 
 use tollgate_jepsen::model::search::{DiscoveryKind, SearchResult, exhaust, exhaust_group};
 use tollgate_jepsen::model::{Scope, groups, scopes};

@@ -20,7 +20,7 @@ use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
-const PAGE: &str = include_str!("../../deploy/docs/clients.md");
+const PAGE: &str = include_str!("../../../deploy/docs/clients.md");
 const MODELS: [&str; 3] = ["gpt-5", "claude-sonnet-5-5", "gemini-3.5-flash"];
 const TIMEOUT: Duration = Duration::from_mins(5);
 const TOOL_RAN: &str = "tool ran for Oslo";

@@ -6,8 +6,8 @@
 //! A few seconds of deterministic rounds run with the other tests. To run more:
 //!
 //! ```sh
-//! TOLLGATE_FUZZ_ROUNDS=1000000 cargo test -p tollgate-api --release --test integration hostile::
-//! TOLLGATE_FUZZ_ROUNDS=1234..1235 cargo test -p tollgate-api --test integration hostile::    # one round that failed
+//! TOLLGATE_FUZZ_ROUNDS=1000000 cargo test -p tollgate-api --release --test slow hostile::
+//! TOLLGATE_FUZZ_ROUNDS=1234..1235 cargo test --profile slow -p tollgate-api --test slow hostile::    # one round that failed
 //! ```
 #![expect(clippy::disallowed_methods, reason = "golden data are files, and a variable says how long to try")]
 

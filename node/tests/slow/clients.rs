@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Each test has a gateway, a mock provider and a virtual environment of its own. Run one case alone with
-//! `TEST_CASES=word cargo test --test integration clients::`.
+//! `TEST_CASES=word cargo test --profile slow -p tollgate --test slow clients::`.
 
 use std::fs;
 use std::process::Command;

@@ -13,7 +13,7 @@ use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::{Process, ports, until};
 
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];
-const MANUAL: &str = include_str!("../../../deploy/docs/kubernetes.md");
+const MANUAL: &str = include_str!("../../../../deploy/docs/kubernetes.md");
 
 fn block(start: &str) -> &'static str {
     MANUAL[MANUAL.find(start).unwrap()..].split("```").next().unwrap()

@@ -15,7 +15,7 @@ use tollgate_harness::skip::skip;
 use super::{EMAIL, KEY, claude_code, placeholder, start_with, text};
 use crate::every_route::consumer;
 
-const MANUAL: &str = include_str!("../../../deploy/docs/guardrails.md");
+const MANUAL: &str = include_str!("../../../../deploy/docs/guardrails.md");
 const KEY_LINE: &str = "q7Lr2Vx9Tb4Nc8Kd1Mf6Pg3Hs5Jw0YzAeUiOoBn3Zx8Cv1Bm6As2Df7Gh4Jk9Lq5W";
 const PASSWORD: &str = "t7Qm2xLw9RbK4vZc";
 

@@ -51,7 +51,7 @@ impl Drop for Application {
 }
 
 pub(crate) fn readme_configuration() -> &'static str {
-    let (_, from_block) = include_str!("../../README.md").split_once("# tollgate.yaml\n").unwrap();
+    let (_, from_block) = include_str!("../../../README.md").split_once("# tollgate.yaml\n").unwrap();
     from_block.split("```").next().unwrap()
 }
 

@@ -1,4 +1,4 @@
-//! This crate's integration tests, as one binary. Each file or directory next to this one is a module of it.
+//! This crate's slow tests, as one binary. `deploy/test` runs them, and `cargo test` does not.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 

@@ -43,8 +43,8 @@ fn run_script(script: &str, arguments: &[(&str, &str)]) -> Option<String> {
 
 #[test]
 fn the_tests_use_the_version_that_the_catalog_was_made_from() {
-    let pinned = include_str!("python/requirements/prices.txt").trim().replace("==", " ");
-    let catalog = include_str!("../../crds/src/catalog/models.txt");
+    let pinned = include_str!("../python/requirements/prices.txt").trim().replace("==", " ");
+    let catalog = include_str!("../../../crds/src/catalog/models.txt");
     assert!(catalog.contains(&format!("source {pinned},")), "not made from {pinned}: run crds/renew-catalog");
 }
 

@@ -286,7 +286,7 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
 }
 
 /// Measures the time from a write to the API server until every node serves the route. Ignored because it takes a
-/// minute: `cargo test -p tollgate --test integration kubernetes:: -- --ignored --nocapture`.
+/// minute: `cargo test --profile slow -p tollgate --test slow kubernetes:: -- --ignored --nocapture`.
 #[tokio::test]
 #[ignore = "long campaign: measures how fast 2,000 routes propagate"]
 async fn two_thousand_routes_are_served() {

@@ -106,8 +106,8 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
             .collect()
     };
     let files = concat!(
-        include_str!("../../../deploy/monitoring/alerts.yaml"),
-        include_str!("../../../deploy/monitoring/grafana.json")
+        include_str!("../../../../deploy/monitoring/alerts.yaml"),
+        include_str!("../../../../deploy/monitoring/grafana.json")
     );
     let mut named = words(files);
     let exported = words(&format!("{exported}{of_leader}"));

@@ -35,7 +35,7 @@ async fn the_log_never_says_that_an_image_was_checked() {
 async fn a_document_is_checked_or_called_too_large() {
     let upstream = Upstream::start().await;
     let file = |content: &[u8]| form("/v1/files", &[], ("file", content));
-    let word = file(include_bytes!("../../../api/documents/testdata/form.docx"));
+    let word = file(include_bytes!("../../../../api/documents/testdata/form.docx"));
     let huge = file(format!("%PDF-1.7\n1 0 obj [{}] endobj", " ".repeat(5 << 20)).as_bytes());
 
     let gateway = start(&upstream, &guardrail("{name: a, detect: [usSsn]}")).await;
