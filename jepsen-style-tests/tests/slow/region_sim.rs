@@ -299,6 +299,21 @@ fn a_small_limit_per_second_stays_with_the_only_group_that_uses_it() {
     assert_is_served(&Plan { length_ms: 60_000, traffic, ..Plan::healthy(Kind::EverySecond, 5) });
 }
 
+#[test]
+fn a_limit_per_second_soon_bypasses_a_group_that_has_more_busy_nodes_than_it_has_requests() {
+    for seed in 0..10 {
+        let traffic = Traffic { regions: vec![1], interval_us: 150_000, is_random: true, duration_ms: 200 };
+        let healthy = Plan::healthy(Kind::EverySecond, 2);
+        let plan = Plan { seed, nodes: [1, 3, 0], latency_ms: 10, length_ms: 30_000, traffic, ..healthy };
+        let outcome = run(&plan, Version::Current).expect("no property is violated");
+
+        // In the group, requests wait for seconds until their node has a share. The leader decides at once.
+        let later = outcome.admitted.iter().filter(|one| one.arrived_ms >= 15_000);
+        let longest_wait_ms = later.map(|admission| admission.wait_ms).max();
+        assert!(longest_wait_ms.is_some_and(|ms| ms < 200), "seed {seed}: {longest_wait_ms:?}");
+    }
+}
+
 /// Each region gets 1.1 requests per second, and has an advance of one.
 #[test]
 fn a_partitioned_region_gets_its_advance_of_a_bypassed_limit_back() {

@@ -45,7 +45,7 @@ impl QuotaState {
         if refill == Refill::EverySecond {
             return has_exact_leases
                 && budget.unit == Unit::Requests
-                && self.is_per_second_limit_bypassed(name);
+                && (self.is_per_second_limit_bypassed(name) || self.will_be_contended(name));
         }
         let Some(window) = budget.window.span_at(self.now) else { return false };
         refill.is_fast_rolling()
@@ -84,6 +84,14 @@ impl QuotaState {
             let mut leases = self.bucket_leases(&self.buckets[slot]);
             leases.any(|(lease, _)| self.is_held_by_bypassing_node(lease)) || self.is_contended(slot)
         })
+    }
+
+    /// Whether one of the next windows of a limit per second is contended. Shares are requested ahead and end when their
+    /// window begins, so the current window shows them only until the next report.
+    fn will_be_contended(&self, name: &BucketName) -> bool {
+        let Ok(current) = self.current_window(name) else { return false };
+        let starts = (1..=BYPASSED_WINDOWS).map(|ahead| current.start.plus(ahead * SECOND_MS));
+        starts.filter_map(|start| self.find(name, start)).any(|slot| self.is_contended(slot))
     }
 
     /// Whether a one-second window has demand that shares cannot serve. Shares are enough only if all demand comes from
