@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::ops::Range;
+use std::thread;
 
 use http::{HeaderMap, Method};
 
@@ -192,12 +194,12 @@ fn describe(snapshot: &Snapshot, problems: &[Problem]) -> String {
     text
 }
 
-#[test]
-fn an_update_equals_a_full_compilation() {
+/// Applies random changes, and compares each update with a full compilation. Returns a sample of the results.
+fn compare_updates(seeds: Range<u64>) -> String {
     let tenants =
         CompileSettings { platform_namespaces: ["default".to_owned()].into(), ..CompileSettings::NONE };
     let mut seen = String::new();
-    for seed in 0..60 {
+    for seed in seeds {
         let rng = &mut Rng(seed);
         let mut all = BTreeMap::new();
         let mut compilation = Compilation::default();
@@ -236,6 +238,15 @@ fn an_update_equals_a_full_compilation() {
             seen.push_str(if step % 20 == 19 { &expected } else { "" });
         }
     }
+    seen
+}
+
+#[test]
+fn an_update_equals_a_full_compilation() {
+    let seen = thread::scope(|scope| {
+        let halves = [0..30, 30..60].map(|seeds| scope.spawn(|| compare_updates(seeds)));
+        halves.map(|half| half.join().expect("no comparison fails")).concat()
+    });
     let cases = [
         "a unique key",
         "a unique subject",
