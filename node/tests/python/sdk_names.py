@@ -1,6 +1,6 @@
 """Prints the names in an official SDK's request and usage types, one `kind name` pair per line.
 
-`TEST_SDK` is `openai`, `anthropic` or `gemini`. `tests/slow/sdk_types.rs` checks that the gateway classifies every name.
+`TEST_SDK` is `openai`, `anthropic` or `gemini`. `sdk_types.rs` checks that the gateway classifies every name.
 """
 
 import os
