@@ -22,7 +22,7 @@ pub enum Outcome {
     Cancelled,
 }
 
-/// Counts a request as waiting, and records its outcome when it is dropped.
+/// A request that got no turn at once. Its outcome is recorded when this is dropped.
 pub struct Waiting {
     capacity: Arc<str>,
     class: Arc<str>,
@@ -30,6 +30,7 @@ pub struct Waiting {
     limit: &'static str,
     since: Instant,
     gauge: Gauge,
+    is_queued: bool,
     /// Starts as `Cancelled`, which stays if the request is dropped while it waits. The caller sets any other outcome.
     pub outcome: Outcome,
 }
@@ -38,21 +39,29 @@ impl Waiting {
     pub fn start(CapacityWait { capacity, class, limit, .. }: &CapacityWait) -> Self {
         let gauge =
             gauge!(CAPACITY_WAITING, "capacity" => Arc::clone(capacity), "class" => Arc::clone(class));
-        gauge.increment(1);
         Self {
             capacity: Arc::clone(capacity),
             class: Arc::clone(class),
             limit,
             since: Instant::now(),
             gauge,
+            is_queued: false,
             outcome: Outcome::Cancelled,
         }
+    }
+
+    /// Counts the request as waiting. One that is refused or spills over at once never waits.
+    pub fn count_as_queued(&mut self) {
+        self.is_queued = true;
+        self.gauge.increment(1);
     }
 }
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        self.gauge.decrement(1);
+        if self.is_queued {
+            self.gauge.decrement(1);
+        }
         record(&self.capacity, &self.class, self.outcome, Some((self.limit, self.since.elapsed())));
     }
 }

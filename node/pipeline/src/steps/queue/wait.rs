@@ -125,7 +125,7 @@ impl Waiter<'_> {
     ) -> Result<Turn, Refusal> {
         self.admission.release_reservation();
         let record = self.new_record(gate);
-        // This counts the request as waiting, and records its `outcome` in the metrics when it is dropped.
+        // This records the request's `outcome` in the metrics when it is dropped.
         let mut gauge = telemetry::Waiting::start(&record);
         let limit = record.limit;
         self.context.capacity_wait = Some(Box::new(record));
@@ -144,6 +144,7 @@ impl Waiter<'_> {
                 waited: None,
             });
             let at_origin = self.enqueue_at_origin();
+            gauge.count_as_queued();
             let ending = async {
                 tokio::select! {
                     biased;
