@@ -23,7 +23,6 @@ mod media;
 mod metering;
 mod mock_provider;
 mod model_lists;
-mod policies;
 mod prompt_caching;
 mod provider_quirks;
 mod strict_providers;

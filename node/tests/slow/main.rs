@@ -59,6 +59,7 @@ mod packages;
 mod paired;
 mod partitions;
 mod peers_burst;
+mod policies;
 mod pools;
 mod price_commands;
 mod prices;
