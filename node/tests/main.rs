@@ -16,6 +16,7 @@ mod failover;
 mod final_refusals;
 mod gateway;
 mod google;
+mod heavy;
 mod http_routes;
 mod init;
 mod keys;

@@ -72,6 +72,7 @@ enum Fault {
 }
 
 async fn run(fault: Fault) {
+    let _turn = crate::heavy::turn().await;
     let mock_provider = MockProvider::start(&["--rate", "2000"]).await;
     let mut cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     for node in cluster.running() {

@@ -35,6 +35,7 @@ async fn under_a_scarce_budget() {
 
 /// Returns how many responses the gateway assembled from a stream.
 async fn run(budget: Budget) -> usize {
+    let _turn = crate::heavy::turn().await;
     let limits =
         format!("{{models: [\"gpt-4o-*\"], contextWindow: {CONTEXT_TOKENS}, maxOutputTokens: 16384}}");
     let mut text = GATEWAY.to_owned() + &stoppable("gpt-4o-*") + &price_list("limits", &limits);
