@@ -105,6 +105,15 @@ fn sources_were_found() {
 }
 
 #[test]
+fn every_crate_is_checked() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("a manifest");
+    let (members, _) = manifest.split_once("\n]").expect("the list of members comes first");
+    let members = members.lines().filter_map(|line| line.split('"').nth(1).filter(|_| line.ends_with(',')));
+    let unchecked = members.filter(|member| !CRATES.iter().any(|name| Path::new(member).starts_with(name)));
+    check("a crate lies in one of `CRATES`", &unchecked.map(str::to_owned).collect::<Vec<_>>());
+}
+
+#[test]
 fn no_file_is_too_long() {
     let long = sources().into_iter().filter(|(path, _)| !is_test(path)).filter_map(|(path, text)| {
         let lines = text.lines().count();
@@ -139,7 +148,9 @@ fn no_file_is_dead() {
         let stem = module.file_stem()?.to_str()?;
         let directory = module.parent()?;
         let is_module = path.strip_prefix(root()).ok()?.iter().any(|part| part == "src" || part == "tests");
-        if !is_module || ["main", "lib"].contains(&stem) || directory.ends_with("bin") {
+        let has_targets = ["src", "tests", "tests/slow"].iter().any(|name| directory.ends_with(name));
+        let is_crate_root = has_targets && ["main", "lib"].contains(&stem);
+        if !is_module || is_crate_root || directory.ends_with("bin") {
             return None;
         }
         let declaration = format!("mod {stem};");
@@ -147,11 +158,12 @@ fn no_file_is_dead() {
         let parent_file = directory.with_extension("rs");
         let named = sources.iter().any(|(other, text)| {
             let near = other.parent() == Some(directory) || *other == parent_file;
-            near && (text.contains(&declaration) || text.contains(&by_path))
+            let mut code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
+            near && code.any(|line| line.contains(&declaration) || line.contains(&by_path))
         });
         (!named).then(|| path.display().to_string())
     });
-    check("every file is part of its crate", &dead.collect::<Vec<_>>());
+    check("these files need a `mod` line", &dead.collect::<Vec<_>>());
 }
 
 #[test]
