@@ -27,6 +27,13 @@ fn raft_runs_satisfy_every_property() {
 }
 
 #[test]
+fn a_leader_that_cannot_be_called_steps_down() {
+    let violations = |planted| (0..6).filter_map(|seed| raft_sim::firewall::run(seed, planted).err()).count();
+    assert_eq!(violations(None), 0);
+    assert!(violations(Some(raft_sim::RaftFault::PingsIgnored)) > 0);
+}
+
+#[test]
 fn regional_runs_satisfy_every_property() {
     let failed = region_sim::campaign::Campaign { seeds: 0..2, threads: 1 }.run();
     assert!(failed.is_empty(), "{failed:#?}");

@@ -46,7 +46,7 @@ pub fn run(seed: u64, voters: usize, one_way_ms: u64, idle_ms: u64) -> Option<Fa
 
 /// The Raft term and the id of the current leader. If several nodes consider themselves the leader, the one with the
 /// highest term counts.
-fn leader(world: &World) -> Option<(u64, u64)> {
+pub(super) fn leader(world: &World) -> Option<(u64, u64)> {
     let leading = world.all_running().into_iter().filter_map(|(node, running)| {
         let metrics = running.raft.metrics().borrow_watched().clone();
         (metrics.current_leader == Some(node)).then_some((metrics.current_term, node))

@@ -32,6 +32,7 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
 pub(super) async fn heal(world: &World) {
     world.with(|world| {
         world.network.blocked.clear();
+        world.network.blocked_calls.clear();
         world.network.loss_percent = 0;
         world.machines.values_mut().for_each(|machine| machine.slowdown_ms = 0);
         world.closing = true;

@@ -12,12 +12,14 @@ use tollgate_cluster::engine::writer::{self, Log, Writer};
 use tollgate_cluster::raft::abstention::Abstention;
 use tollgate_cluster::raft::log_store::LogStore;
 use tollgate_cluster::raft::state_machine::{Offload, Setup, StateMachine};
+use tollgate_cluster::raft::timing::Links;
 use tollgate_cluster::raft::{settings, timing};
 use tollgate_cluster::snapshots::SnapshotStore;
 
 use super::RaftFault;
 use super::network::NetworkEndpoint;
 use super::observer::ObservedStateMachine;
+use super::pings::Pings;
 use super::runtime::SimRuntime;
 use super::types::{SimRaft, SimTypes};
 use super::world::{Machine, RunningNode, World, sleep, with_timeout};
@@ -41,7 +43,7 @@ pub(super) fn provision(world: &World, node: u64) {
                 crate::planted::acknowledge_before_durable(&machine.log);
             }
             Some(RaftFault::SnapshotUnsynced) => machine.snapshots.ignore_syncs(),
-            Some(RaftFault::NoDeduplication | RaftFault::IdUsedAgain) | None => {}
+            Some(RaftFault::NoDeduplication | RaftFault::IdUsedAgain | RaftFault::PingsIgnored) | None => {}
         }
         world.machines.insert(node, machine);
     });
@@ -97,10 +99,17 @@ async fn boot(endpoint: NetworkEndpoint) -> io::Result<RunningNode> {
     let observed = ObservedStateMachine { machine: state_machine, world: world.clone(), node, run };
 
     let config = Arc::new(config(&world)?);
-    let raft = SimRaft::new(node, config, endpoint, store, observed).await.map_err(io::Error::other)?;
+    let raft =
+        SimRaft::new(node, config, endpoint.clone(), store, observed).await.map_err(io::Error::other)?;
+    let pings = Pings::new(node);
+    if world.with(|world| world.planted) != Some(RaftFault::PingsIgnored) {
+        SimRuntime::spawn(pings.clone().run(endpoint, raft.clone()));
+    }
+    let results = pings.clone();
+    let links = move || Links { round_trip: world.round_trip(), reachability: results.reachability() };
     // Tollgate schedules heartbeats and elections itself. The default `Abstention` lets the node vote at once.
-    SimRuntime::spawn(timing::run(raft.clone(), node, Abstention::default(), move || world.round_trip()));
-    Ok(RunningNode { raft, replica, snapshots, run })
+    SimRuntime::spawn(timing::run(raft.clone(), node, Abstention::default(), links));
+    Ok(RunningNode { raft, replica, snapshots, pings, run })
 }
 
 /// The production configuration, but the log is compacted so often that followers need snapshots.

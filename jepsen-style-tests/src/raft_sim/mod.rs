@@ -1,6 +1,6 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
-//! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
-//! partitioned. Spenders spend from budgets, editors edit resources, an archiver closes and expires ledger segments,
+//! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, is partitioned,
+//! and has firewalls. Spenders spend from budgets, editors edit resources, an archiver closes and expires ledger segments,
 //! rotators replace the cluster's keys, and an absentee expires and returns. The *nemesis* injects the faults, and the
 //! *observer* checks every entry that a node applies.
 //!
@@ -23,6 +23,7 @@ mod client;
 mod directory;
 pub mod distance;
 mod editor;
+pub mod firewall;
 mod ground_truth;
 mod health;
 mod machine;
@@ -30,6 +31,7 @@ mod nemesis;
 mod network;
 mod observer;
 mod operator;
+mod pings;
 mod rotator;
 mod runtime;
 mod spender;
@@ -59,9 +61,11 @@ pub enum RaftFault {
     NoDeduplication,
     /// A node that lost its disk rejoins with its old id.
     IdUsedAgain,
+    /// A leader stays although its voters cannot call it. Only the [`firewall`] scenario detects this.
+    PingsIgnored,
 }
 
-/// All planted faults.
+/// The planted faults that [`run`] detects.
 pub const ALL: [RaftFault; 4] = [
     RaftFault::AcknowledgeBeforeDurable,
     RaftFault::SnapshotUnsynced,

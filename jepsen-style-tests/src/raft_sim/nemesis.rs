@@ -1,5 +1,5 @@
-//! Injects faults, like Jepsen's nemesis: crashes, one-way and two-way partitions, leader transfers, and slow or lost
-//! disks. The faults never exceed what the cluster must survive without losing data, but they may stop its progress.
+//! Injects faults, like Jepsen's nemesis: crashes, one-way and two-way partitions, firewalls, leader transfers, and slow
+//! or lost disks. The faults never exceed what the cluster must survive without losing data, but they may stop its progress.
 
 use openraft::AsyncRuntime;
 
@@ -45,8 +45,8 @@ async fn inject_fault(world: &World) -> Option<Replacement> {
     let (node, running) = up.get(world.with_rng(|rng| rng.index(up.len())))?.clone();
     let (other, _) = up[world.with_rng(|rng| rng.index(up.len()))];
 
-    // The width of each range is the fault's weight, out of 21. Raft may refuse a trigger, which does not matter here.
-    match world.with_rng(|rng| rng.below(21)) {
+    // The width of each range is the fault's weight, out of 23. Raft may refuse a trigger, which does not matter here.
+    match world.with_rng(|rng| rng.below(23)) {
         0..6 => crash_and_restart(world, node),
         // All nodes lose power at once.
         6 => up.iter().for_each(|(node, _)| crash_and_restart(world, *node)),
@@ -54,13 +54,19 @@ async fn inject_fault(world: &World) -> Option<Replacement> {
         7..9 => partition(world, &[(node, other)]),
         9 => partition(world, &[(node, other), (other, node)]),
         10..12 => isolate(world, node),
-        // All partitions end.
-        12..15 => world.with(|world| world.network.blocked.clear()),
+        // All partitions and firewall rules end.
+        12..15 => world.with(|world| {
+            world.network.blocked.clear();
+            world.network.blocked_calls.clear();
+        }),
         15..17 => _ = running.raft.trigger().transfer_leader(other).await,
         // The node starts an election. The argument makes it ask for pre-votes first.
         17 => _ = running.raft.trigger().elect(true).await,
         18 => _ = running.raft.trigger().snapshot().await,
         19 => slow_down_disk(world, node),
+        // Nobody can call the node, or it can call nobody.
+        20 => block_calls(world, up.iter().map(|(other, _)| (*other, node))),
+        21 => block_calls(world, up.iter().map(|(other, _)| (node, *other))),
         _ => return lose_disk(world, node).await,
     }
     None
@@ -93,6 +99,11 @@ fn partition(world: &World, links: &[(u64, u64)]) {
         world.stats.partitions += 1;
         world.network.blocked.extend(links);
     });
+}
+
+/// Makes a firewall drop these calls, each of which is `(caller, callee)`.
+fn block_calls(world: &World, calls: impl Iterator<Item = (u64, u64)>) {
+    world.with(|world| world.network.blocked_calls.extend(calls.filter(|(caller, callee)| caller != callee)));
 }
 
 /// Blocks both directions between a node and every other running node.

@@ -1,4 +1,4 @@
-//! The simulated Raft network. Messages are delayed, may be lost, and do not cross partitions. A run is the life of a
+//! The simulated Raft network. Messages are delayed, may be lost, and do not cross partitions or firewalls. A run is the life of a
 //! node's process from start to crash; no message travels to or from a run that has crashed.
 
 use std::error::Error;
@@ -49,14 +49,20 @@ impl RaftNetworkFactory<SimTypes> for NetworkEndpoint {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, _node: &Member) -> Link {
-        Link { endpoint: self.clone(), to: target }
+        self.link_to(target)
+    }
+}
+
+impl NetworkEndpoint {
+    pub(super) fn link_to(&self, to: u64) -> Link {
+        Link { endpoint: self.clone(), to }
     }
 }
 
 impl Link {
     /// Performs an RPC: transmits the request, runs `handler` on the target node, and transmits the response. A lost
     /// message makes the call wait until `timeout`.
-    async fn call<T: Send, E: Error, F>(
+    pub(super) async fn call<T: Send, E: Error, F>(
         &self,
         timeout: Duration,
         handler: impl FnOnce(RunningNode) -> F + Send,
@@ -67,6 +73,9 @@ impl Link {
         let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let result = with_timeout(timeout_ms, async {
             self.transmit(self.endpoint.node, self.to).await;
+            if !self.endpoint.world.can_call(self.endpoint.node, self.to) {
+                pending::<()>().await;
+            }
             let Some(running) = self.endpoint.world.running(self.to) else {
                 return Err(unreachable("the target is not running"));
             };

@@ -15,6 +15,7 @@ use tollgate_ratelimit::time::Timestamp;
 use super::directory::MemoryDirectory;
 use super::ground_truth::GroundTruth;
 use super::observer::Observer;
+use super::pings::Pings;
 use super::runtime::{SimInstant, SimRuntime};
 use super::types::SimRaft;
 use super::{RaftFault, RunStats};
@@ -63,6 +64,8 @@ pub(super) struct WorldState {
 pub(super) struct NetworkState {
     /// Blocked directions, as `(from, to)`.
     pub(super) blocked: BTreeSet<(u64, u64)>,
+    /// The calls that a firewall drops, as `(caller, callee)`. The callee's own calls and their responses still pass.
+    pub(super) blocked_calls: BTreeSet<(u64, u64)>,
     pub(super) loss_percent: u64,
     /// Each message gets a random delay from 1 ms up to this value.
     pub(super) max_delay_ms: u64,
@@ -96,6 +99,7 @@ pub(super) struct RunningNode {
     pub(super) raft: SimRaft,
     pub(super) replica: Replica,
     pub(super) snapshots: SnapshotStore,
+    pub(super) pings: Pings,
     /// The value of `Machine::run` when this process started.
     pub(super) run: u64,
 }
@@ -186,6 +190,15 @@ impl World {
     /// The round-trip time as a node would measure it.
     pub(super) fn round_trip(&self) -> Duration {
         self.with(|world| Duration::from_millis(2 * world.network.latency_ms + world.network.max_delay_ms))
+    }
+
+    /// Whether the firewalls let a call through, directly or by way of one other running node, as a peer relay does.
+    pub(super) fn can_call(&self, from: u64, to: u64) -> bool {
+        self.with(|world| {
+            let is_open = |from, to| !world.network.blocked_calls.contains(&(from, to));
+            let mut relays = world.machines.iter().filter(|(_, machine)| machine.up.is_some());
+            is_open(from, to) || relays.any(|(relay, _)| is_open(from, *relay) && is_open(*relay, to))
+        })
     }
 
     /// Waits for a message's latency and returns whether the message arrives.

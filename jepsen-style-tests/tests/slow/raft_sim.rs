@@ -4,7 +4,7 @@
 use openraft::alias::AsyncRuntimeOf;
 use tollgate_jepsen::raft_sim::campaign::Campaign;
 use tollgate_jepsen::raft_sim::types::SimTypes;
-use tollgate_jepsen::raft_sim::{ALL, RaftFault, distance, run};
+use tollgate_jepsen::raft_sim::{ALL, RaftFault, distance, firewall, run};
 
 const SEEDS: u64 = 300;
 const THREADS: u64 = 2;
@@ -59,6 +59,17 @@ fn a_lost_leader_is_replaced_within_ten_round_trips_and_two_seconds() {
         times.sort_unstable();
         println!("{one_way_ms} ms one way: median {} ms, max {} ms", times[15], times[29]);
     }
+}
+
+#[test]
+fn a_connected_majority_has_a_leader_behind_any_firewall() {
+    let mut unchanged = 0;
+    for seed in 0..SEEDS {
+        let elections =
+            firewall::run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        unchanged += u64::from(elections == 0);
+    }
+    assert!((SEEDS / 5..SEEDS * 4 / 5).contains(&unchanged), "{unchanged} runs kept their leader");
 }
 
 /// Each planted fault, and the number of seeds within which it must be detected.

@@ -8,7 +8,7 @@ use tollgate_admin_types::nodes::{
     BatcherStatus, ClusterStatus, Forgotten, JournalStatus, Leaving, NodeStatus, Promoted, PromotionPending,
     SnapshotWritten, WalletStatus,
 };
-use tollgate_cluster::gossip::view::ServingState;
+use tollgate_cluster::gossip::view::{NodeStatus as GossipStatus, Peer, ServingState};
 use tollgate_cluster::member::Member;
 use tollgate_cluster::run::Node;
 use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
@@ -52,7 +52,7 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
                 // Whether gossip sees the node. The fields that come from `peer` are unknown otherwise.
                 seen: peer.is_some(),
                 stopped: state.nodes().is_stopped(id),
-                duty: peer.map(|peer| peer.status.serving_state.name().to_owned()),
+                duty: peer.map(|peer| duty(peer).to_owned()),
                 admin: peer.map(|peer| peer.info.admin.clone()),
                 version: peer.map(|peer| peer.info.version.clone()),
                 applied: peer.map(|peer| peer.applied),
@@ -60,6 +60,15 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
         });
         all.collect()
     })
+}
+
+/// A live node's state. Wanting to serve is not enough, because the node also needs the Raft log.
+fn duty(peer: &Peer) -> &'static str {
+    match peer.status.serving_state {
+        ServingState::Serving if peer.status.is_unreachable => "unreachable",
+        ServingState::Serving if peer.applied == 0 => "joining",
+        state @ (ServingState::Serving | ServingState::Draining | ServingState::Leaving) => state.name(),
+    }
 }
 
 /// Returns the Raft, lease and journal state for `/v1/status`.
@@ -76,7 +85,11 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
         name: node.member().name.clone(),
         address: node.member().address.clone(),
         leader: metrics.current_leader,
-        failure: member.failure().or_else(|| member.stuck_replica()).or_else(|| member.partition_reason()),
+        failure: member
+            .failure()
+            .or_else(|| member.stuck_replica())
+            .or_else(|| node.unreachable_reason())
+            .or_else(|| member.partition_reason()),
         clock_correction_ms: clock::correction_ms(),
         term: metrics.current_term,
         last_entry: last,
@@ -205,7 +218,9 @@ pub(super) fn is_voter(member: &Member, node: u64) -> bool {
 /// Whether the node is reachable and serving requests.
 fn is_serving(member: &Member, node: u64) -> bool {
     let peers = member.node.gossip().peers();
-    peers.borrow().get(&node).is_some_and(|peer| peer.status.serving_state == ServingState::Serving)
+    let is_serving =
+        |status: &GossipStatus| status.serving_state == ServingState::Serving && !status.is_unreachable;
+    peers.borrow().get(&node).is_some_and(|peer| is_serving(&peer.status))
 }
 
 fn stays_learner(member: &Member, node: u64) -> bool {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use http::StatusCode;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::regions::{BudgetAmount, LostNode, Recovery, RegionStatus, Released};
-use tollgate_cluster::run::Node;
+use tollgate_cluster::run::{Node, group_leader};
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::budget::BudgetId;
@@ -60,6 +60,9 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<R
             holds: leased(node, nodes, own_groups()),
             quota: group.map(|group| group.state().to_owned()),
             quota_voters: group.map(|group| group.voters.clone()),
+            quota_leader: group
+                .and_then(|group| group_leader(&seen, group.id))
+                .map(|(_term, leader)| leader.node),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
             // A lost group may have spent its advances, so nobody else gets them until an operator releases them.
             withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),

@@ -142,9 +142,10 @@ impl WaitingFor<'_> {
             Self::Leader(node) if node.is_forgotten() => {
                 "it was removed from its cluster, and has to join again with an empty data folder".to_owned()
             }
-            Self::Leader(node) => {
-                node.quorum_problem().unwrap_or_else(|| "no leader has responded".to_owned())
-            }
+            Self::Leader(node) => node
+                .unreachable_reason()
+                .or_else(|| node.quorum_problem())
+                .unwrap_or_else(|| "no leader has responded".to_owned()),
         };
         format!("this node is starting: {reason}")
     }

@@ -98,7 +98,7 @@ impl Member {
     /// Like `partition_reason`, but subtracts `elapsed` from the time for which the leader has been silent. A request
     /// passes the time that it has waited, to learn whether the leader was already unreachable when it arrived.
     pub fn partition_reason_before(&self, elapsed: Duration) -> Option<String> {
-        // Gossip does not see a partition that is one-way or blocks only TCP, so also check the leader's responses.
+        // Voters that respond need not have a leader that this node can call, so also check the leader's responses.
         self.node.quorum_problem().or_else(|| self.silent_leader_reason(elapsed))
     }
 

@@ -123,6 +123,7 @@ impl Publisher {
         let is_failed_retry = is_published && has_deferred_budget;
         if !is_failed_retry {
             self.publish(revision, &serving, file_status);
+            self.store.mark_served(&view);
             self.published =
                 Some(Published { view, file_status: file_status.clone(), revocations, override_end_s });
             self.has_deferred_budget = has_deferred_budget;

@@ -39,6 +39,7 @@ pub(super) fn peer_handler(
         }
         Ok(PeerRequest::Session(agent)) => gateway.lineage.respond(&agent),
         Ok(PeerRequest::Doctor) => exposure.respond(&gateway),
+        Ok(PeerRequest::Links) => admin::doctor::respond_with_links(&gateway.member),
         Ok(PeerRequest::Items(query)) => kept_peers::respond_with_items(&gateway, &query),
         Ok(PeerRequest::Kept(request)) => kept_peers::respond(&gateway, request),
         Ok(PeerRequest::KubernetesDifference) => {

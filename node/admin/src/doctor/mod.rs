@@ -1,9 +1,11 @@
 //! Serves `tollgate doctor`, which checks the cluster against a checklist for production.
 //!
 //! A *finding* is a failed check, with advice. A *warning* is only mentioned, and fails no check. `nodes` has the
-//! checks of each node's flags, the voters and the clock, and `configuration` has those of the resources.
+//! checks of each node's flags, the voters and the clock, and `configuration` has those of the resources. `links` probes
+//! the network between the nodes.
 
 mod configuration;
+mod links;
 mod nodes;
 
 use std::collections::BTreeSet;
@@ -17,6 +19,7 @@ use tollgate_crds::Snapshot;
 use tollgate_pipeline::state::peer::PeerRequest;
 
 pub use self::configuration::open_routes_with_credentials;
+pub use self::links::respond_with_links;
 pub use self::nodes::Exposure;
 use super::admin_request::AdminRequest;
 use super::reply::Json;
@@ -41,9 +44,8 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
     let config = admin.gateway.config.latest();
     let mut others = peers::others(member);
     others.retain(|peer| !member.node.is_stopped_learner(peer.id));
-    let responses =
-        join_all(others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor)))
-            .await;
+    let queries = others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor));
+    let (responses, mut all_warnings) = tokio::join!(join_all(queries), links::warnings(member, &others));
 
     // `exposure` has the checks of this node's own flags.
     let mut findings = admin.exposure.findings(&admin.gateway);
@@ -80,8 +82,14 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
     });
     let checks = Check::ALL.map(Extensible::Known).into();
     let (catalog, price_warning) = super::prices::status(&config.view.resources);
-    let warnings = warnings(member, &config.snapshot, price_warning);
-    Json(Report { checks, passed, findings: findings.collect(), warnings, catalog: Some(catalog) })
+    all_warnings.extend(warnings(member, &config.snapshot, price_warning));
+    Json(Report {
+        checks,
+        passed,
+        findings: findings.collect(),
+        warnings: all_warnings,
+        catalog: Some(catalog),
+    })
 }
 
 fn has_failed(findings: &[Finding], check: Check) -> bool {

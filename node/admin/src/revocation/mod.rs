@@ -50,7 +50,8 @@ pub(super) async fn confirm(admin: &Admin, revision: u64) -> RevocationReport {
         admin.gateway.member.node.replica().with_state(|state| {
             let groups = state.quota().groups().values().filter(|group| group.region == region);
             let renewed_until = groups.map(|group| group.expires_at().0).fold(clock::unix_ms(), u64::max);
-            renewed_until.saturating_add(VALIDITY_MS)
+            // The message shows whole seconds, and must not name an earlier time.
+            (renewed_until + VALIDITY_MS).next_multiple_of(1_000)
         })
     };
     report::committed(results, leases_end_ms)

@@ -21,7 +21,7 @@ pub struct NodeStatus {
     pub stopped: bool,
     /// Whether the node was started with `--learner`, and so never votes.
     pub stays_learner: Option<bool>,
-    /// `serving`, `draining` or `leaving`.
+    /// `serving`, `draining`, `leaving`, `joining` (it has no data yet) or `unreachable` (the leader cannot call it).
     pub duty: Option<String>,
     /// The address of the node's admin API.
     pub admin: Option<String>,

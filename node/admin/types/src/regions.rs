@@ -22,6 +22,8 @@ pub struct RegionStatus {
     pub quota: Option<String>,
     /// The IDs of the nodes that vote in the regional group.
     pub quota_voters: Option<Vec<u64>>,
+    /// The ID of the regional group's leader, if gossip shows one.
+    pub quota_leader: Option<u64>,
     /// The amount of each bucket that the regional group may spend without asking the leader.
     pub advances: Vec<BudgetAmount>,
     /// The advances of lost regional groups. They may have been spent, so they are unavailable until released.

@@ -2,25 +2,30 @@
 //! also its regional group if there is one.
 
 pub(crate) mod clock_check;
+pub(crate) mod contacts;
 mod events;
 mod missed_vote;
+mod pings;
 pub(crate) mod seed;
 
 use std::fmt;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::storage::RaftLogReader;
+use openraft::storage::{RaftLogReader, RaftLogStorage};
 use openraft::{Raft, RaftMetrics, StorageHelper};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use tollgate_ratelimit::time::NodeTime;
 
 pub use self::events::{Changes, Events};
+use self::pings::Pings;
 use crate::claim::Claim;
+use crate::clock;
 use crate::critical::watched;
 use crate::duplicate;
 use crate::engine::log::Log;
@@ -40,8 +45,8 @@ use crate::raft::{compaction, timing};
 use crate::snapshots::SnapshotStore;
 use crate::snapshots::directory::Disk;
 use crate::state::State;
-use crate::transport::{Handlers, Lane, Peers, Target, rtt};
-use crate::wallet::{Batcher, ClusterHandles};
+use crate::transport::{Handlers, Peers};
+use crate::wallet::{Batcher, ClusterHandles, ServedRevision};
 
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
@@ -49,8 +54,6 @@ const SNAPSHOTS: &str = "snapshots";
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two checks whether the leadership transfer has completed.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Time between two measurements of the round-trip time to the voters.
-const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The metrics that openraft reports for this node.
 pub type Metrics = RaftMetrics<Types>;
@@ -61,6 +64,18 @@ pub enum ConsensusError {
     /// The log could not be opened.
     #[error("{0}")]
     Log(OpenError),
+    /// The log's oldest entries were purged, and no intact snapshot has them.
+    #[error(
+        "{}: no intact snapshot has the Raft log's entries up to {purged}. This node must rejoin under a new ID: \
+         remove its data folder, start it with --join, and remove the old node (tollgate node remove)",
+        path.display()
+    )]
+    SnapshotLost {
+        /// The directory of the snapshots.
+        path: PathBuf,
+        /// The index of the last purged entry.
+        purged: u64,
+    },
     /// An I/O error, with the part of the data directory in which it occurred.
     #[error("{0} in the data folder: {1}")]
     Disk(&'static str, io::Error),
@@ -77,6 +92,16 @@ pub enum ConsensusError {
     Failed(String),
 }
 
+impl ConsensusError {
+    /// Whether the group's data on this node is lost for good, so that no restart can help.
+    pub(crate) const fn is_data_loss(&self) -> bool {
+        matches!(
+            self,
+            Self::Log(OpenError::Lost { .. } | OpenError::Corrupt { .. }) | Self::SnapshotLost { .. }
+        )
+    }
+}
+
 /// A running Raft group and its background tasks.
 pub(crate) struct Consensus {
     pub(crate) peers: Peers,
@@ -90,6 +115,9 @@ pub(crate) struct Consensus {
     pub(crate) batcher: Batcher,
     /// Keeps this node from voting while its log lacks entries that it once had.
     pub(crate) abstention: Abstention,
+    pub(crate) pings: Pings,
+    /// When a leader's heartbeat last arrived, or else when the group started.
+    pub(crate) heartbeat_at: Arc<Mutex<NodeTime>>,
     pub(crate) log: Log,
     /// True while Raft has stopped on this voter, and the other voters have no quorum.
     pub(crate) is_vote_missed: watch::Receiver<bool>,
@@ -127,6 +155,7 @@ impl Consensus {
         let mut machine = open_machine(&snapshots, &events)?;
         let replica = machine.replica();
         let mut store = LogStore::open(log.clone()).await.map_err(log_error)?;
+        require_snapshot(directory, &mut store, &replica).await?;
         // Check that this node is not already running elsewhere, and that its clock is right. Both checks concern the
         // node as a whole, so only the global group makes them. `peers.group()` is `None` for that group.
         if peers.group().is_none() {
@@ -154,22 +183,25 @@ impl Consensus {
             peers: peers.clone(),
             region: member.region.clone(),
             abstention,
+            heartbeat_at: Arc::new(Mutex::new(clock::now())),
         };
         network::serve(handlers, &context);
-        rtt::serve(handlers);
+        let pings = Pings::new(peers.clone());
+        pings.serve(handlers);
         forward::serve(handlers, &raft);
         let batcher =
             Batcher::start(raft.clone(), replica.clone(), forward.clone(), name.node, events.notifications());
         batcher.serve(handlers);
 
         // The handlers have cloned what they need from `context`. The background tasks take over the rest.
-        let HandlerContext { snapshots, abstention, peers: rtt_peers, .. } = context;
-        let round_trip = move || rtt_peers.round_trips().farthest();
+        let HandlerContext { snapshots, abstention, heartbeat_at, .. } = context;
         let mut tasks = JoinSet::new();
-        // These tasks schedule heartbeats and elections, measure round-trip times, and compact the log.
-        tasks
-            .spawn(watched("election", timing::run(raft.clone(), name.node, abstention.clone(), round_trip)));
-        tasks.spawn(watched("round-trip time", measure_rtt(raft.clone(), peers.clone())));
+        let links = pings.clone();
+        let elections = timing::run(raft.clone(), name.node, abstention.clone(), move || links.links());
+        tasks.spawn(watched("election", elections));
+        tasks.spawn(watched("round-trip time", pings.clone().run(raft.clone())));
+        let contacts = contacts::keep_current(directory.to_owned(), raft.clone(), forward.clone());
+        tasks.spawn(watched("contacts", contacts));
         tasks.spawn(watched("compaction", compaction::run(raft.clone(), log.clone(), snapshots)));
         let (report, is_vote_missed) = watch::channel(false);
         let missed_vote = missed_vote::watch(raft.clone(), forward.clone(), peers.clone(), report);
@@ -182,6 +214,8 @@ impl Consensus {
             events,
             batcher,
             abstention,
+            pings,
+            heartbeat_at,
             log,
             is_vote_missed,
             _tasks: tasks,
@@ -190,11 +224,16 @@ impl Consensus {
     }
 
     /// The handles with which a wallet leases from this group's quota state.
-    pub(crate) fn wallet_handles(&self, identity: Arc<Mutex<NodeIdentity>>, claim: Claim) -> ClusterHandles {
+    pub(crate) fn wallet_handles(
+        &self,
+        identity: Arc<Mutex<NodeIdentity>>,
+        claim: Claim,
+        served: ServedRevision,
+    ) -> ClusterHandles {
         let forward = self.forward.clone();
         let peers = self.peers.clone();
         let batcher = self.batcher.clone();
-        ClusterHandles { forward, peers, batcher, identity, claim }
+        ClusterHandles { forward, peers, batcher, identity, claim, served }
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
@@ -231,20 +270,14 @@ impl Consensus {
         self.replica.state_after(entries)
     }
 
-    /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.
+    /// If this node is the leader, transfers leadership to the voter that is best suited.
     pub(crate) async fn transfer_leadership(&self) {
         let metrics = self.metrics();
         if metrics.current_leader != Some(self.peers.local_id()) {
             return;
         }
-        let Some(followers) = metrics.replication.as_ref() else { return };
-        let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
-        let others =
-            followers.iter().filter(|(node, _)| **node != self.peers.local_id() && voters.contains(node));
-        // `matched` is the last entry that a follower is known to have.
-        let successor = others.max_by_key(|(_, matched)| matched.as_ref().map(|log_id| log_id.index));
-        let Some((successor, _)) = successor else { return };
-        if let Err(error) = self.raft.trigger().transfer_leader(*successor).await {
+        let Some(successor) = self.pings.links().reachability.successor(&metrics) else { return };
+        if let Err(error) = self.raft.trigger().transfer_leader(successor).await {
             tracing::warn!("cannot transfer leadership: {error}");
             return;
         }
@@ -255,16 +288,19 @@ impl Consensus {
     }
 }
 
-/// Measures the round-trip time to the voters only, so the cost per node does not grow with the cluster.
-async fn measure_rtt(raft: Raft<Types, StateMachine>, peers: Peers) {
-    loop {
-        let members = Arc::clone(&raft.metrics().borrow_watched().membership_config);
-        let voters = members.voter_ids().filter(|node| *node != peers.local_id()).filter_map(|node| {
-            Some(Target { node, address: members.get_node(&node)?.address.clone(), lane: Lane::Heartbeat })
-        });
-        let voters: Vec<Target> = voters.collect();
-        // The sleep runs concurrently, so a round takes at least `MEASURE_INTERVAL`.
-        tokio::join!(rtt::measure(&peers, &voters), sleep(MEASURE_INTERVAL));
+/// Fails if the restored snapshot ends before the log begins, as after the newest one was found to be corrupt.
+async fn require_snapshot(
+    directory: &Path,
+    store: &mut LogStore<Types>,
+    replica: &Replica,
+) -> Result<(), ConsensusError> {
+    let log = store.get_log_state().await.map_err(|error| ConsensusError::Disk("the log", error))?;
+    let (restored, _members) = replica.position();
+    match log.last_purged_log_id {
+        Some(purged) if restored.is_none_or(|restored| restored.index < purged.index) => {
+            Err(ConsensusError::SnapshotLost { path: directory.join(SNAPSHOTS), purged: purged.index })
+        }
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -49,6 +49,11 @@ pub enum DropReason {
     Crowded,
 }
 
+/// The node that a datagram names as its sender. This is authentic once the datagram has been decrypted.
+pub(super) fn sender(datagram: &[u8]) -> Option<u64> {
+    Some(Header::parse(datagram.first_chunk()?)?.sender)
+}
+
 /// Decrypts and authenticates a node's incoming datagrams.
 pub struct Decryptor {
     keys: Keyring,

@@ -6,6 +6,8 @@
 //!  peers      ◀── run ◀── chitchat ◀── codec ◀── decrypt ◀── UDP      drops invalid and replayed datagrams
 //! ```
 //!
+//! Where UDP does not get through, the same datagrams go through [`tunnels`] over TCP.
+//!
 //! The protocol comes from the `chitchat` crate. In each *round*, a node sends a few peers a *digest*, which lists the
 //! version of every node's state that it has, and they exchange what is newer. Each start of a node is a new
 //! *generation* of it.
@@ -32,6 +34,7 @@
 //! - It stops permanently when its socket fails, so [`run`] restarts it.
 //! - It resolves seed names once a minute. `Gossip::contact` reaches an address immediately.
 
+mod arrivals;
 mod codec;
 pub mod decrypt;
 pub mod encrypt;
@@ -39,6 +42,7 @@ mod limit;
 pub(crate) mod run;
 pub(crate) mod socket;
 mod throttle;
+pub(crate) mod tunnels;
 pub mod view;
 
 use std::collections::BTreeMap;
@@ -51,14 +55,22 @@ use std::time::Duration;
 
 use chitchat::transport::Transport;
 use tokio::net::UdpSocket;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
+use tollgate_ratelimit::time::NodeTime;
 
+use crate::clock;
+use crate::sync::lock;
+pub use arrivals::Protocol;
 use decrypt::DropReason;
 use encrypt::Keyring;
 use run::Runner;
 use socket::{EncryptedTransport, SocketStats};
+use tunnels::Tunnels;
 use view::{InfoTooLarge, NodeId, NodeInfo, NodeStatus, ServingState, View};
+
+/// The calls of `Gossip::contact` that may wait for the gossip task. Further ones are dropped, like datagrams.
+const MAX_QUEUED_CONTACTS: usize = 8;
 
 /// The gossip configuration of one node.
 #[derive(Clone, Debug)]
@@ -103,13 +115,13 @@ pub enum StartError {
 /// A handle to a node's gossip task. Dropping it stops the task.
 #[derive(Debug)]
 pub struct Gossip {
-    address: SocketAddr,
+    address: watch::Sender<SocketAddr>,
     /// What this node announces about itself.
     local_status: watch::Sender<NodeStatus>,
     /// The index of the last Raft entry that this node has applied.
     applied: Arc<AtomicU64>,
     /// The addresses passed to `contact`.
-    contacts: watch::Sender<Vec<SocketAddr>>,
+    contacts: mpsc::Sender<Vec<SocketAddr>>,
     stats: Arc<SocketStats>,
     keys: watch::Sender<Keyring>,
     peers: watch::Receiver<View>,
@@ -122,10 +134,14 @@ pub async fn start(config: Config) -> Result<Gossip, StartError> {
     start_with_transport(config, |transport| Box::new(transport)).await
 }
 
-/// Like `start`, on a nonblocking socket that is already bound to `config.listen`.
-pub(crate) fn start_on(config: Config, socket: &std::net::UdpSocket) -> Result<Gossip, StartError> {
+/// Like `start`, on a nonblocking socket that is already bound to `config.listen`, and with tunnels.
+pub(crate) fn start_on(
+    config: Config,
+    socket: &std::net::UdpSocket,
+    tunnels: Tunnels,
+) -> Result<Gossip, StartError> {
     let udp = socket.try_clone().and_then(UdpSocket::from_std);
-    start_bound(config, udp, |transport| Box::new(transport))
+    start_bound(config, udp, |transport| Box::new(EncryptedTransport { tunnels: Some(tunnels), ..transport }))
 }
 
 /// Like `start`, but lets tests wrap the encrypted transport.
@@ -157,12 +173,14 @@ fn start_bound(
     let (local_status, _) = watch::channel(NodeStatus::default());
     let (peers_tx, peers) = watch::channel(View::new());
     let (stop, stopped) = watch::channel(());
-    let (contacts, _) = watch::channel(Vec::new());
+    let (address, _) = watch::channel(address);
+    let (contacts, contacts_rx) = mpsc::channel(MAX_QUEUED_CONTACTS);
     let applied = Arc::new(AtomicU64::new(0));
     let throttle = Arc::default();
     let stats = Arc::new(SocketStats::default());
     let transport = EncryptedTransport {
         udp,
+        tunnels: None,
         keys: keys.subscribe(),
         node: config.node,
         stats: Arc::clone(&stats),
@@ -171,13 +189,14 @@ fn start_bound(
     let runner = Runner {
         transport: wrap(transport),
         config,
-        address,
+        address: address.subscribe(),
+        stats: Arc::clone(&stats),
         status: local_status.subscribe(),
         applied: Arc::clone(&applied),
         peers: peers_tx,
         stopped,
         throttle,
-        contacts: contacts.subscribe(),
+        contacts: contacts_rx,
     };
     let task = crate::critical::spawn("gossip", runner.run());
     Ok(Gossip { address, local_status, applied, contacts, stats, keys, peers, stop, task })
@@ -186,7 +205,12 @@ fn start_bound(
 impl Gossip {
     /// The address at which peers reach this node.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        *self.address.borrow()
+    }
+
+    /// Makes peers use another address for this node.
+    pub(crate) fn move_to(&self, address: SocketAddr) {
+        self.address.send_replace(address);
     }
 
     /// The live nodes, including this one.
@@ -220,9 +244,27 @@ impl Gossip {
         });
     }
 
+    /// Immediately announces whether the leader fails to call this node.
+    pub(crate) fn announce_unreachable(&self, is_unreachable: bool) {
+        self.local_status.send_if_modified(|status| {
+            let previous = mem::replace(&mut status.is_unreachable, is_unreachable);
+            previous != is_unreachable
+        });
+    }
+
+    /// The nodes whose gossip arrives only through a tunnel.
+    pub(crate) fn tunnelled(&self) -> Vec<NodeId> {
+        lock(&self.stats.arrivals).tunnelled(clock::now())
+    }
+
+    /// Whether a datagram of `node` has arrived over UDP at `since` or later.
+    pub(crate) fn has_udp_since(&self, node: NodeId, since: NodeTime) -> bool {
+        lock(&self.stats.arrivals).has_udp_since(node, since)
+    }
+
     /// Gossips once with each of these addresses.
     pub fn contact(&self, addresses: Vec<SocketAddr>) {
-        self.contacts.send_replace(addresses);
+        let _may_be_lost = self.contacts.try_send(addresses);
     }
 
     /// Total bytes sent.

@@ -14,12 +14,17 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chitchat::transport::Transport;
 use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, ProtocolVersion};
-use tokio::sync::watch;
+use rand::seq::IndexedRandom as _;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Config;
+use super::socket::SocketStats;
 use super::throttle::{HeartbeatTracker, Throttle};
+use super::tunnels;
 use super::view::{NodeStatus, View, build_view, encode_state};
+use crate::clock;
+use crate::sync::lock;
 
 /// A node counts as dead after this many mean heartbeat intervals without a heartbeat. chitchat calls this ratio the
 /// phi threshold.
@@ -39,6 +44,8 @@ const GRACE_PERIOD: Duration = Duration::from_mins(15);
 const BROADCAST_FANOUT: usize = 64;
 /// Urgent updates per round. Further updates wait for the next round.
 const MAX_URGENT_PER_ROUND: u32 = 4;
+/// The number of tunnels that are used in a round, which is as many nodes as chitchat chooses over UDP.
+const TUNNEL_FANOUT: usize = 3;
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Counter of gossip restarts.
 pub(crate) const RESTARTS: &str = "tollgate.gossip.restarts";
@@ -50,7 +57,8 @@ pub(super) struct Runner {
     pub(super) transport: Box<dyn Transport>,
     pub(super) config: Config,
     /// The address at which peers reach this node.
-    pub(super) address: SocketAddr,
+    pub(super) address: watch::Receiver<SocketAddr>,
+    pub(super) stats: Arc<SocketStats>,
     pub(super) status: watch::Receiver<NodeStatus>,
     /// The index of the last Raft entry that this node has applied.
     pub(super) applied: Arc<AtomicU64>,
@@ -60,7 +68,14 @@ pub(super) struct Runner {
     pub(super) stopped: watch::Receiver<()>,
     pub(super) throttle: Arc<Throttle>,
     /// Addresses to gossip with once, immediately.
-    pub(super) contacts: watch::Receiver<Vec<SocketAddr>>,
+    pub(super) contacts: mpsc::Receiver<Vec<SocketAddr>>,
+}
+
+/// Why chitchat was shut down.
+enum Shutdown {
+    Stopped,
+    /// The node has a new address, which needs a new generation.
+    Moved,
 }
 
 impl Runner {
@@ -75,7 +90,11 @@ impl Runner {
                 Ok(chitchat) => self.serve(chitchat).await,
                 Err(error) => Err(error),
             };
-            let Err(error) = ended else { return };
+            let error = match ended {
+                Ok(Shutdown::Stopped) => return,
+                Ok(Shutdown::Moved) => continue,
+                Err(error) => error,
+            };
             tracing::error!(%error, "gossip stopped, restarting it");
             metrics::counter!(RESTARTS).increment(1);
             // Wait before the restart, unless the node is stopped meanwhile.
@@ -86,8 +105,9 @@ impl Runner {
     }
 
     async fn spawn(&mut self, generation: u64) -> anyhow::Result<ChitchatHandle> {
+        let address = *self.address.borrow_and_update();
         let config = ChitchatConfig {
-            chitchat_id: ChitchatId::new(self.config.node.to_string(), generation, self.address),
+            chitchat_id: ChitchatId::new(self.config.node.to_string(), generation, address),
             cluster_id: self.config.cluster.clone(),
             gossip_interval: self.config.interval,
             listen_addr: self.config.listen,
@@ -109,8 +129,8 @@ impl Runner {
         chitchat::spawn_chitchat(config, entries, self.transport.as_ref()).await
     }
 
-    /// Returns `Ok` when asked to stop, and an error if chitchat stops by itself.
-    async fn serve(&mut self, chitchat: ChitchatHandle) -> anyhow::Result<()> {
+    /// Returns an error if chitchat stops by itself.
+    async fn serve(&mut self, chitchat: ChitchatHandle) -> anyhow::Result<Shutdown> {
         let mut live = chitchat.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
         let mut round = interval(self.config.interval);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -121,7 +141,8 @@ impl Runner {
         tokio::pin!(ended);
         loop {
             tokio::select! {
-                _ = self.stopped.changed() => return chitchat.shutdown().await,
+                _ = self.stopped.changed() => return chitchat.shutdown().await.map(|()| Shutdown::Stopped),
+                Ok(()) = self.address.changed() => return chitchat.shutdown().await.map(|()| Shutdown::Moved),
                 end = &mut ended => {
                     end?;
                     anyhow::bail!("chitchat stopped unexpectedly");
@@ -135,9 +156,9 @@ impl Runner {
                         self.publish(latest);
                     }
                 }
-                Ok(()) = self.contacts.changed() => {
-                    for address in self.contacts.borrow().iter() {
-                        self.start_exchange(&chitchat, *address);
+                Some(addresses) = self.contacts.recv() => {
+                    for address in addresses {
+                        self.start_exchange(&chitchat, address);
                     }
                 }
                 Ok(()) = self.status.changed(), if urgent_left > 0 => {
@@ -148,12 +169,28 @@ impl Runner {
                 _ = round.tick() => {
                     urgent_left = MAX_URGENT_PER_ROUND;
                     self.update_local_state(&chitchat).await;
+                    self.gossip_through_tunnels(&chitchat);
                     let slowdown = self.throttle.slowdown();
                     // `round` returns the live nodes only if gossip is throttled.
                     if let Some(latest) = chitchat.with_chitchat(|chitchat| heartbeats.round(chitchat, slowdown)).await {
                         self.publish(latest);
                     }
                 }
+            }
+        }
+    }
+
+    /// Gossips with a few of the nodes that only a tunnel reaches. UDP is tried too, to notice when it works again.
+    fn gossip_through_tunnels(&self, chitchat: &ChitchatHandle) {
+        let tunnelled = {
+            let mut arrivals = lock(&self.stats.arrivals);
+            arrivals.forget_silent(clock::now());
+            arrivals.tunnelled(clock::now())
+        };
+        for node in tunnelled.sample(&mut rand::rng(), TUNNEL_FANOUT) {
+            self.start_exchange(chitchat, tunnels::address_of(*node));
+            if let Some(peer) = self.peers.borrow().get(node) {
+                self.start_exchange(chitchat, peer.gossip);
             }
         }
     }
@@ -199,7 +236,8 @@ impl Runner {
     fn broadcast(&self, chitchat: &ChitchatHandle) {
         let peers = self.peers.borrow();
         let region = &self.config.info.member.region;
-        let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != self.address).collect();
+        let own_address = *self.address.borrow();
+        let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != own_address).collect();
         // `false` sorts first, so this region comes first. Within each half, the order is random.
         others.sort_by_cached_key(|peer| (peer.info.member.region != *region, rand::random::<u32>()));
 
@@ -215,7 +253,7 @@ impl Runner {
 
     /// Gossips with one node now. The socket drops throttled exchanges, so it is first told to let one more through.
     fn start_exchange(&self, chitchat: &ChitchatHandle, address: SocketAddr) {
-        if address != self.address {
+        if address != *self.address.borrow() {
             self.throttle.exempt_next();
             _ = chitchat.gossip(address); // This fails only if chitchat has stopped, which `serve` detects.
         }

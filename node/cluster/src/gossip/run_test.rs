@@ -89,3 +89,16 @@ async fn gossip_restarts_after_a_socket_failure() {
     until("the earlier health report", &second, has_report).await;
     until("node 1 sees node 2", &first, |view| view.contains_key(&2)).await;
 }
+
+#[tokio::test]
+async fn peers_learn_an_address_that_was_corrected() {
+    let stale: SocketAddr = ([127, 0, 0, 1], 1).into();
+    let first = start(config(1, &[])).await.unwrap();
+    let second = start(Config { advertise: Some(stale), ..config(2, &[first.address()]) }).await.unwrap();
+    let has_address = |address| move |view: &View| view.get(&2).is_some_and(|peer| peer.gossip == address);
+    until("the stale address", &first, has_address(stale)).await;
+
+    let corrected: SocketAddr = ([127, 0, 0, 2], 1).into();
+    second.move_to(corrected);
+    until("the corrected address", &first, has_address(corrected)).await;
+}

@@ -1,26 +1,31 @@
-//! The transport for chitchat: a UDP socket that encrypts every datagram.
+//! The transport for chitchat: a UDP socket that encrypts every datagram. Those for a tunnel's address go there instead.
 //!
-//! There is no queue other than the kernel's receive buffer. Datagrams that do not fit are lost, which gossip
+//! UDP has no queue other than the kernel's receive buffer. Datagrams that do not fit are lost, which gossip
 //! tolerates.
 //!
 //! chitchat is the gossip library. Only its own socket can serialize its messages, so `Codec` converts between messages
 //! and bytes. Decoding takes two steps: `feed` submits the bytes, and `take` returns the message.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport};
 use chitchat::{ChitchatEnvelope, ChitchatMessage};
+use futures_util::future::OptionFuture;
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
+use super::arrivals::{Arrivals, Protocol};
 use super::codec::{Codec, MAX_DATAGRAM_BYTES};
-use super::decrypt::{Decryptor, DropReason};
+use super::decrypt::{Decryptor, DropReason, sender};
 use super::encrypt::{Encryptor, Keyring};
 use super::throttle::Throttle;
+use super::tunnels::{self, Tunnels};
+use crate::clock;
+use crate::sync::lock;
 
 /// Most socket errors affect only one datagram. This many in a row mean that the socket has failed.
 const MAX_CONSECUTIVE_ERRORS: u32 = 64;
@@ -36,24 +41,27 @@ pub(crate) const DROPPED: &str = "tollgate.gossip.datagrams_dropped";
 
 /// Wall-clock time in Unix milliseconds.
 pub(super) fn unix_ms() -> u64 {
-    crate::clock::stamp().0 // Ignores brief clock jumps, which would make all datagrams look old.
+    clock::stamp().0 // Ignores brief clock jumps, which would make all datagrams look old.
 }
 
 /// Creates encrypted sockets on top of a UDP socket that is already bound.
 pub(super) struct EncryptedTransport {
     pub(super) udp: Arc<UdpSocket>,
+    /// `None` if the node has no TCP connections to other nodes.
+    pub(super) tunnels: Option<Tunnels>,
     pub(super) keys: watch::Receiver<Keyring>,
     pub(super) node: u64,
     pub(super) stats: Arc<SocketStats>,
     pub(super) throttle: Arc<Throttle>,
 }
 
-/// Totals since the node started: dropped datagrams by reason, failed sends and bytes sent.
+/// What the socket has seen since the node started: dropped datagrams by reason, failed sends, bytes sent and senders.
 #[derive(Debug, Default)]
 pub(super) struct SocketStats {
     dropped: [AtomicU64; DropReason::ALL.len()],
     unsent: AtomicU64,
     pub(super) sent_bytes: AtomicU64,
+    pub(super) arrivals: Mutex<Arrivals>,
 }
 
 impl SocketStats {
@@ -82,6 +90,7 @@ impl Transport for EncryptedTransport {
         let encryptor = Encryptor::new(&keyring.send, self.node, rand::random());
         Ok(Box::new(EncryptedSocket {
             udp: Arc::clone(&self.udp),
+            tunnels: self.tunnels.clone(),
             codec: Codec::open().await?,
             decryptor: Decryptor::new(keyring, encryptor.session()),
             encryptor,
@@ -98,6 +107,7 @@ impl Transport for EncryptedTransport {
 
 struct EncryptedSocket {
     udp: Arc<UdpSocket>,
+    tunnels: Option<Tunnels>,
     codec: Codec,
     encryptor: Encryptor,
     decryptor: Decryptor,
@@ -126,8 +136,12 @@ impl Socket for EncryptedSocket {
         self.refresh_keys();
         let message = self.codec.encode(envelope).await?;
         let datagram = self.encryptor.encrypt(message, unix_ms());
-        let sent = self.udp.send_to(&datagram, to).await;
-        let num_bytes_sent = sent.inspect_err(|_error| self.stats.count_unsent())?;
+        let num_bytes_sent = datagram.len();
+        if let Some((tunnels, node)) = self.tunnels.as_ref().zip(tunnels::node_at(to)) {
+            tunnels.send(node, datagram.into());
+        } else {
+            self.udp.send_to(&datagram, to).await.inspect_err(|_error| self.stats.count_unsent())?;
+        }
         self.stats.sent_bytes.fetch_add(num_bytes_sent as u64, Ordering::Relaxed);
         metrics::counter!(SENT).increment(1);
         Ok(SendOutcome { num_bytes_sent })
@@ -149,6 +163,7 @@ impl Socket for EncryptedSocket {
             match self.decryptor.decrypt(&self.buffer[..len], from.ip(), unix_ms()) {
                 Ok(message) => {
                     metrics::counter!(RECEIVED).increment(1);
+                    self.record_arrival(len, from);
                     match self.codec.feed(&message).await {
                         Ok(()) => self.in_codec = Some((from, len)),
                         // Treat it as packet loss.
@@ -165,9 +180,28 @@ impl Socket for EncryptedSocket {
 }
 
 impl EncryptedSocket {
+    /// Records the sender of the authenticated datagram in the buffer.
+    fn record_arrival(&self, len: usize, from: SocketAddr) {
+        let protocol = if tunnels::node_at(from).is_some() { Protocol::Tcp } else { Protocol::Udp };
+        if let Some(node) = sender(&self.buffer[..len]) {
+            lock(&self.stats.arrivals).record(node, protocol, clock::now());
+        }
+    }
+
+    /// Reads the next datagram into the buffer, from UDP or a tunnel.
     async fn receive(&mut self) -> anyhow::Result<(usize, SocketAddr)> {
         loop {
-            match self.udp.recv_from(&mut self.buffer).await {
+            let tunnelled = OptionFuture::from(self.tunnels.as_ref().map(Tunnels::receive));
+            let received = tokio::select! {
+                received = self.udp.recv_from(&mut self.buffer) => received,
+                Some((node, datagram)) = tunnelled => {
+                    // A datagram that is cut short fails to decrypt.
+                    let len = datagram.len().min(self.buffer.len());
+                    self.buffer[..len].copy_from_slice(&datagram[..len]);
+                    return Ok((len, tunnels::address_of(node)));
+                }
+            };
+            match received {
                 Ok(received) => {
                     self.errors = 0;
                     return Ok(received);

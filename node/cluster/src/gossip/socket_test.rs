@@ -25,6 +25,7 @@ async fn node(number: u64, seeds: &[SocketAddr], key_values: Vec<(String, String
     drop(keys);
     let transport = EncryptedTransport {
         udp,
+        tunnels: None,
         keys: keys_rx,
         node: number,
         stats: Arc::clone(&stats),

@@ -41,6 +41,8 @@ const APPLIED: &str = "applied";
 const FINDINGS: &str = "findings";
 const GROUP: &str = "group/";
 const NO_GROUP: &str = "no-group";
+/// This key is present while the node is unreachable.
+const UNREACHABLE: &str = "no-calls";
 
 /// Information that does not change while a node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,6 +80,8 @@ pub struct NodeStatus {
     pub findings: String,
     /// The node's regional groups, each with the term in which the node leads it, or 0.
     pub groups: BTreeMap<u32, u64>,
+    /// Whether the node gets no log entries, because the leader cannot call it.
+    pub is_unreachable: bool,
 }
 
 /// A live node, as it describes itself.
@@ -132,6 +136,9 @@ pub(super) fn encode_state(info: &NodeInfo, status: &NodeStatus, applied: u64) -
     if info.wants_no_group {
         entries.insert(NO_GROUP.to_owned(), String::new());
     }
+    if status.is_unreachable {
+        entries.insert(UNREACHABLE.to_owned(), String::new());
+    }
     entries.extend(status.groups.iter().map(|(group, term)| (format!("{GROUP}{group}"), term.to_string())));
     if status.findings.len() <= MAX_FINDINGS_BYTES {
         entries.insert(FINDINGS.to_owned(), status.findings.clone());
@@ -167,7 +174,8 @@ fn decode_peer(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Peer)> {
     let serving_state = ServingState::from_name(state.get(SERVING_STATE)?)?;
     let findings = state.get(FINDINGS).unwrap_or_default().to_owned();
     let groups = decode_numbers(state, GROUP);
-    let status = NodeStatus { serving_state, findings, groups };
+    let is_unreachable = state.get(UNREACHABLE).is_some();
+    let status = NodeStatus { serving_state, findings, groups, is_unreachable };
     let applied = state.get(APPLIED)?.parse().ok()?;
     let peer = Peer { info, status, applied, generation: id.generation_id, gossip: id.gossip_advertise_addr };
     Some((node, peer))

@@ -28,7 +28,12 @@ fn id(node: &str, generation: u64) -> ChitchatId {
 #[test]
 fn gossip_state_round_trips() {
     let findings = "some".to_owned();
-    let status = NodeStatus { serving_state: ServingState::Draining, findings, groups: [(4, 2)].into() };
+    let status = NodeStatus {
+        serving_state: ServingState::Draining,
+        findings,
+        groups: [(4, 2)].into(),
+        is_unreachable: true,
+    };
     let live: BTreeMap<_, _> = [(id("3", 7), state(&encode_state(&node_info(), &status, 42)))].into();
     let gossip = ([127, 0, 0, 1], 9).into();
     let peer = Peer { info: node_info(), status, applied: 42, generation: 7, gossip };
@@ -94,7 +99,12 @@ fn gossip_state_size_is_bounded() {
     longest.check().unwrap();
     let encoded = encode_state(
         &longest,
-        &NodeStatus { serving_state: ServingState::Draining, findings, groups: [(4_000, 9_000)].into() },
+        &NodeStatus {
+            serving_state: ServingState::Draining,
+            findings,
+            groups: [(4_000, 9_000)].into(),
+            is_unreachable: true,
+        },
         u64::MAX,
     );
     let len: usize = encoded.iter().map(|(key, value)| key.len() + value.len()).sum();

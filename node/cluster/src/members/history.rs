@@ -18,7 +18,7 @@ pub struct Thresholds {
     pub lag: u64,
     /// A node is ready after it has been caught up for this long.
     pub ready: Duration,
-    /// A node is lost after it has been unresponsive and absent from gossip for this long.
+    /// A node is lost after it has been unresponsive for this long, while gossip lacks it or shows it as unreachable.
     pub lost: Duration,
     /// A node is lost after this shorter time if another node of its region responds, because the region is then not
     /// merely cut off.
@@ -115,7 +115,7 @@ impl History {
         // `matched` is the follower's last log index, and `last` is the leader's.
         let is_close = observation.replication.last.saturating_sub(matched) < lag;
         let caught_up = leads || (is_responsive && peer.is_some() && is_close);
-        let unreachable = !is_responsive && peer.is_none();
+        let unreachable = !is_responsive && peer.is_none_or(|peer| peer.status.is_unreachable);
         let serving_state = peer.map_or(ServingState::Serving, |peer| peer.status.serving_state);
         let draining = serving_state == ServingState::Draining;
 

@@ -115,7 +115,7 @@ pub enum Health {
     Behind,
     /// Unresponsive, possibly only temporarily.
     Unresponsive,
-    /// Unresponsive and absent from gossip for so long that it should be replaced.
+    /// Unresponsive, and absent from gossip or unreachable, for so long that it should be replaced.
     Lost,
 }
 

@@ -6,6 +6,7 @@ pub mod forward;
 pub mod log_store;
 pub mod membership;
 pub mod network;
+pub mod reachability;
 pub mod replica;
 pub mod settings;
 pub mod snapshot;

@@ -8,10 +8,14 @@
 //! ```text
 //!  last heartbeat ── lease ──┬─ first voter ── slot ──┬─ second ── slot ──┬─ … then the first again
 //! ```
+//!
+//! A leader that its voters cannot call hands over to one that they can. Such a node also lets the others try first in
+//! an election. It still runs as the last resort, because it can at least serve its own clients.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::async_runtime::Instant as _;
+use openraft::async_runtime::{Instant as _, WatchReceiver as _};
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::TypeConfigExt;
 use openraft::vote::RaftVote;
@@ -19,6 +23,7 @@ use openraft::{AsyncRuntime, Raft, RaftState, ServerState};
 use rand::RngExt as _;
 
 use super::abstention::Abstention;
+use super::reachability::Reachability;
 use super::settings::LEASE_MS;
 use super::types::RaftTypes;
 
@@ -28,25 +33,53 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 const LEASE: Duration = Duration::from_millis(LEASE_MS);
 /// The time allowed for the candidate and a voter to persist a vote.
 const VOTE_PERSIST_TIME: Duration = Duration::from_millis(150);
+/// The time between two attempts to hand over leadership. openraft gives one up after its election timeout.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(2 * LEASE_MS);
 
-/// Triggers heartbeats and elections until Raft stops. `round_trip` returns the round-trip time to the farthest voter.
-/// `abstention` keeps a voter that has lost log entries from starting elections until it has them again.
+/// What a node's pings have shown about the network.
+pub struct Links {
+    /// The round-trip time to the farthest voter.
+    pub round_trip: Duration,
+    /// Which voters can call which.
+    pub reachability: Reachability,
+}
+
+/// Triggers heartbeats, handovers and elections until Raft stops. `abstention` keeps a voter that has lost log entries
+/// from starting elections until it has them again.
 pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
     raft: Raft<C, M>,
     local_id: u64,
     abstention: Abstention,
-    round_trip: impl Fn() -> Duration,
+    links: impl Fn() -> Links,
 ) {
     let random_jitter = || C::AsyncRuntime::thread_rng().random_range(0..100);
     let mut election_at = None;
+    let mut handover_at = None;
     let mut jitter = random_jitter();
+    let elapsed = |since: Option<_>| since.map(|at| C::now().saturating_duration_since(at));
     while let Ok(role) = raft.with_raft_state(move |state| Role::of(state, local_id)).await {
         let mut pause = HEARTBEAT_INTERVAL;
         match role {
-            Role::Leader => _ = raft.trigger().heartbeat().await,
-            Role::Voter(voter) if abstention.missing_entries(&raft).is_none() => {
-                let since_election = election_at.map(|at| C::now().saturating_duration_since(at));
-                let wait = voter.election_delay(since_election, round_trip(), jitter);
+            Role::Leader => {
+                _ = raft.trigger().heartbeat().await;
+                if elapsed(handover_at).is_none_or(|time| time >= HANDOVER_INTERVAL)
+                    && let Some(successor) = needed_successor(&raft, &links().reachability)
+                {
+                    tracing::warn!(
+                        successor,
+                        "most voters cannot call this node over TCP: handing over its leadership"
+                    );
+                    _ = raft.trigger().transfer_leader(successor).await;
+                    handover_at = Some(C::now());
+                }
+            }
+            Role::Voter(mut voter) if abstention.missing_entries(&raft).is_none() => {
+                let Links { round_trip, reachability } = links();
+                if reachability.is_uncallable(&voters(&raft)) {
+                    // Every other voter gets two attempts first.
+                    voter.rank += 2 * voter.voters;
+                }
+                let wait = voter.election_delay(elapsed(election_at), round_trip, jitter);
                 if wait.is_zero() {
                     // Pre-vote keeps a rejoining node from disrupting a healthy cluster.
                     let use_pre_vote = voter.voters > 1;
@@ -61,6 +94,23 @@ pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
         }
         C::sleep(pause).await;
     }
+}
+
+/// The voter that must take over from this leader, because the voters can call that one and not this one.
+fn needed_successor<C: RaftTypes, M: RaftStateMachine<C>>(
+    raft: &Raft<C, M>,
+    reachability: &Reachability,
+) -> Option<u64> {
+    let voters = voters(raft);
+    if !reachability.is_uncallable(&voters) {
+        return None;
+    }
+    let successor = reachability.successor(&raft.metrics().borrow_watched())?;
+    reachability.can_lead(successor, &voters).then_some(successor)
+}
+
+fn voters<C: RaftTypes, M: RaftStateMachine<C>>(raft: &Raft<C, M>) -> BTreeSet<u64> {
+    raft.metrics().borrow_watched().membership_config.voter_ids().collect()
 }
 
 enum Role {

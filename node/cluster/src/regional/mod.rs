@@ -31,13 +31,14 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use tollgate_ratelimit::quota_state::VALIDITY_MS;
 use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 use tollgate_ratelimit::quota_state::regions::{Group, GroupState, Phase, RegionCommand, VOTERS};
 use tollgate_runtime::ticks::next_tick;
 
 use crate::claim::Claim;
-use crate::clock::stamp;
-use crate::consensus::{Consensus, ConsensusError};
+use crate::clock::{self, stamp};
+use crate::consensus::{Consensus, ConsensusError, contacts};
 use crate::critical::watched;
 use crate::gossip::Gossip;
 use crate::gossip::view::View;
@@ -50,7 +51,7 @@ use crate::sync::lock;
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::refusal::Leader;
 use crate::transport::{Handlers, Peers};
-use crate::wallet::NodeWallet;
+use crate::wallet::{NodeWallet, Renewal, ServedRevision, pending_session, salvage};
 
 const DIRECTORY: &str = "groups";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -69,6 +70,7 @@ pub(crate) struct Setup {
     pub(crate) data: PathBuf,
     pub(crate) identity: Arc<Mutex<NodeIdentity>>,
     pub(crate) claim: Claim,
+    pub(crate) served: ServedRevision,
     pub(crate) member: Member,
     pub(crate) peers: Peers,
     /// The RPC handlers of the running groups, by group number.
@@ -109,7 +111,7 @@ impl Groups {
     pub(crate) async fn run(this: Weak<Self>) {
         // The groups to run, including forming and closing ones. Groups from an earlier run of this node are included,
         // so that their usage is recovered if they have ended since.
-        let mut to_run = this.upgrade().map(|this| this.setup.stored_groups()).unwrap_or_default();
+        let mut to_run = this.upgrade().map(|this| stored_groups(&this.setup.data)).unwrap_or_default();
         // When each group's start was last attempted.
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
         let mut recoveries = JoinSet::new();
@@ -138,14 +140,16 @@ impl Groups {
                 if !is_running && may_retry {
                     tried_at.insert(id, Instant::now());
                     if let Err(error) = Box::pin(this.start(id)).await {
-                        tracing::error!(
-                            group = id.0,
-                            "cannot start the regional group on this node: {error}"
-                        );
+                        this.setup.report_failed_start(id, error).await;
                     }
                 }
             }
             this.sync_gossip();
+            for local_group in this.local_groups() {
+                if let Some(wallet) = local_group.wallet.get() {
+                    local_group.renew(wallet);
+                }
+            }
             // Do not keep the groups alive during the sleep.
             drop(this);
             next_tick(POLL_INTERVAL).await;
@@ -233,7 +237,7 @@ impl Groups {
         for local_group in self.local_groups() {
             let LocalGroup { id, consensus, .. } = &*local_group;
             terms.insert(id.0, consensus.raft.as_leader().map_or(0, |leader| leader.term()));
-            consensus.forward.set_gossiped_leader(gossiped_leader(&view.borrow(), *id));
+            consensus.forward.set_gossiped_leader(group_leader(&view.borrow(), *id));
         }
         self.setup.gossip.announce_groups(&terms);
     }
@@ -249,7 +253,7 @@ fn create_group_directory(directory: &Path) -> io::Result<()> {
 }
 
 /// The newest term in which a node claims to lead a group, and that node.
-fn gossiped_leader(view: &View, group: SessionId) -> Option<(u64, Leader)> {
+pub fn group_leader(view: &View, group: SessionId) -> Option<(u64, Leader)> {
     // Each node of the group gossips the term in which it leads, or 0 if it is not the leader.
     let claims = view.iter().filter_map(|(node, peer)| Some((*peer.status.groups.get(&group.0)?, *node)));
     let (term, node) = claims.max()?;
@@ -261,15 +265,37 @@ fn gossiped_leader(view: &View, group: SessionId) -> Option<(u64, Leader)> {
 
 impl Setup {
     fn directory(&self, id: SessionId) -> PathBuf {
-        self.data.join(DIRECTORY).join(id.0.to_string())
+        directory(&self.data, id)
     }
 
-    /// Returns the groups that have a directory from an earlier run.
-    fn stored_groups(&self) -> BTreeSet<SessionId> {
-        let Ok(entries) = fs::read_dir(self.data.join(DIRECTORY)) else { return BTreeSet::new() };
-        let names = entries.filter_map(Result::ok).map(|entry| entry.file_name());
-        names.filter_map(|name| name.to_str()?.parse().ok()).map(SessionId).collect()
+    /// Logs why a group did not start. If its log is lost, first reports its journal, because the message asks the
+    /// operator to remove the data directory.
+    async fn report_failed_start(&self, id: SessionId, error: ConsensusError) {
+        if error.is_data_loss() {
+            let directory = self.directory(id);
+            let known = contacts::load(&directory).into_iter().collect();
+            let next = pending_session(&lock(&self.identity));
+            if let Err(cause) = salvage(&directory, &self.peers.for_group(id.0), known, next).await {
+                return tracing::error!(
+                    group = id.0,
+                    "the regional group's log is unusable on this node, and its journal is not reported yet ({cause}): keep the data folder"
+                );
+            }
+        }
+        tracing::error!(group = id.0, "cannot start the regional group on this node: {error}");
     }
+}
+
+/// The directory of a group, within the node's data directory.
+pub(crate) fn directory(data: &Path, id: SessionId) -> PathBuf {
+    data.join(DIRECTORY).join(id.0.to_string())
+}
+
+/// Returns the groups that have a directory from an earlier run.
+pub(crate) fn stored_groups(data: &Path) -> BTreeSet<SessionId> {
+    let Ok(entries) = fs::read_dir(data.join(DIRECTORY)) else { return BTreeSet::new() };
+    let names = entries.filter_map(Result::ok).map(|entry| entry.file_name());
+    names.filter_map(|name| name.to_str()?.parse().ok()).map(SessionId).collect()
 }
 
 impl LocalGroup {
@@ -288,16 +314,29 @@ impl LocalGroup {
         }
         let directory = self.setup.directory(self.id);
         loop {
-            let handles =
-                self.consensus.wallet_handles(Arc::clone(&self.setup.identity), self.setup.claim.clone());
+            let Setup { identity, claim, served, .. } = &*self.setup;
+            let handles = self.consensus.wallet_handles(Arc::clone(identity), claim.clone(), served.clone());
             match NodeWallet::open(handles, &directory).await {
                 Ok(wallet) => {
+                    self.renew(&wallet);
                     let _set_only_here = self.wallet.set(wallet);
                     return;
                 }
                 Err(error) => tracing::warn!(group = self.id.0, "cannot open a regional session: {error}"),
             }
             sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Lets `wallet` pay under strict budgets until the last leases of the group's grant permit run out. The permit and
+    /// the revision come from this node's own replica, so a node that receives no log entries gets no later permit.
+    fn renew(&self, wallet: &NodeWallet) {
+        let permit = self.setup.global.with_state(|state| {
+            let group = state.quota().groups().get(&self.id)?;
+            Some((state.resources().revision(), group.expires_at().plus(VALIDITY_MS)))
+        });
+        if let Some((revision, ends_at)) = permit {
+            wallet.renew(Renewal { revision, until: clock::now().plus(ends_at.since(stamp())) });
         }
     }
 

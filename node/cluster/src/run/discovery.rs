@@ -1,5 +1,6 @@
 //! Rediscovers nodes that gossip does not see. After all pods restart, DNS names resolve to old addresses for a while,
 //! and chitchat resolves them only once a minute. After a long partition, chitchat has forgotten the other side.
+//! A missing node is also tried through a tunnel, in case only UDP is blocked.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use rand::seq::IteratorRandom as _;
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
-use crate::gossip::Gossip;
+use crate::gossip::{Gossip, tunnels};
 use crate::raft::replica::Replica;
 
 /// A node that sees at most half of the cluster searches for missing nodes at this interval. Other nodes search at
@@ -18,6 +19,10 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const DNS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of addresses to contact per name.
 const MAX_ADDRESSES_PER_NAME: usize = 3;
+/// Maximum number of missing nodes that one search tries through a tunnel.
+const MAX_TUNNELS: usize = 3;
+/// The time between two lookups of this node's own name.
+const OWN_NAME_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs for as long as the node does. `seeds` are the `--join` addresses.
 pub(super) async fn run(gossip: Arc<Gossip>, replica: Replica, seeds: Vec<String>) {
@@ -34,10 +39,38 @@ pub(super) async fn run(gossip: Arc<Gossip>, replica: Replica, seeds: Vec<String
         let is_due = sees_at_most_half || (!missing.is_empty() && rand::random_range(0..visible) == 0);
         let mut addresses = Vec::new();
         if is_due {
+            // This does not wait for the lookups, which can be slow.
+            gossip.contact(tunnels_to_missing(&gossip, &replica));
             addresses.extend(resolve_any(&seeds).await);
             addresses.extend(resolve_any(&missing).await);
         }
         gossip.contact(addresses);
+    }
+}
+
+/// The tunnel addresses of a few members that should be running, but that gossip does not see.
+fn tunnels_to_missing(gossip: &Gossip, replica: &Replica) -> Vec<SocketAddr> {
+    let view = gossip.peers();
+    replica.with_state(|state| {
+        let members = state.nodes().all().map(|(id, _)| id);
+        let missing = members.filter(|id| !view.borrow().contains_key(id) && !state.nodes().is_stopped(*id));
+        missing.map(tunnels::address_of).sample(&mut rand::rng(), MAX_TUNNELS)
+    })
+}
+
+/// Keeps this node's gossip address among those of its `--advertise` name. After a restart, the name may resolve to the
+/// node's previous address for a while, or to none.
+pub(super) async fn follow_own_name(gossip: Arc<Gossip>, name: String) {
+    loop {
+        sleep(OWN_NAME_INTERVAL).await;
+        let Ok(Ok(found)) = timeout(DNS_TIMEOUT, lookup_host(&name)).await else { continue };
+        let found: Vec<SocketAddr> = found.collect();
+        if !found.contains(&gossip.address())
+            && let Some(address) = found.first()
+        {
+            tracing::info!("--advertise {name} now resolves to {address}");
+            gossip.move_to(*address);
+        }
     }
 }
 

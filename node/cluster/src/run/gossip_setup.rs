@@ -11,7 +11,7 @@ use super::start::{StartError, Started};
 use crate::consensus::Events;
 use crate::gossip::encrypt::{Key, Keyring};
 use crate::gossip::view::NodeInfo;
-use crate::gossip::{self, Gossip};
+use crate::gossip::{self, Gossip, tunnels};
 use crate::identity::ClusterId;
 use crate::identity::node_identity::NodeIdentity;
 use crate::identity::secret::Purpose;
@@ -19,6 +19,7 @@ use crate::identity::token::TokenHash;
 use crate::keyring;
 use crate::raft::replica::Replica;
 use crate::state::ciphertext::Ciphertext;
+use crate::state::nodes;
 use crate::sync::lock;
 
 pub(super) fn start_gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartError> {
@@ -28,7 +29,14 @@ pub(super) fn start_gossip(settings: &Settings, started: &Started) -> Result<Gos
     let (_last_applied, known) = started.global.replica.position();
     seeds.extend(known.membership().nodes().map(|(_, member)| member.address.clone()));
     seeds.retain(|seed| *seed != started.member.address);
-    let advertise = settings.listener.advertise.as_deref().map(resolve).transpose()?;
+    let advertise = match settings.listener.advertise.as_deref().map(resolve).transpose() {
+        // The name has worked in an earlier run, so its record is probably only late. Tunnels work without it.
+        Err(error) if has_run_before(started, name.node) => {
+            tracing::warn!("{error}; starting without it, and trying again");
+            Some(tunnels::address_of(name.node))
+        }
+        resolved => resolved?,
+    };
     let config = gossip::Config {
         cluster: name.cluster.to_string(),
         node: name.node,
@@ -45,7 +53,13 @@ pub(super) fn start_gossip(settings: &Settings, started: &Started) -> Result<Gos
         },
         interval: gossip::Config::INTERVAL,
     };
-    gossip::start_on(config, &settings.listener.udp).map_err(StartError::Gossip)
+    gossip::start_on(config, &settings.listener.udp, started.tunnels.clone()).map_err(StartError::Gossip)
+}
+
+fn has_run_before(started: &Started, node: u64) -> bool {
+    let is_known =
+        |known: &nodes::Node| known.incarnation > 0 && known.member.address == started.member.address;
+    started.global.replica.with_state(|state| state.nodes().node(node).is_some_and(is_known))
 }
 
 fn resolve(advertise: &str) -> Result<SocketAddr, StartError> {

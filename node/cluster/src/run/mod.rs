@@ -18,6 +18,7 @@ mod format_upgrade;
 mod gossip_setup;
 mod handover;
 mod join_hooks;
+mod links;
 mod liveness;
 mod maintenance;
 mod peer_query;
@@ -26,6 +27,7 @@ mod progress;
 mod recovery;
 mod refusals;
 mod rotation;
+mod salvage;
 mod settings;
 mod start;
 mod tasks;
@@ -46,6 +48,7 @@ use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{Group, Phase, Rules};
 
 pub use self::fail_open::{FailOpen, FailOpenOrder, FailOpenReceipt, MAX_FAIL_OPEN};
+pub use self::links::BrokenLink;
 pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
 pub use self::probation::Probation;
 pub(crate) use self::progress::Reference;
@@ -55,6 +58,7 @@ pub use self::settings::{ClusterListener, MissingAdvertiseAddress, Settings};
 pub use self::start::StartError;
 pub use self::wallets::Wallets;
 pub use crate::consensus::{Changes, ConsensusError, Events, Metrics};
+pub use crate::regional::group_leader;
 
 use self::gossip_setup::start_gossip;
 use self::start::Started;
@@ -74,7 +78,7 @@ use crate::raft::types::{Member, Types};
 use crate::regional::{self, Groups};
 use crate::sync::lock;
 use crate::transport::{Peers, Server};
-use crate::wallet::{Batcher, ClusterHandles, NodeWallet};
+use crate::wallet::{Batcher, ClusterHandles, NodeWallet, ServedRevision};
 
 /// Timeout of one attempt to write a startup proposal.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -87,6 +91,7 @@ pub struct Node {
     keyring: Keyring,
     /// Makes sure that only this process runs as this node.
     pub(crate) claim: Claim,
+    served: ServedRevision,
     member: Member,
     /// Sends queries to other nodes, and serves theirs.
     peer_query: PeerQuery,
@@ -130,6 +135,7 @@ impl Node {
             keys,
             global,
             peer_query,
+            tunnels: _,
             fail_open,
             group_handlers,
             server,
@@ -143,8 +149,10 @@ impl Node {
             Arc::clone(&identity),
             member.clone(),
         );
+        let served = ServedRevision::default();
         let groups = Groups::new(regional::Setup {
             claim: claim.clone(),
+            served: served.clone(),
             data: settings.data.clone(),
             identity: Arc::clone(&identity),
             member: member.clone(),
@@ -159,6 +167,7 @@ impl Node {
             identity,
             keyring,
             claim,
+            served,
             member,
             peer_query,
             gossip,
@@ -181,7 +190,12 @@ impl Node {
     }
 
     fn wallet_handles(&self) -> ClusterHandles {
-        self.global.wallet_handles(Arc::clone(&self.identity), self.claim.clone())
+        self.global.wallet_handles(Arc::clone(&self.identity), self.claim.clone(), self.served.clone())
+    }
+
+    /// The revision of the active configuration. Whoever compiles the configuration must keep it current.
+    pub const fn served_revision(&self) -> &ServedRevision {
+        &self.served
     }
 
     /// Sets the rules of regional quota for the whole cluster, in the background.
@@ -299,6 +313,10 @@ impl Node {
     /// Returns why this node cannot take part in a quorum, if it cannot. Uses local information only.
     pub fn quorum_problem(&self) -> Option<String> {
         let (reachable, voters) = self.reachable_voters();
+        if voters == 0 {
+            // The first log entry names a voter.
+            return Some(self.why_log_is_empty());
+        }
         if 2 * reachable <= voters {
             return Some(format!("no majority: {reachable} of {voters} voters are reachable"));
         }
@@ -319,15 +337,16 @@ impl Node {
         self.global.peers.round_trips().farthest()
     }
 
-    /// Returns the number of voters that gossip sees, including this node, and the total number of voters.
+    /// Returns the number of voters that answer pings or gossip, including this node, and the total number of voters.
     fn reachable_voters(&self) -> (usize, usize) {
         let members = Arc::clone(&self.global.raft.metrics().borrow_watched().membership_config);
         let voters: Vec<u64> = members.voter_ids().collect();
         let view = self.gossip.peers();
         let view = view.borrow();
-        let reachable =
-            voters.iter().filter(|voter| **voter == self.id() || view.contains_key(*voter)).count();
-        (reachable, voters.len())
+        let pings = self.global.pings.links().reachability;
+        let is_reachable =
+            |voter: u64| voter == self.id() || pings.responds(voter) || view.contains_key(&voter);
+        (voters.iter().filter(|voter| is_reachable(**voter)).count(), voters.len())
     }
 
     /// Whether this node is a voter in the global group or, according to the global state, in a regional group.
@@ -366,7 +385,7 @@ impl Node {
         }
     }
 
-    /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.
+    /// If this node is the leader, transfers leadership to the voter that is best suited.
     pub async fn transfer_leadership(&self) {
         self.global.transfer_leadership().await;
     }

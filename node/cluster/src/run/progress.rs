@@ -1,27 +1,27 @@
 //! Compares the progress of this node's replica with that of other nodes, as gossip reports it.
 //!
-//! A node can get leases from the leader while its own replica receives nothing. It would then keep accepting revoked
-//! keys, so it must not report ready.
+//! A node can get leases from the leader while its own replica receives nothing. Its configuration then goes out
+//! of date, so it must not report ready. If no heartbeat arrives either, the leader cannot call it: it is *unreachable*.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tollgate_ratelimit::time::NodeTime;
 
 use super::Node;
 use crate::clock;
+use crate::gossip;
 use crate::gossip::view::View;
-use crate::gossip::{self, Gossip};
 use crate::identity::directory::REMOVED_MARKER;
-use crate::raft::state_machine::StateMachine;
-use crate::raft::types::Types;
 use crate::sync::lock;
 
 /// A replica is stuck if other nodes are still applying entries this long after it fell behind, and it has applied
 /// none.
 const STUCK_AFTER_MS: u64 = 20_000;
+/// A node is unreachable if it has had no heartbeat for this long, while the others have gone on. An election and a
+/// switch to a peer relay take less time.
+const UNREACHABLE_AFTER_MS: u64 = 8_000;
 /// A cluster with a quorum applies an entry every second, and elects a leader in less than this time.
 const OUTAGE_AFTER: Duration = Duration::from_secs(5);
 
@@ -33,6 +33,7 @@ pub(super) struct Progress {
     anywhere: Advance,
     /// When another node was first seen to be ahead of `own`.
     behind_since: Option<NodeTime>,
+    is_unreachable: bool,
 }
 
 /// The highest applied index so far, and when it was first seen.
@@ -85,37 +86,31 @@ impl Progress {
     /// For how long other nodes have gone on without this one, if that is too long. Without a quorum nobody advances,
     /// so a node that merely missed the last entry is not stuck.
     fn stuck_for(&self, reference: Reference) -> Option<Duration> {
+        let stuck_ms = self.behind_for_ms(reference);
+        (stuck_ms >= STUCK_AFTER_MS).then(|| Duration::from_millis(stuck_ms))
+    }
+
+    /// Whether a leader exists, but has not called this node for `silence_ms`. A node without any entry has just joined
+    /// through a leader.
+    fn lacks_calls(&self, silence_ms: u64) -> bool {
+        let has_leader =
+            self.own.index == 0 || self.behind_for_ms(Reference::Cluster) >= UNREACHABLE_AFTER_MS / 2;
+        has_leader && silence_ms >= UNREACHABLE_AFTER_MS
+    }
+
+    fn behind_for_ms(&self, reference: Reference) -> u64 {
         let others = match reference {
             Reference::Region => self.in_region,
             Reference::Cluster => self.anywhere,
         };
         // Measure up to the others' latest advance, not up to the present.
-        let stuck_ms = others.at.since(self.behind_since?);
-        let is_stuck = others.index > self.own.index && stuck_ms >= STUCK_AFTER_MS;
-        is_stuck.then(|| Duration::from_millis(stuck_ms))
+        let behind_since = self.behind_since.filter(|_| others.index > self.own.index);
+        behind_since.map_or(0, |since| others.at.since(since))
     }
 
     /// The time since any node was last seen to apply an entry.
     fn cluster_idle_for(&self, now: NodeTime) -> Duration {
         Duration::from_millis(now.since(self.own.at.max(self.anywhere.at)))
-    }
-}
-
-/// Once per gossip round, publishes this node's applied index and records that of the others.
-pub(super) async fn track(
-    raft: Raft<Types, StateMachine>,
-    gossip: Arc<Gossip>,
-    progress: Arc<Mutex<Progress>>,
-) {
-    let mut ticker = tokio::time::interval(gossip::Config::INTERVAL);
-    let view = gossip.peers();
-    loop {
-        ticker.tick().await;
-        let node = raft.metrics().borrow_watched().id;
-        let applied = raft.metrics().borrow_watched().last_applied.as_ref().map_or(0, |at| at.index);
-        gossip.set_applied_index(applied);
-        let sample = sample(&view.borrow(), node, applied);
-        lock(&progress).record(sample, clock::now());
     }
 }
 
@@ -129,7 +124,57 @@ fn sample(view: &View, node: u64, own: u64) -> Sample {
     }
 }
 
+fn describe_missing_calls(address: &str) -> String {
+    format!("the leader does not reach this node at {address} over TCP: check --advertise and the firewall")
+}
+
 impl Node {
+    /// Once per gossip round, publishes this node's applied index, records that of the others, and announces whether
+    /// this node is unreachable.
+    pub(super) fn track_progress(&self) -> impl Future<Output = ()> + use<> {
+        let raft = self.raft().clone();
+        let gossip = Arc::clone(&self.gossip);
+        let progress = Arc::clone(&self.progress);
+        let heartbeat_at = Arc::clone(&self.global.heartbeat_at);
+        let address = self.member.address.clone();
+        let node = self.id();
+        async move {
+            let mut ticker = tokio::time::interval(gossip::Config::INTERVAL);
+            let view = gossip.peers();
+            loop {
+                ticker.tick().await;
+                let applied = raft.metrics().borrow_watched().last_applied.as_ref().map_or(0, |at| at.index);
+                gossip.set_applied_index(applied);
+                let sample = sample(&view.borrow(), node, applied);
+                let mut progress = lock(&progress);
+                progress.record(sample, clock::now());
+
+                let is_unreachable = progress.lacks_calls(clock::now().since(*lock(&heartbeat_at)));
+                match (progress.is_unreachable, is_unreachable) {
+                    (false, true) => tracing::warn!("{}", describe_missing_calls(&address)),
+                    (true, false) => tracing::info!("the leader reaches this node again"),
+                    (false, false) | (true, true) => {}
+                }
+                progress.is_unreachable = is_unreachable;
+                gossip.announce_unreachable(is_unreachable);
+            }
+        }
+    }
+
+    /// Tells the operator that the leader cannot call this node, if that is so.
+    pub fn unreachable_reason(&self) -> Option<String> {
+        lock(&self.progress).is_unreachable.then(|| describe_missing_calls(&self.member.address))
+    }
+
+    /// What a node that has joined, but has no log entry yet, is waiting for.
+    pub(super) fn why_log_is_empty(&self) -> String {
+        let silence_ms = clock::now().since(*lock(&self.global.heartbeat_at));
+        if silence_ms >= UNREACHABLE_AFTER_MS / 2 {
+            return describe_missing_calls(&self.member.address);
+        }
+        "waiting for the leader to send the cluster's state".to_owned()
+    }
+
     /// Completes once the cluster evidently has no quorum: no node that this one sees has applied an entry for a while.
     /// It never completes on a node that has no stored configuration, or that was removed.
     ///
@@ -158,7 +203,12 @@ impl Node {
     /// Returns a message if this node's replica is stuck.
     pub(crate) fn stuck_replica(&self, reference: Reference) -> Option<String> {
         let stuck_s = lock(&self.progress).stuck_for(reference)?.as_secs();
-        Some(format!("this node's replica is stuck: other nodes have gone on without it for {stuck_s} s"))
+        let stuck =
+            format!("this node's replica is stuck: other nodes have gone on without it for {stuck_s} s");
+        Some(match self.unreachable_reason() {
+            Some(cause) => format!("{stuck}, because {cause}"),
+            None => stuck,
+        })
     }
 }
 
@@ -194,6 +244,8 @@ mod tests {
             let stuck = [Reference::Region, Reference::Cluster]
                 .map(|reference| progress.stuck_for(reference).is_some());
             assert_eq!(stuck, expected, "{why}");
+            assert_eq!(progress.lacks_calls(60_000), expected[1], "without heartbeats: {why}");
+            assert!(!progress.lacks_calls(100), "with heartbeats: {why}");
         }
     }
 }

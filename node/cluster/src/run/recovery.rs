@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use super::Node;
 use crate::clock::stamp;
 use crate::raft::membership::force_single_voter;
+use crate::raft::reachability::PING_TIMEOUT;
 use crate::raft::types::Member;
 use crate::state::Proposal;
 use crate::state::nodes::NodeRemoval;
@@ -52,7 +53,7 @@ impl Node {
             let member = member.clone();
             async move {
                 let target = Target { node, address: member.address.clone(), lane: Lane::Control };
-                let has_responded = ping(&self.global.peers, &target).await.is_some();
+                let has_responded = ping(&self.global.peers, &target, PING_TIMEOUT).await.is_some();
                 if has_responded { None } else { Some((node, member)) }
             }
         });

@@ -12,9 +12,11 @@ use super::credentials;
 use super::fail_open::FailOpen;
 use super::join_hooks::join_hooks;
 use super::peer_query::PeerQuery;
+use super::salvage;
 use super::settings::{MissingAdvertiseAddress, Settings};
 use crate::backup::prepare_first_start;
 use crate::consensus::{Consensus, ConsensusError};
+use crate::gossip::tunnels::Tunnels;
 use crate::identity::directory::{Directory, DirectoryError};
 use crate::identity::node_identity::{NodeIdentity, OpenedDirectory};
 use crate::identity::{Admitted, JoiningNode};
@@ -28,6 +30,7 @@ use crate::sync::lock;
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::join::{JoinError, join};
 use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, peer_relay};
+use crate::wallet::SalvageError;
 
 /// Timeout for writing a new cluster's first entries, which needs disk syncs but no network.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,6 +47,7 @@ pub(super) struct Started {
     /// The cluster-wide Raft group, as opposed to a regional one.
     pub(super) global: Consensus,
     pub(super) peer_query: PeerQuery,
+    pub(super) tunnels: Tunnels,
     pub(super) fail_open: Arc<FailOpen>,
     /// The table to which regional groups add their RPC handlers later.
     pub(super) group_handlers: GroupHandlers,
@@ -59,6 +63,17 @@ pub enum StartError {
     /// The global Raft group did not start.
     #[error("{0}")]
     Consensus(ConsensusError),
+    /// The node's Raft data is lost, and its journal has usage that the cluster lacks.
+    #[error(
+        "this node's Raft log is unusable, and its journal could not be reported: {cause}. Keep the data folder, and \
+        start the node again when the cluster has a leader. To give up that usage instead: {error}"
+    )]
+    Unreported {
+        /// Why the journal was not reported.
+        cause: SalvageError,
+        /// What is wrong with the Raft data.
+        error: ConsensusError,
+    },
     /// Joining the cluster failed.
     #[error("{0}")]
     Join(JoinError),
@@ -160,9 +175,17 @@ async fn start_services(
     let peers = Peers::new(keys.clone());
 
     let mut handlers = Handlers::default();
-    let global = Consensus::open(&settings.data, (name, &member), peers, &mut handlers)
-        .await
-        .map_err(StartError::Consensus)?;
+    let global = match Consensus::open(&settings.data, (name, &member), peers.clone(), &mut handlers).await {
+        Ok(global) => global,
+        Err(error) => {
+            return Err(
+                match salvage::before_exit(error, &settings.data, (&identity, &member), &peers).await {
+                    (error, Some(cause)) => StartError::Unreported { cause, error },
+                    (error, None) => StartError::Consensus(error),
+                },
+            );
+        }
+    };
     let Consensus { peers, replica, forward, .. } = &global;
     let keyring = Keyring::new(&identity, replica.clone());
     // Now that the replica is loaded, add what it knows about earlier CAs to the TLS credentials.
@@ -173,6 +196,7 @@ async fn start_services(
     let fail_open = Arc::new(FailOpen::load(&settings.data, &member.name));
     peer_query.serve(&mut handlers, settings.max_format(), Arc::clone(&fail_open));
     peer_relay::serve(&mut handlers, peers);
+    let tunnels = Tunnels::serve(peers.clone(), &mut handlers);
     let known = replica.clone();
     // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
     let is_member = Arc::new(move |node| known.with_state(|state| !state.nodes().is_forgotten(node)));
@@ -180,7 +204,18 @@ async fn start_services(
     let server =
         Server::start(listener, Setup { keys: keys.clone(), handlers, is_member, join_hooks: hooks })
             .map_err(|error| failed(&error))?;
-    Ok(Started { identity, keyring, member, keys, global, peer_query, fail_open, group_handlers, server })
+    Ok(Started {
+        identity,
+        keyring,
+        member,
+        keys,
+        global,
+        peer_query,
+        tunnels,
+        fail_open,
+        group_handlers,
+        server,
+    })
 }
 
 /// Bootstraps a cluster with this node as its only member.

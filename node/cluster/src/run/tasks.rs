@@ -1,5 +1,6 @@
 //! Starts the background tasks of a node.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -11,7 +12,7 @@ use super::expiry::Expiry;
 use super::format_upgrade::FormatUpgrade;
 use super::gossip_setup::track_key_rotation;
 use super::maintenance::{self, Controller};
-use super::{Node, RETRY_DELAY, Settings, WRITE_TIMEOUT, discovery, liveness, progress};
+use super::{Node, RETRY_DELAY, Settings, WRITE_TIMEOUT, discovery, links, liveness};
 use crate::consensus::{Consensus, clock_check};
 use crate::critical;
 use crate::raft::forward::Forward;
@@ -85,9 +86,10 @@ pub(super) fn spawn(
             maintenance::track_addresses(gossip.peers(), (replica.clone(), events.changes()), peers.clone()),
         ),
         critical::spawn("certificate renewal", credentials.run(events.changes())),
+        critical::spawn("progress", node.track_progress()),
         critical::spawn(
-            "progress",
-            progress::track(raft.clone(), Arc::clone(gossip), Arc::clone(&node.progress)),
+            "closed ports",
+            links::log_closed_udp(Arc::clone(gossip), node.member.address.clone()),
         ),
         critical::spawn(
             "key rotation",
@@ -99,6 +101,10 @@ pub(super) fn spawn(
             ),
         ),
     ];
+    if let Some(name) = settings.listener.advertise.clone().filter(|name| name.parse::<SocketAddr>().is_err())
+    {
+        tasks.push(critical::spawn("own name", discovery::follow_own_name(Arc::clone(gossip), name)));
+    }
     if let Some(voters) = settings.voters {
         tasks.push(tokio::spawn(set_desired_voters(forward.clone(), replica.clone(), voters)));
     }

@@ -27,7 +27,7 @@ use crate::raft::types::LogPosition;
 use crate::regional::Groups;
 use crate::state::quota::EXACT_LEASES_FORMAT;
 use crate::sync::lock;
-use crate::wallet::{NodeWallet, NodeWalletStats};
+use crate::wallet::{ConfigAge, NodeWallet, NodeWalletStats};
 use crate::{clock, critical};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -165,6 +165,12 @@ impl Wallets {
         let global =
             if self.is_regional() { lock(&self.global_progress).seen_at.elapsed() } else { Duration::ZERO };
         self.current().pending_for().max(global)
+    }
+
+    /// Whether the node gets leases, but refuses requests under strict budgets because its configuration lags behind.
+    pub fn has_outdated_config(&self) -> bool {
+        let current = self.current();
+        current.config_age() == ConfigAge::Outdated && current.leases().is_valid(clock::now())
     }
 
     /// Records that a request was refused because no leader could be reached.

@@ -21,7 +21,7 @@ use tonic::{Request, Status, Streaming};
 use super::Method;
 use super::call::CallError;
 use super::codec::RawCodec;
-use super::connect::{Connector, MissingNodes};
+use super::connect::{Connector, MissingNodes, connect};
 use super::envelope::{CallHeader, GROUP_HEADER};
 use super::lane::{Lane, Target};
 use super::method::MAX_RESPONSE_BYTES;
@@ -31,10 +31,9 @@ use super::progress::{self, Progress};
 use super::rtt::RoundTripTimes;
 use super::server::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::tls::Keys;
+use crate::identity::NodeName;
 use crate::sync::lock;
 
-/// Timeout of one connection attempt.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of calls queued on one connection.
 const MAX_QUEUED_CALLS: usize = 1024;
 
@@ -168,6 +167,18 @@ impl Peers {
         lock(&self.channels).addresses.clone()
     }
 
+    /// Returns the latest known address of a member.
+    pub(crate) fn address_of(&self, node: u64) -> Option<String> {
+        lock(&self.channels).addresses.get(&node).cloned()
+    }
+
+    /// Whether a new connection to `node` succeeds without a peer relay. The caller limits the time.
+    pub(crate) async fn connects_directly(&self, node: u64, address: &str) -> bool {
+        let tls = self.keys.current();
+        let name = NodeName { node, cluster: tls.name.cluster };
+        connect(address, name.server_name(), Arc::clone(&tls.client)).await.is_ok()
+    }
+
     /// Returns the progress of the connection to `target`: when a part of a large message last arrived over it.
     pub(crate) fn progress(&self, target: &Target) -> Progress {
         self.link(target).progress
@@ -286,7 +297,6 @@ impl Peers {
         };
         // The URI is a placeholder: `Connector` has the address and performs TLS, so tonic must see "http".
         Endpoint::from_static("http://node")
-            .connect_timeout(CONNECT_TIMEOUT)
             .buffer_size(MAX_QUEUED_CALLS)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(HYPER_PING_TIMEOUT)

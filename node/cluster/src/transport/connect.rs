@@ -38,6 +38,9 @@ use crate::sync::lock;
 /// another member is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(300);
 
+/// Timeout of one connection attempt.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Connections to a node that gossip does not see back off after they have failed for this long.
 const BACK_OFF_AFTER: Duration = Duration::from_mins(1);
 /// The interval at which such a node is then dialed.
@@ -113,7 +116,8 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             connector.start_attempt()?;
             let tls = connector.keys.current();
-            let connected = connector.connect_node().await;
+            let connected = timeout(CONNECT_TIMEOUT, connector.connect_node()).await;
+            let connected = connected.unwrap_or_else(|_elapsed| Err(connector.timed_out()));
             if connected.is_ok() {
                 *lock(&connector.attempts) = Attempts::default();
             }
@@ -148,6 +152,12 @@ impl Connector {
         let error = io::Error::other("the node has been unreachable for a while; backing off");
         let (name, _config) = self.tls_params();
         Err(unreachable(&name, &self.address, &error))
+    }
+
+    fn timed_out(&self) -> DialError {
+        let error = io::Error::other(format!("no response over TCP within {} s", CONNECT_TIMEOUT.as_secs()));
+        let (name, _config) = self.tls_params();
+        unreachable(&name, &self.address, &error)
     }
 
     /// Connects directly, or through another member if that fails or takes too long.

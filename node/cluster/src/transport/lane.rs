@@ -10,7 +10,7 @@ pub enum Lane {
     Heartbeat,
     /// Snapshots.
     Snapshot,
-    /// Proposals, reads and wallets.
+    /// Proposals, reads, wallets, and gossip where UDP is blocked.
     Control,
     /// Client requests that another node serves. Several connections share them, because each can stay open for long.
     Relay(u8),

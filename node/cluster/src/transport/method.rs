@@ -31,7 +31,7 @@ pub enum Method {
     QueryPeer,
     /// A tunnel to a node that the caller cannot reach directly.
     PeerRelay,
-    /// An empty call that measures the round-trip time.
+    /// Measures the round-trip time. The response lists the voters that the responder cannot call.
     Ping,
     /// The leader tells a follower that it needs a snapshot.
     Offer,
@@ -39,6 +39,8 @@ pub enum Method {
     Fetch,
     /// A client's request that this node must serve, with a stream of responses.
     Relay,
+    /// Gossip datagrams in both directions, between nodes that UDP does not connect.
+    Gossip,
 }
 
 /// The path of the join RPC, the only one that needs no client certificate.
@@ -61,7 +63,7 @@ struct MethodSpec {
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Append,
         Self::AppendOnce,
         Self::Vote,
@@ -77,6 +79,7 @@ impl Method {
         Self::Offer,
         Self::Fetch,
         Self::Relay,
+        Self::Gossip,
     ];
 
     /// Returns the method with this gRPC path.
@@ -128,6 +131,7 @@ impl Method {
             Self::Offer => ("/tollgate.Raft/Offer", 2 * MIB, 10),
             Self::Fetch => ("/tollgate.Raft/Fetch", 2 * MIB, 30),
             Self::Relay => ("/tollgate.Node/Relay", 64 * MIB, 30),
+            Self::Gossip => ("/tollgate.Node/Gossip", 64 * KIB, 10),
         };
         MethodSpec { path, max_request_bytes, deadline_s }
     }

@@ -1,20 +1,17 @@
 //! Measures round-trip times to other nodes with pings. The pings also keep the connection for vote requests open,
 //! which saves two round trips in an election.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::{CallError, Handlers, Method, Peers, Refusal, Target};
+use super::{CallError, Method, Peers, Refusal, Target};
 use crate::sync::lock;
 
-/// A node that takes longer to respond counts as unreachable.
-const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of recent samples kept per node. The lowest one is used, because higher samples include delays other than
 /// network latency.
 const SAMPLES: usize = 3;
@@ -40,43 +37,45 @@ impl RoundTripTimes {
         lock(&self.samples).get(&node)?.iter().min().copied()
     }
 
-    /// Records one round of samples, and removes the nodes that are not in it.
-    fn record(&self, round: &BTreeMap<u64, Option<Duration>>) {
+    /// Adds a sample.
+    pub(crate) fn record(&self, node: u64, round_trip: Duration) {
         let mut all = lock(&self.samples);
-        all.retain(|node, _| round.contains_key(node));
-        for (node, rtt) in round {
-            let samples = all.entry(*node).or_default();
-            // A ping without a response is `None`, and adds no sample.
-            samples.extend(rtt);
-            samples.drain(..samples.len().saturating_sub(SAMPLES));
-        }
+        let samples = all.entry(node).or_default();
+        samples.push_back(round_trip);
+        samples.drain(..samples.len().saturating_sub(SAMPLES));
+        self.update_farthest(&all);
+    }
+
+    /// Forgets all other nodes.
+    pub(crate) fn retain(&self, nodes: &BTreeSet<u64>) {
+        let mut all = lock(&self.samples);
+        all.retain(|node, _| nodes.contains(node));
+        self.update_farthest(&all);
+    }
+
+    fn update_farthest(&self, all: &BTreeMap<u64, VecDeque<Duration>>) {
         let farthest = all.values().filter_map(|samples| samples.iter().min()).max();
         let farthest_us = farthest.and_then(|time| u64::try_from(time.as_micros()).ok());
         self.farthest_us.store(farthest_us.unwrap_or(0), Ordering::Relaxed);
     }
 }
 
-/// Pings each target once and records the round-trip times.
-pub(crate) async fn measure(peers: &Peers, targets: &[Target]) {
-    let pings = targets.iter().map(|target| async { (target.node, ping(peers, target).await) });
-    let round = join_all(pings).await.into_iter().collect();
-    peers.round_trips().record(&round);
+/// The response to a ping.
+pub(crate) struct Pong {
+    pub(crate) round_trip: Duration,
+    pub(crate) body: Bytes,
 }
 
-/// Returns the round-trip time to a node, or `None` if it does not respond.
-pub(crate) async fn ping(peers: &Peers, target: &Target) -> Option<Duration> {
+/// Pings a node. Returns `None` if it does not respond in time.
+pub(crate) async fn ping(peers: &Peers, target: &Target, within: Duration) -> Option<Pong> {
     let started = Instant::now();
-    let response = peers.call(target, Method::Ping, Bytes::new(), PING_TIMEOUT).await;
-    // Older versions do not support `Ping`, but their refusal takes just as long.
-    match response {
-        Ok(_) | Err(CallError::Refused(Refusal::NoSuchCall { .. })) => Some(started.elapsed()),
-        Err(_) => None,
-    }
-}
-
-/// Registers the handler for pings.
-pub(crate) fn serve(handlers: &mut Handlers) {
-    handlers.unary(Method::Ping, |_caller, _empty| async { Ok(Bytes::new()) });
+    let body = match peers.call(target, Method::Ping, Bytes::new(), within).await {
+        Ok(body) => body,
+        // Older versions do not support `Ping`, but their refusal takes just as long.
+        Err(CallError::Refused(Refusal::NoSuchCall { .. })) => Bytes::new(),
+        Err(_) => return None,
+    };
+    Some(Pong { round_trip: started.elapsed(), body })
 }
 
 #[cfg(test)]
@@ -94,7 +93,10 @@ mod tests {
             (1, None, 300, "no response changes nothing"),
             (2, Some(5), 5, "the far one votes no more"),
         ] {
-            distances.record(&[(node, rtt.map(Duration::from_millis))].into());
+            distances.retain(&[node].into());
+            if let Some(rtt) = rtt {
+                distances.record(node, Duration::from_millis(rtt));
+            }
             assert_eq!(distances.farthest().as_millis(), farthest, "{why}");
         }
     }

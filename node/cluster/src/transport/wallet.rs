@@ -1,8 +1,11 @@
 //! The stream between a node's wallet and the leader. The wallet sends batches; the leader sends responses and lease
 //! notifications. Payloads use the wire encoding of `tollgate-ratelimit`.
 //!
-//! A message consists of a type byte, the Raft group and the payload. A batch is encoded as a log command, so it has
-//! the same version as the log.
+//! A message consists of a type byte, the sender's version of this stream, and the payload. A batch is encoded as a log
+//! command, so it has the same version as the log.
+//!
+//! Releases up to 0.3.0 send the version 0, and ignore the one that they receive. The leader responds in the version of
+//! the batch. From version 1 on, a response's payload starts with a revision of the configuration, in eight bytes.
 
 use std::time::Duration;
 
@@ -21,14 +24,20 @@ use super::progress::Progress;
 use super::refusal::Refusal;
 use super::{CallError, Method, Peers};
 
-/// The value of the `group` field in every message. The call's header selects the Raft group, so this is a constant.
-pub(crate) const ADDRESSED_GROUP: u32 = 0;
+/// Whether the responses to a wallet name the revision of the leader's configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamVersion {
+    /// They do not, because the wallet's release cannot decode that.
+    WithoutRevision = 0,
+    /// They do.
+    WithRevision = 1,
+}
 
 /// A message from a wallet to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WalletMessage {
-    /// The Raft group.
-    pub group: u32,
+    /// The version in which the wallet wants its response.
+    pub version: StreamVersion,
     /// The wallet's lease requests and usage.
     pub batch: Batch,
 }
@@ -38,18 +47,14 @@ pub struct WalletMessage {
 pub enum LeaderMessage {
     /// The response to a batch.
     Response {
-        /// The Raft group.
-        group: u32,
         /// The leader's response.
         response: BatchResponse,
+        /// The revision of the configuration when the batch was applied, or a later one. `None` if the leader or the
+        /// wallet runs an older release.
+        revision: Option<u64>,
     },
     /// A hint that a lease has changed, for example that quota may be available again.
-    Notification {
-        /// The Raft group.
-        group: u32,
-        /// The notification.
-        notification: LeaseNotification,
-    },
+    Notification(LeaseNotification),
 }
 
 /// The messages from the leader. The stream ends after the first error.
@@ -117,11 +122,11 @@ fn without_early_copies(
 fn encode_wallet_message(request: &WalletMessage) -> Result<Bytes, Refusal> {
     let command =
         encode_command(&Command::Batches(vec![request.batch.clone()])).map_err(Refusal::malformed)?;
-    Ok(encode_frame(BATCH_TAG, request.group, &command))
+    Ok(encode_frame(BATCH_TAG, request.version, &command))
 }
 
 fn decode_wallet_message(message: &[u8]) -> Result<WalletMessage, Refusal> {
-    let (kind, group, payload) = decode_frame(message)?;
+    let (kind, version, payload) = decode_frame(message)?;
     if kind != BATCH_TAG {
         return Err(Refusal::malformed(format!("expected a batch ({BATCH_TAG:#04x}), got type {kind:#04x}")));
     }
@@ -130,46 +135,67 @@ fn decode_wallet_message(message: &[u8]) -> Result<WalletMessage, Refusal> {
     };
     let [batch] = <[Batch; 1]>::try_from(batches)
         .map_err(|batches| Refusal::malformed(format!("expected one batch, got {}", batches.len())))?;
-    Ok(WalletMessage { group, batch })
+    Ok(WalletMessage { version, batch })
 }
 
 fn encode_leader_message(reply: &LeaderMessage) -> Result<Bytes, Refusal> {
-    let (kind, group, payload) = match reply {
-        LeaderMessage::Response { group, response } => (RESPONSE_TAG, group, encode_response(response)),
-        LeaderMessage::Notification { group, notification } => {
-            (NOTIFICATION_TAG, group, encode_notification(notification))
+    match reply {
+        LeaderMessage::Response { response, revision } => {
+            let response = encode_response(response).map_err(Refusal::malformed)?;
+            let Some(revision) = revision else {
+                return Ok(encode_frame(RESPONSE_TAG, StreamVersion::WithoutRevision, &response));
+            };
+            let payload = [&revision.to_be_bytes()[..], &response].concat();
+            Ok(encode_frame(RESPONSE_TAG, StreamVersion::WithRevision, &payload))
         }
-    };
-    Ok(encode_frame(kind, *group, &payload.map_err(Refusal::malformed)?))
+        LeaderMessage::Notification(notification) => {
+            let payload = encode_notification(notification).map_err(Refusal::malformed)?;
+            Ok(encode_frame(NOTIFICATION_TAG, StreamVersion::WithoutRevision, &payload))
+        }
+    }
 }
 
 fn decode_leader_message(message: &[u8]) -> Result<LeaderMessage, Refusal> {
-    let (kind, group, payload) = decode_frame(message)?;
+    let (kind, version, payload) = decode_frame(message)?;
     match kind {
-        RESPONSE_TAG => Ok(LeaderMessage::Response {
-            group,
-            response: decode_response(payload).map_err(Refusal::malformed)?,
-        }),
-        NOTIFICATION_TAG => Ok(LeaderMessage::Notification {
-            group,
-            notification: decode_notification(payload).map_err(Refusal::malformed)?,
-        }),
+        RESPONSE_TAG => decode_response_message(version, payload),
+        NOTIFICATION_TAG => {
+            Ok(LeaderMessage::Notification(decode_notification(payload).map_err(Refusal::malformed)?))
+        }
         other => {
             Err(Refusal::malformed(format!("expected a response or a notification, got type {other:#04x}")))
         }
     }
 }
 
-/// Joins the type byte, the group as four big-endian bytes, and the payload.
-fn encode_frame(kind: u8, group: u32, payload: &[u8]) -> Bytes {
-    [&[kind][..], &group.to_be_bytes(), payload].concat().into()
+fn decode_response_message(version: StreamVersion, payload: &[u8]) -> Result<LeaderMessage, Refusal> {
+    let (revision, response) = match version {
+        StreamVersion::WithoutRevision => (None, payload),
+        StreamVersion::WithRevision => {
+            let too_short =
+                || Refusal::malformed(format!("expected a revision, got {} bytes", payload.len()));
+            let (revision, response) = payload.split_first_chunk().ok_or_else(too_short)?;
+            (Some(u64::from_be_bytes(*revision)), response)
+        }
+    };
+    Ok(LeaderMessage::Response { response: decode_response(response).map_err(Refusal::malformed)?, revision })
 }
 
-fn decode_frame(message: &[u8]) -> Result<(u8, u32, &[u8]), Refusal> {
-    let ([kind, group @ ..], payload) = message.split_first_chunk::<5>().ok_or_else(|| {
-        Refusal::malformed(format!("expected a type and a group, got {} bytes", message.len()))
+/// Joins the type byte, the version as four big-endian bytes, and the payload.
+fn encode_frame(kind: u8, version: StreamVersion, payload: &[u8]) -> Bytes {
+    [&[kind][..], &(version as u32).to_be_bytes(), payload].concat().into()
+}
+
+/// A version that is newer than this release counts as the newest that it knows.
+fn decode_frame(message: &[u8]) -> Result<(u8, StreamVersion, &[u8]), Refusal> {
+    let ([kind, version @ ..], payload) = message.split_first_chunk::<5>().ok_or_else(|| {
+        Refusal::malformed(format!("expected a type and a version, got {} bytes", message.len()))
     })?;
-    Ok((*kind, u32::from_be_bytes(*group), payload))
+    let version = match u32::from_be_bytes(*version) {
+        0 => StreamVersion::WithoutRevision,
+        1.. => StreamVersion::WithRevision,
+    };
+    Ok((*kind, version, payload))
 }
 
 #[cfg(test)]

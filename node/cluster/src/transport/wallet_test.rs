@@ -12,11 +12,15 @@ use super::*;
 const SOON: Duration = Duration::from_secs(10);
 
 fn wallet_message(sequence: u64) -> WalletMessage {
-    WalletMessage { group: 3, batch: Batch { session: SessionId(7), sequence, ..Batch::default() } }
+    let batch = Batch { session: SessionId(7), sequence, ..Batch::default() };
+    // Both versions are in use during an upgrade.
+    let is_older = sequence.is_multiple_of(2);
+    let version = if is_older { StreamVersion::WithoutRevision } else { StreamVersion::WithRevision };
+    WalletMessage { version, batch }
 }
 
 fn response_to(up: &WalletMessage) -> LeaderMessage {
-    let WalletMessage { group, batch: Batch { session, sequence, .. } } = up;
+    let WalletMessage { version, batch: Batch { session, sequence, .. } } = up;
     let response = BatchResponse {
         session: *session,
         sequence: *sequence,
@@ -24,19 +28,21 @@ fn response_to(up: &WalletMessage) -> LeaderMessage {
         verdict: BatchVerdict::Applied,
         items: Vec::new(),
     };
-    LeaderMessage::Response { group: *group, response }
+    LeaderMessage::Response { response, revision: (*version == StreamVersion::WithRevision).then_some(300) }
 }
 
 fn notification() -> LeaderMessage {
     let lease = LeaseId { slot: 1, generation: 2 };
-    LeaderMessage::Notification {
-        group: 3,
-        notification: LeaseNotification {
-            session: SessionId(7),
-            lease,
-            reason: NotificationReason::Recalled,
-        },
-    }
+    let reason = NotificationReason::Recalled;
+    LeaderMessage::Notification(LeaseNotification { session: SessionId(7), lease, reason })
+}
+
+#[test]
+fn a_response_to_an_older_release_has_the_released_encoding() {
+    let older = response_to(&wallet_message(2));
+    let LeaderMessage::Response { response, .. } = &older else { panic!("{older:?}") };
+    let released = [b"A\0\0\0\0".as_slice(), &encode_response(response).unwrap()].concat();
+    assert_eq!(encode_leader_message(&older).unwrap(), released);
 }
 
 #[tokio::test]
@@ -81,7 +87,9 @@ async fn non_leader_refuses_the_stream() {
 #[test]
 fn malformed_batches_are_rejected() {
     let batch = encode_wallet_message(&wallet_message(1)).unwrap();
-    let command = |command: &Command| encode_frame(BATCH_TAG, 0, &encode_command(command).unwrap());
+    let command = |command: &Command| {
+        encode_frame(BATCH_TAG, StreamVersion::WithRevision, &encode_command(command).unwrap())
+    };
     let two = Command::Batches(vec![Batch::default(), Batch::default()]);
     #[rustfmt::skip]
     let cases = [

@@ -4,8 +4,7 @@
 //! The next entry fills while the previous one commits. A node that is not the leader refuses wallets, which then look
 //! for the leader.
 //!
-//! The batcher also sends *notifications*, which the leader initiates, such as recalls. A message's `group` field is
-//! always `ADDRESSED_GROUP`, because the stream already belongs to one Raft group.
+//! The batcher also sends *notifications*, which the leader initiates, such as recalls.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,7 +30,7 @@ use crate::raft::types::Types;
 use crate::state::{Applied, Proposal};
 use crate::sync::lock;
 use crate::transport::refusal::Leader;
-use crate::transport::wallet::{ADDRESSED_GROUP, LeaderMessage, WalletMessage};
+use crate::transport::wallet::{LeaderMessage, StreamVersion, WalletMessage};
 use crate::transport::{Handlers, Refusal};
 
 /// Maximum number of batches waiting for an entry. Each node has at most one batch in flight, so this limit only needs
@@ -88,6 +87,7 @@ pub struct BatcherStats {
 /// A batch that waits for the next entry.
 struct Queued {
     batch: Batch,
+    version: StreamVersion,
     reply_to: mpsc::Sender<LeaderMessage>,
 }
 
@@ -185,7 +185,7 @@ impl Batcher {
                     return;
                 }
             };
-            let Some(WalletMessage { group: _, batch }) = request else { return };
+            let Some(WalletMessage { version, batch }) = request else { return };
             let session = batch.session;
             if !self.owns(caller, session).await {
                 tracing::warn!(
@@ -200,7 +200,7 @@ impl Batcher {
                 continue;
             }
             self.register_stream(session, &replies);
-            if self.0.queue.send(Queued { batch, reply_to: replies.clone() }).await.is_err() {
+            if self.0.queue.send(Queued { batch, version, reply_to: replies.clone() }).await.is_err() {
                 return;
             }
         }
@@ -256,8 +256,7 @@ impl Batcher {
     /// Resends the requests to return leases, because a disconnected wallet may have missed that a limit was lowered.
     fn resend_recalls(&self, session: SessionId, replies: &mpsc::Sender<LeaderMessage>) {
         for notification in self.0.replica.with_state(|state| state.quota().recalled(session)) {
-            let _best_effort =
-                replies.try_send(LeaderMessage::Notification { group: ADDRESSED_GROUP, notification });
+            let _best_effort = replies.try_send(LeaderMessage::Notification(notification));
         }
     }
 
@@ -327,7 +326,7 @@ impl Batcher {
     /// Commits the batches as one entry, and sends each wallet its response.
     async fn commit_batches(&self, queued: Vec<Queued>) {
         let (batches, reply_to): (Vec<_>, Vec<_>) =
-            queued.into_iter().map(|entry| (entry.batch, entry.reply_to)).unzip();
+            queued.into_iter().map(|entry| (entry.batch, (entry.reply_to, entry.version))).unzip();
         let count = batches.len() as u64;
         let started = Instant::now();
         let Some(responses) = self.write(vec![Command::Batches(batches)]).await else {
@@ -341,10 +340,11 @@ impl Batcher {
         self.0.batches.fetch_add(count, Ordering::Relaxed);
 
         metrics::histogram!(metric_names::COMMIT).record(started.elapsed());
-        for (response, reply_to) in responses.into_iter().zip(reply_to) {
+        let revision = self.0.replica.with_state(|state| state.resources().revision());
+        for (response, (reply_to, version)) in responses.into_iter().zip(reply_to) {
+            let revision = (version == StreamVersion::WithRevision).then_some(revision);
             // If the response is dropped, the wallet resends the batch.
-            let _full_or_gone =
-                reply_to.try_send(LeaderMessage::Response { group: ADDRESSED_GROUP, response });
+            let _full_or_gone = reply_to.try_send(LeaderMessage::Response { response, revision });
         }
     }
 
@@ -382,8 +382,7 @@ impl Batcher {
                     let wallets = lock(&self.0.wallets);
                     for &notification in notifications.iter() {
                         if let Some(reply_to) = wallets.get(&notification.session) {
-                            let message =
-                                LeaderMessage::Notification { group: ADDRESSED_GROUP, notification };
+                            let message = LeaderMessage::Notification(notification);
                             let _best_effort = reply_to.try_send(message);
                         }
                     }

@@ -24,13 +24,16 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::journal::{LastBatch, Opened, Record};
+use tollgate_ratelimit::quota_state::VALIDITY_MS;
 use tollgate_ratelimit::quota_state::command::{Batch, SessionId, Target as BatchTarget};
 use tollgate_ratelimit::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, NotificationReason, UnfinishedSession, Verdict,
 };
+use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 use tollgate_runtime::ticks::next_tick;
 
+use super::freshness::{Freshness, Renewal};
 use super::handles::ClusterHandles;
 use super::journal::{Flush, Journal, JournalFailed, PreviousJournals};
 use super::link::Link;
@@ -39,7 +42,7 @@ use super::metric_names;
 use super::recover::{recover, write_until_applied};
 use super::{Shared, WalletCounters, clock};
 use crate::sync::lock;
-use crate::transport::wallet::{ADDRESSED_GROUP, LeaderMessage, WalletMessage};
+use crate::transport::wallet::{LeaderMessage, StreamVersion, WalletMessage};
 
 /// The poll interval, which bounds how late a deadline is noticed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -139,6 +142,7 @@ impl Driver {
             has_session: AtomicBool::new(has_session),
             earlier_spend: std::sync::OnceLock::new(),
             journal,
+            freshness: Freshness::new(cluster.served.clone()),
             waiting: Mutex::default(),
             wake: tokio::sync::Notify::new(),
             counters: WalletCounters::default(),
@@ -167,7 +171,10 @@ impl Driver {
     fn settle_earlier_sessions(&mut self, earlier: Vec<UnfinishedSession>) {
         // This is the run's first session, so the others belong to earlier runs, whose journals have their usage.
         if let Some(previous_runs) = self.previous_runs.take() {
-            tokio::spawn(recover(self.cluster.forward.clone(), earlier, previous_runs));
+            let forward = self.cluster.forward.clone();
+            tokio::spawn(async move {
+                recover(|command| write_until_applied(&forward, command), earlier, previous_runs).await;
+            });
             return;
         }
         for unfinished in earlier {
@@ -271,7 +278,8 @@ impl Driver {
             return;
         }
         let Link::Open(open) = &self.link else { return };
-        if open.requests.try_send(WalletMessage { group: ADDRESSED_GROUP, batch: batch.clone() }).is_ok() {
+        let message = WalletMessage { version: StreamVersion::WithRevision, batch: batch.clone() };
+        if open.requests.try_send(message).is_ok() {
             self.send_count += 1;
             if self.send_count > 1 {
                 self.shared.counters.resends.fetch_add(1, Ordering::Relaxed);
@@ -296,12 +304,11 @@ impl Driver {
     /// Handles a message from the leader, or a change of the link if `reply` is `None`.
     fn handle_message(&mut self, reply: Option<LeaderMessage>) {
         match reply {
-            Some(LeaderMessage::Response { group: _, response }) if response.session == self.session => {
+            Some(LeaderMessage::Response { response, revision }) if response.session == self.session => {
+                self.renew_freshness(&response, revision);
                 self.handle_response(&response);
             }
-            Some(LeaderMessage::Notification { group: _, notification })
-                if notification.session == self.session =>
-            {
+            Some(LeaderMessage::Notification(notification)) if notification.session == self.session => {
                 if notification.reason == NotificationReason::Recalled {
                     counter!(metric_names::RECALLED).increment(1);
                 }
@@ -314,7 +321,18 @@ impl Driver {
                 self.send();
             }
             // A message for an earlier session, or a stream that has closed.
-            Some(LeaderMessage::Response { .. } | LeaderMessage::Notification { .. }) | None => {}
+            Some(LeaderMessage::Response { .. } | LeaderMessage::Notification(_)) | None => {}
+        }
+    }
+
+    /// Passes on the revision that the global leader has named. It counts from when the batch was first sent, like the
+    /// validity of leases. An older leader names none, and its response then counts at once.
+    fn renew_freshness(&self, response: &BatchResponse, revision: Option<u64>) {
+        let is_awaited = self.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
+        if is_awaited && response.verdict == BatchVerdict::Applied && self.cluster.peers.group().is_none() {
+            let sent_at = NodeTime(self.shared.counters.pending_since.load(Ordering::Relaxed));
+            let renewal = Renewal { revision: revision.unwrap_or(0), until: sent_at.plus(VALIDITY_MS) };
+            self.shared.freshness.renew(renewal, clock::now());
         }
     }
 

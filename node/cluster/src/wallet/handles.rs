@@ -16,6 +16,7 @@ use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 use tollgate_ratelimit::quota_state::outcome::{Outcome, Rejected, UnfinishedSession};
 
 use super::batcher::Batcher;
+use super::freshness::ServedRevision;
 use super::link::OpenLink;
 use super::recover::write_until_applied;
 use crate::claim::Claim;
@@ -41,6 +42,17 @@ pub(crate) struct ClusterHandles {
     pub(crate) batcher: Batcher,
     pub(crate) identity: Arc<Mutex<NodeIdentity>>,
     pub(crate) claim: Claim,
+    pub(crate) served: ServedRevision,
+}
+
+/// The session that a run of the node has until the leader assigns one.
+pub(crate) fn pending_session(identity: &NodeIdentity) -> Opened {
+    Opened {
+        session: SessionId::PENDING,
+        incarnation: identity.incarnation(),
+        node: NodeId(identity.name().node),
+        boot: BootId(identity.boot_id()),
+    }
 }
 
 impl ClusterHandles {
@@ -94,15 +106,8 @@ impl ClusterHandles {
         }
     }
 
-    /// The session that this run has until the leader assigns one.
     pub(super) fn pending_session(&self) -> Opened {
-        let identity = lock(&self.identity);
-        Opened {
-            session: SessionId::PENDING,
-            incarnation: identity.incarnation(),
-            node: NodeId(identity.name().node),
-            boot: BootId(identity.boot_id()),
-        }
+        pending_session(&lock(&self.identity))
     }
 
     /// Fails if another process runs as this node.

@@ -13,6 +13,7 @@
 
 mod batcher;
 mod driver;
+mod freshness;
 mod handles;
 mod journal;
 mod link;
@@ -20,6 +21,7 @@ mod maintenance;
 pub(crate) mod metric_names;
 mod recover;
 mod reservation;
+mod salvage;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -43,14 +45,19 @@ use tollgate_ratelimit::wallet::{
 };
 
 pub use self::batcher::{Batcher, BatcherStats};
+pub use self::freshness::{ConfigAge, ServedRevision};
 pub use self::journal::{JournalFailed, PendingWrite};
 pub use self::reservation::Reservation;
+pub use self::salvage::SalvageError;
 pub use crate::clock;
 
 use self::driver::Driver;
-pub(crate) use self::handles::ClusterHandles;
+use self::freshness::Freshness;
+pub(crate) use self::freshness::Renewal;
+pub(crate) use self::handles::{ClusterHandles, pending_session};
 use self::journal::Journal;
 pub(crate) use self::recover::{unreported_rows, write_until_applied};
+pub(crate) use self::salvage::salvage;
 
 use crate::critical;
 use crate::sync::lock;
@@ -106,6 +113,7 @@ pub(super) struct Shared {
     /// If this run has started without a session, what the journals of earlier runs have spent.
     earlier_spend: OnceLock<BTreeMap<FundingSource, Amount>>,
     journal: Arc<Journal>,
+    freshness: Freshness,
     /// The requests that wait for a lease.
     waiting: Mutex<HashMap<Ticket, oneshot::Sender<ReserveResult>>>,
 
@@ -228,6 +236,16 @@ impl NodeWallet {
     /// queues for provider capacity use this. After a crash, the amount may count as either spent or unspent.
     pub async fn lease(&self, part: Part<'_>, max_wait_ms: u64) -> ReserveResult {
         self.shared.reserve(&[part], max_wait_ms).await
+    }
+
+    /// Whether the node's configuration is recent enough for this wallet to pay under a strict budget.
+    pub fn config_age(&self) -> ConfigAge {
+        self.shared.freshness.age(clock::now())
+    }
+
+    /// See [`freshness`].
+    pub(crate) fn renew(&self, renewal: Renewal) {
+        self.shared.freshness.renew(renewal, clock::now());
     }
 
     /// Stops immediately, as a crash would. The next run reports the remaining usage.

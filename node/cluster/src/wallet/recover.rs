@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tollgate_ratelimit::journal::{self, BootId, Replayed, settle_previous_session};
-use tollgate_ratelimit::quota_state::command::{Batch, SessionId};
+use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::quota_state::outcome::{BatchVerdict, Outcome, UnfinishedSession};
 use tollgate_ratelimit::{Command, Row, RowKey};
 
@@ -25,10 +25,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 type Rows = Vec<(RowKey, Row)>;
 
-/// Settles the sessions that the quota state still has open for this node, and removes all old journals. `forward`
-/// sends writes to the leader. Retries without a time limit.
-pub(super) async fn recover(
-    forward: Forward,
+/// Settles the sessions that the quota state still has open for this node, and removes all old journals. `write`
+/// retries a command until the leader has applied it.
+pub(super) async fn recover<F: Future<Output = Outcome>>(
+    write: impl Fn(Command) -> F,
     earlier: Vec<UnfinishedSession>,
     mut journals: PreviousJournals,
 ) {
@@ -53,9 +53,10 @@ pub(super) async fn recover(
         };
         let open = replayed.map_or(0, Replayed::open_reservations);
         for batch in batches {
-            report_batch(&forward, batch).await;
+            let sequence = batch.sequence;
+            log_if_rejected(session, sequence, &write(Command::Batches(vec![batch])).await);
         }
-        write_until_applied(&forward, Command::CloseSession { session }).await;
+        write(Command::CloseSession { session }).await;
         let forfeited: u64 = pending_close.forfeited.iter().map(|(_, amount)| amount).sum();
         tracing::info!(session = session.0, open, forfeited, "settled the usage from before the restart");
         journals.remove(session);
@@ -87,12 +88,9 @@ pub(crate) fn unreported_rows(
     Ok(unreported)
 }
 
-/// Writes one batch of an earlier session. A rejection is only logged.
-async fn report_batch(forward: &Forward, batch: Batch) {
-    let session = batch.session;
-    let sequence = batch.sequence;
-    let outcome = write_until_applied(forward, Command::Batches(vec![batch])).await;
-    let verdict = if let Outcome::Answers(responses) = &outcome {
+/// Checks the outcome of one batch of an earlier session.
+fn log_if_rejected(session: SessionId, sequence: u64, outcome: &Outcome) {
+    let verdict = if let Outcome::Answers(responses) = outcome {
         responses.first().map(|first| first.verdict)
     } else {
         None

@@ -302,6 +302,7 @@ mod tests {
     use super::super::WalletCounters;
     use super::super::journal::Journal;
     use super::*;
+    use crate::wallet::freshness::{Freshness, ServedRevision};
 
     #[tokio::test]
     async fn the_unused_amount_stays_reserved_until_the_settlement_is_in_the_journal() {
@@ -310,6 +311,7 @@ mod tests {
         let shared = Arc::new(Shared {
             wallet: Wallet::new(opened.session, Settings::default()),
             journal: Arc::new(Journal::create(directory.path(), 1, opened, Handle::current()).unwrap()),
+            freshness: Freshness::new(ServedRevision::default()),
             waiting: Mutex::default(),
             has_session: true.into(),
             earlier_spend: std::sync::OnceLock::new(),

@@ -242,6 +242,11 @@ impl Store {
         self.caught_up.load(Ordering::Relaxed)
     }
 
+    /// Tells the wallets that the active configuration was compiled from `view`.
+    pub(crate) fn mark_served(&self, view: &StoreView) {
+        self.member.node.served_revision().set(view.revision);
+    }
+
     /// Blocks until this node has its replica's state on disk, so that a crash in a partition cannot bring back a
     /// deleted key. A slow or failed disk must not keep a change from taking effect, so this gives up after a second.
     pub(crate) fn persist(&self) {

@@ -52,6 +52,8 @@ pub enum Unavailable {
     NoLease,
     #[error("the budget is not registered in the cluster yet")]
     NotRegistered,
+    #[error("this node has not received the cluster's latest configuration")]
+    OutdatedConfig,
     #[error("the cluster has no bucket for this budget")]
     NoBucket,
     #[error("this node has reached its bucket limit")]
@@ -80,7 +82,7 @@ pub enum Unavailable {
 impl Unavailable {
     const fn name(self) -> &'static str {
         match self {
-            Self::NoResponse | Self::NoLease | Self::NotRegistered => NO_QUORUM,
+            Self::NoResponse | Self::NoLease | Self::NotRegistered | Self::OutdatedConfig => NO_QUORUM,
             Self::NoBucket => "no_bucket",
             Self::BucketLimit => "bucket_limit",
             Self::JournalFailed => "journal_failed",

@@ -45,6 +45,9 @@ pub enum PeerRequest {
     /// Asks for the findings of `tollgate doctor` that depend on the node's flags.
     #[serde(rename = "doctor")]
     Doctor,
+    /// Asks the node to probe its links to the other nodes, for `tollgate doctor`.
+    #[serde(rename = "links")]
+    Links,
     /// Fetches output items of earlier responses, which a client has referred to by ID.
     #[serde(rename = "items")]
     Items(ItemQuery),
@@ -198,6 +201,7 @@ impl PeerRequest {
             | Self::Refusals(_)
             | Self::Revocation(_)
             | Self::KubernetesDifference
+            | Self::Links
             | Self::Doctor => serde_json::to_vec(self).expect("these variants are plain JSON").into(),
         }
     }

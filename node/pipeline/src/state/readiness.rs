@@ -52,6 +52,12 @@ impl Gateway {
         if let Some(failure) = self.member.failure().or_else(|| self.member.stuck_replica()) {
             return Readiness::NotReady(failure);
         }
+        if wallet.has_outdated_config() && !wallet.is_failing_open() && has_strict_budgets() {
+            let cause = self.member.node.unreachable_reason().or_else(|| self.member.partition_reason());
+            let cause = cause
+                .unwrap_or_else(|| "the latest one has not arrived, or is still being compiled".to_owned());
+            return Readiness::NotReady(format!("the configuration is too old for strict budgets: {cause}"));
+        }
         // `partition_reason` is set if this node is cut off from the leader. `refusing` tells whether many requests
         // have failed for lack of leases.
         match (self.member.partition_reason(), wallet.refusing()) {

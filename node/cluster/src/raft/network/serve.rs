@@ -2,19 +2,24 @@
 //!
 //! In openraft, a *vote* is a term and the node that leads or campaigns in it. Every Raft request carries one.
 
+use std::sync::{Arc, Mutex};
+
 use bytes::Bytes;
 use futures_util::{StreamExt, future, stream};
 use openraft::Raft;
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest};
+use tollgate_ratelimit::time::NodeTime;
 
 use super::wire::{WireAppendResponse, WireVoteRequest};
 use super::{fetch, offer, snapshot};
+use crate::clock;
 use crate::raft::abstention::Abstention;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::snapshots::SnapshotStore;
+use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::handlers::Messages;
 use crate::transport::{Caller, Handlers, Method, Peers, Refusal};
@@ -32,6 +37,8 @@ pub struct HandlerContext {
     pub region: String,
     /// Keeps this node from voting until it has regained the log entries that it lost.
     pub abstention: Abstention,
+    /// When a leader's heartbeat last arrived.
+    pub heartbeat_at: Arc<Mutex<NodeTime>>,
 }
 
 /// Registers the handlers for all Raft RPCs.
@@ -39,7 +46,7 @@ pub fn serve(handlers: &mut Handlers, context: &HandlerContext) {
     // Let the server and the clients record the progress of log entries in one place. Calls that wait for replication
     // extend their timeouts while there is progress.
     handlers.replication = context.peers.replication().clone();
-    serve_entries(handlers, &context.raft);
+    serve_entries(handlers, context);
     serve_votes(handlers, context);
     offer::serve(handlers, context);
     fetch::serve(handlers, context);
@@ -54,13 +61,14 @@ pub fn serve(handlers: &mut Handlers, context: &HandlerContext) {
     });
 }
 
-fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
-    handlers.unary_with(Method::AppendOnce, raft.clone(), |raft, caller, message| async move {
+fn serve_entries(handlers: &mut Handlers, context: &HandlerContext) {
+    handlers.unary_with(Method::AppendOnce, context.clone(), |context, caller, message| async move {
         let request = decode_append(caller, &message)?;
-        let result = raft.append_entries(request).await.map_err(Refusal::failed)?;
+        *lock(&context.heartbeat_at) = clock::now();
+        let result = context.raft.append_entries(request).await.map_err(Refusal::failed)?;
         Ok(pack(&WireAppendResponse::from(result)))
     });
-    handlers.streaming_with(Method::Append, raft.clone(), |raft, caller, messages| async move {
+    handlers.streaming_with(Method::Append, context.raft.clone(), |raft, caller, messages| async move {
         let requests = messages.map(move |message| decode_append(caller, &message?));
         // On an error, end the stream. The sender then resends the unacknowledged entries.
         let requests = requests.take_while(move |request| {

@@ -129,7 +129,14 @@ async fn start(identity: NodeIdentity, data: tempfile::TempDir, listener: TcpLis
     let mut handlers = Handlers::default();
     let region = String::new();
     let abstention = Abstention::default();
-    let context = HandlerContext { raft: raft.clone(), snapshots, peers: peers.clone(), region, abstention };
+    let context = HandlerContext {
+        raft: raft.clone(),
+        snapshots,
+        peers: peers.clone(),
+        region,
+        abstention,
+        heartbeat_at: Arc::default(),
+    };
     network::serve(&mut handlers, &context);
     forward::serve(&mut handlers, &raft);
     peer_query.serve(&mut handlers, FORMAT, Arc::new(FailOpen::load(data.path(), &member.name)));

@@ -14,6 +14,7 @@ mod estimate;
 pub(crate) mod preview;
 mod prompt;
 pub(crate) mod reserve;
+mod revocation;
 mod sizing;
 mod stream_lease;
 
@@ -105,6 +106,8 @@ pub(crate) async fn add_to_job(
     candidate: usize,
 ) -> Result<Option<u64>, Refusal> {
     let estimate = reserve::estimate(routed, candidate).await?;
+    // A batch needs no lease, so the wallet that is in use vouches for the configuration.
+    revocation::check(routed, &estimate.account.buckets, &routed.gateway.member.wallet.current()).await?;
     // A line reserves its longest response. `parts` has its cost in each budget, and `intent` its usage and price.
     let (length, cap) = estimate.longest();
     let requested = routed.call.model.name();

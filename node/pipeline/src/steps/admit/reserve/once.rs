@@ -18,6 +18,7 @@ use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 use crate::steps::admit::decision::ReservationSize;
 use crate::steps::admit::denial::Denial;
+use crate::steps::admit::revocation;
 
 impl PendingReservation<'_> {
     /// Reserves the cost of a response of `size`, and waits for it until `until`.
@@ -36,7 +37,10 @@ impl PendingReservation<'_> {
             let requested = (buckets.local_buckets(), &amounts[..]);
             let Refused { part: index, reason } =
                 match buckets.wallet().reserve(requested, &intent, timeout).await {
-                    Ok(reservation) => return Ok(Ok(Box::new(self.estimate.activate(reservation, size)))),
+                    Ok(reservation) => {
+                        revocation::check(self.routed, buckets, buckets.wallet()).await?;
+                        return Ok(Ok(Box::new(self.estimate.activate(reservation, size))));
+                    }
                     Err(refused) => refused,
                 };
             if matches!(reason, RefusalReason::NoBucket { .. }) && !refreshed {

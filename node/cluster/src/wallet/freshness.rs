@@ -1,0 +1,172 @@
+//! Decides whether this node's configuration is recent enough to admit requests under a strict budget.
+//!
+//! Leases arrive over the node's own connection to the leader, but the configuration arrives with the Raft log. A node
+//! can get the first without the second, and would then accept a revoked key for ever. So each *renewal* names a
+//! revision of the configuration, and counts only once the node serves that revision. Until then the earlier deadline
+//! holds, which is why frequent changes make no request wait.
+//!
+//! The global wallet's renewals are the leader's responses. A regional wallet's renewals are the group's grant permits,
+//! read from the node's own replica together with the revision.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use tollgate_ratelimit::time::NodeTime;
+
+use crate::sync::lock;
+
+/// How long a node normally needs, at most, to receive and compile a revision. Requests wait for that long, and are
+/// refused at once afterwards.
+const CATCH_UP_MS: u64 = 3_000;
+/// The max number of renewals that wait for their revisions. Dropping one only makes the deadline grow in larger steps.
+const MAX_PENDING: usize = 64;
+
+/// The revision of the resource store from which this node's active configuration was compiled. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct ServedRevision(Arc<AtomicU64>);
+
+impl ServedRevision {
+    /// Call this after the configuration has become active.
+    pub fn set(&self, revision: u64) {
+        self.0.store(revision, Ordering::Release);
+    }
+
+    fn get(&self) -> u64 {
+        self.0.load(Ordering::Acquire)
+    }
+}
+
+/// Permits admission until `until`, for a node that serves `revision` or a later one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Renewal {
+    pub(crate) revision: u64,
+    pub(crate) until: NodeTime,
+}
+
+/// Whether a node may admit requests under a strict budget with its configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigAge {
+    /// It may.
+    Current,
+    /// It may once it serves a revision that it has only just heard of.
+    CatchingUp,
+    /// It may not.
+    Outdated,
+}
+
+/// The deadline of one wallet.
+#[derive(Debug)]
+pub(super) struct Freshness {
+    served: ServedRevision,
+    /// The `until` of the newest renewal whose revision is served, in `NodeTime` milliseconds.
+    until_ms: AtomicU64,
+    /// The renewals whose revisions are not served yet, oldest first.
+    pending: Mutex<VecDeque<Pending>>,
+}
+
+#[derive(Debug)]
+struct Pending {
+    renewal: Renewal,
+    /// When the node first heard of the revision.
+    since: NodeTime,
+}
+
+impl Freshness {
+    pub(super) fn new(served: ServedRevision) -> Self {
+        Self { served, until_ms: AtomicU64::new(0), pending: Mutex::default() }
+    }
+
+    /// Adds the newest renewal. It replaces the earlier ones even if it ends sooner, as a shortened permit does.
+    pub(super) fn renew(&self, renewal: Renewal, now: NodeTime) {
+        let mut pending = lock(&self.pending);
+        let is_full = pending.len() >= MAX_PENDING;
+        match pending.back_mut() {
+            Some(last) if is_full || last.renewal.revision == renewal.revision => last.renewal = renewal,
+            Some(_) | None => pending.push_back(Pending { renewal, since: now }),
+        }
+        self.apply_served(&mut pending);
+    }
+
+    /// Costs one atomic load while the configuration is current.
+    pub(super) fn age(&self, now: NodeTime) -> ConfigAge {
+        if self.is_current(now) {
+            return ConfigAge::Current;
+        }
+        let mut pending = lock(&self.pending);
+        self.apply_served(&mut pending);
+        if self.is_current(now) {
+            ConfigAge::Current
+        } else if pending.front().is_some_and(|oldest| now.since(oldest.since) < CATCH_UP_MS) {
+            ConfigAge::CatchingUp
+        } else {
+            ConfigAge::Outdated
+        }
+    }
+
+    fn is_current(&self, now: NodeTime) -> bool {
+        now.0 < self.until_ms.load(Ordering::Acquire)
+    }
+
+    fn apply_served(&self, pending: &mut VecDeque<Pending>) {
+        let served = self.served.get();
+        while let Some(oldest) = pending.front()
+            && oldest.renewal.revision <= served
+        {
+            self.until_ms.store(oldest.renewal.until.0, Ordering::Release);
+            pending.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ConfigAge::{CatchingUp, Current, Outdated};
+    use super::*;
+
+    #[test]
+    fn a_renewal_counts_once_its_revision_is_served() {
+        let served = ServedRevision::default();
+        let freshness = Freshness::new(served.clone());
+        #[rustfmt::skip]
+        let rows = [
+            // second  served  renewal: revision, until
+            (0,        5,      None,           Outdated,   "no leader has responded"),
+            (0,        5,      Some((5, 30)),  Current,    "the first response"),
+            (10,       5,      Some((7, 40)),  Current,    "the earlier deadline holds"),
+            (20,       5,      Some((9, 50)),  Current,    "also after another change"),
+            (30,       5,      None,           Outdated,   "but no longer"),
+            (31,       8,      None,           Current,    "revision 7 is served"),
+            (40,       8,      None,           Outdated,   "which does not count for revision 9"),
+            (41,       9,      None,           Current,    "the node has caught up"),
+            (90,       9,      Some((11, 120)), CatchingUp, "it resumes, and hears of a change"),
+            (93,       9,      Some((11, 123)), Outdated,  "which does not arrive"),
+            (94,       11,     None,           Current,    "until now"),
+            (95,       11,     Some((11, 96)), Current,    "a permit is shortened"),
+            (96,       11,     None,           Outdated,   "and ends"),
+        ];
+        for (second, revision, renewal, expected, why) in rows {
+            let now = NodeTime(second * 1_000);
+            served.set(revision);
+            if let Some((revision, until_s)) = renewal {
+                freshness.renew(Renewal { revision, until: NodeTime(until_s * 1_000) }, now);
+            }
+            assert_eq!(freshness.age(now), expected, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_always_lags_behind_a_busy_configuration_stays_current() {
+        let served = ServedRevision::default();
+        let freshness = Freshness::new(served.clone());
+        freshness.renew(Renewal { revision: 0, until: NodeTime(30_000) }, NodeTime(0));
+        // There are 50 revisions a second, and the node is 10 s behind.
+        for revision in 1..10_000_u64 {
+            let now = NodeTime(revision * 20);
+            served.set(revision.saturating_sub(500));
+            freshness.renew(Renewal { revision, until: now.plus(30_000) }, now);
+            assert_eq!(freshness.age(now), Current, "revision {revision}");
+            assert!(lock(&freshness.pending).len() <= MAX_PENDING);
+        }
+    }
+}
