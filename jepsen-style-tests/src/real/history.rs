@@ -30,6 +30,8 @@ pub struct History {
     pub changes: Vec<LimitChange>,
     /// Each attempt to disable or enable the guest key (an API key that is periodically revoked) or the swing budget.
     pub switches: Vec<Switch>,
+    /// The attempts to use keys that were revoked.
+    pub revoked_key_uses: Vec<RevokedKeyUse>,
     /// The results of `/readyz` and `/healthz`.
     pub probes: Vec<Probe>,
     /// The leaders that nodes reported.
@@ -82,8 +84,34 @@ pub struct FaultRecord {
     pub stops: bool,
     /// Whether those nodes lost data that was not replicated yet.
     pub lost_data: bool,
-    /// Whether the fault was a network partition.
+    /// Whether the fault kept nodes from calling each other.
     pub partitions: bool,
+    /// Set if the fault was a firewall rule.
+    pub firewall: Option<FirewallRecord>,
+}
+
+/// What a firewall rule has blocked, apart from gossip.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct FirewallRecord {
+    /// The voters when the rule was added. Empty if no node could tell.
+    pub voters: Vec<usize>,
+    /// The calls that it dropped, as `(caller, callee)`.
+    pub blocked_calls: Vec<(usize, usize)>,
+    /// The nodes that it cut off from the provider.
+    pub without_provider: Vec<usize>,
+}
+
+/// A request under a strict budget, with a key that was revoked.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct RevokedKeyUse {
+    /// The node that it was sent to.
+    pub node: usize,
+    /// When it was sent.
+    pub sent_ms: u64,
+    /// The time from which that node must refuse the key, according to the response to the revocation.
+    pub deadline_ms: u64,
+    /// Whether it got a complete response.
+    pub is_served: bool,
 }
 
 /// The test budget that pays for a request. Each budget has a consumer and a user with the same name as the budget.
@@ -301,6 +329,13 @@ impl Request {
 }
 
 impl History {
+    /// Whether a firewall kept a node from reaching the provider during the interval.
+    pub fn lacks_provider(&self, node: usize, (from_ms, until_ms): (u64, u64)) -> bool {
+        let during =
+            self.faults.iter().filter(|fault| fault.from_ms <= until_ms && from_ms <= fault.until_ms);
+        during.filter_map(|fault| fault.firewall.as_ref()).any(|rule| rule.without_provider.contains(&node))
+    }
+
     /// Whether a node's process was paused or down during the interval. A fault counts as lasting `recovery_ms` beyond
     /// its repair.
     pub fn is_stopped(&self, node: usize, (from_ms, until_ms): (u64, u64), recovery_ms: u64) -> bool {

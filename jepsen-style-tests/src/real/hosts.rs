@@ -21,8 +21,8 @@ use super::regions;
 
 const CLIENT_PORT: u16 = 1975;
 const ADMIN_PORT: u16 = 1064;
-const CLUSTER_PORT: u16 = 1976;
-const PROVIDER_PORT: u16 = 1100;
+pub(super) const CLUSTER_PORT: u16 = 1976;
+pub(super) const PROVIDER_PORT: u16 = 1100;
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout of a status request. It is short, so that finding the leader does not delay a fault.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
@@ -97,8 +97,12 @@ pub(super) async fn reported_leader(index: usize) -> Option<(u64, usize)> {
     let cluster = response.json()["cluster"].take();
     let mut members = cluster["nodes"].as_array()?.iter();
     let leader = members.find(|member| member["id"] == cluster["leader"])?;
-    let index = leader["name"].as_str()?.strip_prefix("node-")?.parse().ok()?;
-    Some((cluster["term"].as_u64()?, index))
+    Some((cluster["term"].as_u64()?, index_of(leader)?))
+}
+
+/// The index of a node in a list from the admin API.
+fn index_of(member: &Value) -> Option<usize> {
+    member["name"].as_str()?.strip_prefix("node-")?.parse().ok()
 }
 
 impl Testbed {
@@ -192,6 +196,21 @@ impl Testbed {
     pub(super) async fn leader(&self) -> usize {
         let reports = join_all((0..self.nodes).map(reported_leader)).await;
         reports.into_iter().flatten().max().map_or(0, |(_term, index)| index)
+    }
+
+    /// The indexes of the voters, according to the leader.
+    pub(super) async fn voters(&self) -> Vec<usize> {
+        let members = admin_json(self.leader().await, "/v1/nodes").await;
+        elements(&members).filter(|member| member["role"] == "voter").filter_map(index_of).collect()
+    }
+
+    /// The index of the node that leads the first region's group.
+    pub(super) async fn group_leader(&self) -> Option<usize> {
+        let leader = self.leader().await;
+        let all_regions = admin_json(leader, "/v1/regions").await;
+        let region = elements(&all_regions).find(|region| region["name"] == regions::NAMES[0])?;
+        let members = admin_json(leader, "/v1/nodes").await;
+        elements(&members).find(|member| member["id"] == region["quota_leader"]).and_then(index_of)
     }
 
     /// The nodes that should lease from an open regional group, but do not.

@@ -83,6 +83,7 @@ fn missing_requirement(kind: FaultKind, has_older: bool) -> Option<&'static str>
         FaultKind::Slow => command_output("cc", "--version").is_none().then_some("a C compiler"),
         FaultKind::Upgrade => (!has_older).then_some("--older with another version's binary"),
         FaultKind::Partition
+        | FaultKind::Firewall
         | FaultKind::Kill
         | FaultKind::Pause
         | FaultKind::Restart

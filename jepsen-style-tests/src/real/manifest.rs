@@ -7,6 +7,9 @@ use super::client::PROVIDER_KEY;
 use super::history::Budget;
 use super::load::{AMPLE_LIMIT, BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE, SWING_LIMIT};
 
+/// The consumer whose keys keep being created and revoked. The ample budget pays for it.
+pub(super) const LEAKED: &str = "leaked";
+
 /// The full configuration. `provider` is the provider's address, and `limit` is the scarce budget's initial limit.
 pub(super) fn all(provider: &str, limit: u64) -> String {
     let bounded_fields = format!(
@@ -25,6 +28,7 @@ pub(super) fn all(provider: &str, limit: u64) -> String {
         + &swing(true)
         + &consumers.concat()
         + &guest()
+        + &consumer(LEAKED, "ample")
 }
 
 /// The consumer that creates batches, and its budget.

@@ -5,6 +5,8 @@
 //! A partition sets a wrong MAC address in the sender's neighbor table. This method can block a single direction,
 //! affects open connections, notifies neither side, and needs no kernel module.
 //!
+//! A firewall rule uses the same address, as the gateway of a routing table that `ip rule` selects by protocol and port.
+//!
 //! A node's link can go through the `relay`, a process that adds latency to all traffic except that within the node's
 //! region. The link is then attached to a bridge of its own, and the relay copies packets between two TAP devices:
 //!
@@ -22,16 +24,29 @@ use super::relay;
 
 /// A MAC address that no host has.
 const UNUSED_MAC: &str = "02:00:00:00:ff:ff";
+/// The IP address that stands for `UNUSED_MAC`, and the routing table that sends everything there.
+const DEAD_END: &str = "10.77.0.250";
+const DEAD_END_TABLE: &str = "77";
 /// The name of both the switch's bridge and its namespace.
 const SWITCH: &str = "switch";
 
 /// A host, identified by its role.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Host {
     /// The node with this index.
     Node(usize),
     Provider,
     Clients,
+}
+
+/// Drops the packets that a node sends to one port of another host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PortRule {
+    pub(super) from: usize,
+    pub(super) to: Host,
+    /// `tcp` or `udp`.
+    pub(super) protocol: &'static str,
+    pub(super) port: u16,
 }
 
 /// Names and reconfigures the hosts of a run.
@@ -42,6 +57,8 @@ pub(super) struct Network {
     nodes: usize,
     /// The number of active faults that block each direction. Faults can overlap.
     blocks: Arc<Mutex<BTreeMap<(usize, usize), u32>>>,
+    /// The same for ports.
+    port_rules: Arc<Mutex<BTreeMap<PortRule, u32>>>,
 }
 
 /// Owns the namespaces. Dropping it kills their processes and removes them.
@@ -95,7 +112,7 @@ pub(super) fn is_within_a_region(frame: &[u8], endpoints: Endpoints) -> bool {
 
 impl Network {
     pub(super) fn new(pid: &str, nodes: usize) -> Self {
-        Self { prefix: format!("tollgate-{pid}-"), nodes, blocks: Arc::default() }
+        Self { prefix: format!("tollgate-{pid}-"), nodes, blocks: Arc::default(), port_rules: Arc::default() }
     }
 
     /// Creates all namespaces and links.
@@ -119,6 +136,8 @@ impl Network {
             ip(&["-n", &name, "addr", "add", &format!("{}/24", host.address()), "dev", "eth0"])?;
             ip(&["-n", &name, "link", "set", "eth0", "up"])?;
             ip(&["-n", &name, "link", "set", "lo", "up"])?;
+            ip(&["-n", &name, "neigh", "add", DEAD_END, "lladdr", UNUSED_MAC, "dev", "eth0"])?;
+            ip(&["-n", &name, "route", "add", "default", "via", DEAD_END, "table", DEAD_END_TABLE])?;
         }
         // Prepare each node's path through the relay: one TAP device on the node's bridge, and one on the switch.
         for index in 0..network.nodes {
@@ -145,6 +164,30 @@ impl Network {
         let count = blocks.entry((from, to)).or_default();
         *count = count.saturating_sub(1);
         if *count > 0 { Ok(()) } else { self.set_neighbor(from, to, &Host::Node(to).mac_address()) }
+    }
+
+    /// Adds a firewall rule. It also affects open connections.
+    pub(super) fn block_port(&self, rule: PortRule) -> Result<(), String> {
+        let mut rules = self.port_rules.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = rules.entry(rule).or_default();
+        *count += 1;
+        if *count > 1 { Ok(()) } else { self.change_rule("add", rule) }
+    }
+
+    /// Undoes `block_port`, unless another fault has the same rule.
+    pub(super) fn unblock_port(&self, rule: PortRule) -> Result<(), String> {
+        let mut rules = self.port_rules.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = rules.entry(rule).or_default();
+        *count = count.saturating_sub(1);
+        if *count > 0 { Ok(()) } else { self.change_rule("del", rule) }
+    }
+
+    fn change_rule(&self, verb: &str, PortRule { from, to, protocol, port }: PortRule) -> Result<(), String> {
+        let name = self.host_namespace(Host::Node(from));
+        let address = to.address().to_string();
+        let port = port.to_string();
+        let selector = ["to", &address, "ipproto", protocol, "dport", &port];
+        ip(&[["-n", &name, "rule", verb].as_slice(), &selector, &["table", DEAD_END_TABLE]].concat())
     }
 
     /// Routes a node's link through the relay.

@@ -8,7 +8,7 @@ use crate::world::rng::Rng;
 /// The usage text.
 pub(super) const USAGE: &str =
     "real [--nodes N] [--seconds N] [--seed N | --seeds FIRST..END [--at-once N]] [--together N]
-     [--faults partition,kill,pause,restart,clock,link,disk,slow,torn,members,upgrade,boot | none]
+     [--faults partition,kill,pause,restart,clock,link,disk,slow,torn,members,upgrade,boot,firewall | none]
      [--distance MS] [--idle] [--binary PATH] [--older PATH] [--planted FAULT] [--out FOLDER]";
 /// A run ends with a period without faults. A shorter run than this has no time for a fault before that.
 const MIN_SECONDS: u64 = FINAL_QUIET_MS / 1_000 + 10;

@@ -21,7 +21,7 @@ use super::fleet::Fleet;
 use super::history::{Budget, History, LedgerUsage, ReadKind, RequestOutcome, SwitchTarget};
 use super::hosts::{Testbed, admin_json, elements, provider_address};
 use super::load::chats::{self, Client, PROMPT};
-use super::load::{INITIAL_LIMIT, Run, batches, footprint, operator, pollers};
+use super::load::{INITIAL_LIMIT, Run, batches, footprint, leaked_keys, operator, pollers};
 use super::network::Endpoints;
 use super::properties::{batches_are_booked, ledger_accuracy};
 use super::schedule::{FaultKind, Plan, schedule};
@@ -66,6 +66,7 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
     reads.spawn(pollers::read(load, ReadKind::Replica, 0));
     // These batches are jobs, which clients create through `/v1/batches`.
     let batches = tokio::spawn(batches::create_all(load));
+    let revoked_key_uses = tokio::spawn(leaked_keys::run(load));
     // Run everything until the end of the run. Each result is named after what it records: `changes` are the raises of
     // the scarce budget's limit, and `spendings` are samples of its spend at the provider.
     let (
@@ -102,6 +103,7 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
         uploads: batches.uploads,
         changes,
         switches: key_switches.into_iter().chain(limit_switches).collect(),
+        revoked_key_uses: revoked_key_uses.await.map_err(|error| error.to_string())?,
         probes: probes.into_iter().flatten().collect(),
         leaders: leaders.into_iter().flatten().collect(),
         reads: reads.into_iter().flatten().collect(),
@@ -114,6 +116,7 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
     history.probes.sort_by_key(|probe| probe.at_ms);
     history.leaders.sort_by_key(|leader| leader.at_ms);
     println!("nodes accepted {} batches", history.batches);
+    println!("revoked keys were tried {} times", history.revoked_key_uses.len());
     record_final_state(testbed, &mut history).await?;
     Ok(history)
 }
@@ -235,8 +238,8 @@ fn stranded(budgets: &Value, regions: &Value) -> BTreeMap<String, u64> {
 fn find_secrets(testbed: &Testbed) -> Result<Vec<String>, String> {
     let token =
         std::fs::read_to_string(testbed.join_token_file()).map_err(|error| format!("join token: {error}"))?;
-    // Every consumer's API key starts with `key-of-`.
-    let secrets = ["key-of-", PROVIDER_KEY, ADMIN_TOKEN, token.trim()];
+    // Every consumer's API key starts with `key-of-`, unless a node has generated it.
+    let secrets = ["key-of-", "sk-tollgate-", PROVIDER_KEY, ADMIN_TOKEN, token.trim()];
     let mut found = Vec::new();
     for index in 0..testbed.nodes {
         let name = format!("node-{index}.log");

@@ -10,13 +10,14 @@ const REAL: &str = env!("CARGO_BIN_EXE_real");
 /// The environment variable with the path of an older binary. If it is unset, nodes are upgraded to the same version.
 const OLDER: &str = "TOLLGATE_TEST_OLDER";
 
-const SAFETY_PROPERTIES: [&str; 7] = [
+const SAFETY_PROPERTIES: [&str; 8] = [
     "nothing is overspent",
     "the ledger is true",
     "batches are booked once",
     "acknowledged settings stay",
     "current means current",
     "what is ended ends",
+    "printed deadlines hold",
     "no secret is logged",
 ];
 
@@ -58,6 +59,12 @@ fn network_clock_and_process_faults_violate_no_property() {
         &[],
         &["alone", "ms away", "s  clock", "killed", "paused"],
     );
+}
+
+/// The rule lasts for 45 s, which is past the deadline of the keys that are revoked early in it.
+#[test]
+fn a_leader_behind_a_firewall_violates_no_property() {
+    assert_holds("--seconds 75 --seed 5 --faults firewall", &[], &["inbound TCP blocked at the leader"]);
 }
 
 #[test]

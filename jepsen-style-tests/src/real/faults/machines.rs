@@ -12,14 +12,17 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep};
 
-use super::{DONE, Deadline, FaultOutcome, FaultResult};
+use super::{DONE, Deadline, FaultResult, LOST_DATA};
 use crate::real::fleet::{Fleet, Node, id_of};
 use crate::real::hosts::Version;
+use crate::real::hosts::admin_json;
 use crate::real::schedule::DataFile;
 
 const DAY_S: i64 = 86_400;
 /// A node that cannot start exits within this time.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(4);
+/// The longest time for which such a node tries to report its journal.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(18);
 /// The time allowed for the cluster to forget a lost node.
 const FORGET_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of bytes that a truncation cuts from the end of the Raft log, and of the journal.
@@ -100,7 +103,7 @@ pub(super) async fn fail_disks(fleet: &Fleet, targets: &[usize], deadline: Deadl
         restart_or_replace(fleet, &mut node, *index).await?;
     }
     // Writes that the disk rejected are lost.
-    Ok(Some(FaultOutcome { lost_data: true }))
+    LOST_DATA
 }
 
 /// Kills a node, truncates one of its files, and restarts it.
@@ -120,14 +123,18 @@ pub(super) async fn corrupt_and_restart(
         restart_or_replace(fleet, &mut node, *index).await?;
     }
     deadline.wait().await;
-    Ok(Some(FaultOutcome { lost_data: true }))
+    LOST_DATA
 }
 
 /// Restarts a node. If the node rejects its data and exits, it is replaced, as its error message instructs.
 async fn restart_or_replace(fleet: &Fleet, node: &mut Node, index: usize) -> Result<(), String> {
     node.start(&fleet.testbed)?;
-    if !node.exits_within(EXIT_TIMEOUT).await {
-        return Ok(());
+    // A node that rejects its data first tries to report its journal, and has no status meanwhile.
+    let deadline = Instant::now() + REPORT_TIMEOUT;
+    while !node.exits_within(EXIT_TIMEOUT).await {
+        if Instant::now() > deadline || !admin_json(index, "/v1/status").await.is_null() {
+            return Ok(());
+        }
     }
     println!("          node-{index} cannot start with this data and is being replaced");
     let deadline = Instant::now() + FORGET_TIMEOUT;

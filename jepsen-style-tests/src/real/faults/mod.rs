@@ -1,5 +1,6 @@
 //! Injects and repairs the scheduled faults. Each fault is a separate future, so faults can overlap.
 
+mod firewall;
 mod links;
 mod machines;
 mod processes;
@@ -10,8 +11,9 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep_until};
 
 use super::fleet::Fleet;
-use super::history::FaultRecord;
-use super::schedule::{FaultTarget, InjectedFault, PartitionKind, ScheduledFault};
+use super::history::{FaultRecord, FirewallRecord};
+use super::hosts::Testbed;
+use super::schedule::{FaultTarget, Firewall, InjectedFault, PartitionKind, ScheduledFault};
 
 /// Measures time since the start of a run.
 #[derive(Clone, Copy, Debug)]
@@ -50,17 +52,20 @@ impl Deadline {
 }
 
 /// The outcome of a fault.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct FaultOutcome {
     /// A node lost data that was not replicated yet.
     lost_data: bool,
+    firewall: Option<FirewallRecord>,
 }
 
 /// `Ok(None)` means that the fault was skipped. An error means that the test itself failed, and ends the run.
 type FaultResult = Result<Option<FaultOutcome>, String>;
 
 /// The result of a fault that was injected and repaired without losing data.
-const DONE: FaultResult = Ok(Some(FaultOutcome { lost_data: false }));
+const DONE: FaultResult = Ok(Some(FaultOutcome { lost_data: false, firewall: None }));
+/// The same with a loss of data.
+const LOST_DATA: FaultResult = Ok(Some(FaultOutcome { lost_data: true, firewall: None }));
 
 /// Runs all scheduled faults and returns their records, sorted by start time.
 pub(super) async fn run_schedule(
@@ -85,6 +90,7 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
     println!("{:>6.1} s  {fault}: {}", seconds(from_ms), node_names(&nodes));
     let outcome = match &fault {
         InjectedFault::Partition(kind) => links::partition(fleet, kind, &nodes, deadline).await,
+        InjectedFault::Firewall(rule) => firewall::block(fleet, rule.blocks, &nodes, deadline).await,
         InjectedFault::DegradedLink(_, quality) | InjectedFault::DegradedLinks(quality) => {
             links::degrade(fleet, *quality, &nodes, deadline).await
         }
@@ -106,13 +112,14 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
             machines::corrupt_and_restart(fleet, *file, &nodes, deadline).await
         }
     };
-    let Some(outcome) = outcome? else { return Ok(None) };
+    let Some(FaultOutcome { lost_data, firewall }) = outcome? else { return Ok(None) };
     let until_ms = clock.now_ms();
     println!("{:>6.1} s  ended ({fault}): {}", seconds(until_ms), node_names(&nodes));
     let what = fault.to_string();
     let stops = stops_process(&fault);
-    let partitions = matches!(fault, InjectedFault::Partition(_));
-    Ok(Some(FaultRecord { from_ms, until_ms, what, nodes, stops, lost_data: outcome.lost_data, partitions }))
+    let partitions = matches!(fault, InjectedFault::Partition(_))
+        || firewall.as_ref().is_some_and(|rule| !rule.blocked_calls.is_empty());
+    Ok(Some(FaultRecord { from_ms, until_ms, what, nodes, stops, lost_data, partitions, firewall }))
 }
 
 /// The indexes of the nodes that a fault affects. If it targets the leader, the cluster is asked who that is now.
@@ -121,6 +128,7 @@ async fn resolve_targets(fleet: &Fleet, fault: &InjectedFault) -> Vec<usize> {
         InjectedFault::Partition(PartitionKind::Halves(nodes) | PartitionKind::Region(nodes))
         | InjectedFault::DiskFull(nodes) => nodes.clone(),
         InjectedFault::Partition(PartitionKind::Ring)
+        | InjectedFault::Firewall(Firewall { target: None, .. })
         | InjectedFault::Restart
         | InjectedFault::DegradedLinks(_)
         | InjectedFault::SlowDisks(_)
@@ -131,6 +139,7 @@ async fn resolve_targets(fleet: &Fleet, fault: &InjectedFault) -> Vec<usize> {
             | PartitionKind::DropInbound(target)
             | PartitionKind::Bridge(target),
         )
+        | InjectedFault::Firewall(Firewall { target: Some(target), .. })
         | InjectedFault::Kill(target)
         | InjectedFault::Pause(target)
         | InjectedFault::ClockJump(target, _)
@@ -139,11 +148,26 @@ async fn resolve_targets(fleet: &Fleet, fault: &InjectedFault) -> Vec<usize> {
         | InjectedFault::DiskFailure(target)
         | InjectedFault::SlowDisk(target, _)
         | InjectedFault::Truncate(target, _)
-        | InjectedFault::Leave(target) => match target {
-            FaultTarget::Leader => vec![fleet.testbed.leader().await],
-            FaultTarget::Node(index) => vec![*index],
-        },
+        | InjectedFault::Leave(target) => vec![resolve_target(&fleet.testbed, *target).await],
     }
+}
+
+/// If no node has the role, the fault hits the last node.
+async fn resolve_target(testbed: &Testbed, target: FaultTarget) -> usize {
+    let found = match target {
+        FaultTarget::Node(index) => Some(index),
+        FaultTarget::Leader => Some(testbed.leader().await),
+        FaultTarget::Follower => {
+            let leader = testbed.leader().await;
+            testbed.voters().await.into_iter().find(|voter| *voter != leader)
+        }
+        FaultTarget::Learner => {
+            let voters = testbed.voters().await;
+            (0..testbed.nodes).find(|node| !voters.contains(node))
+        }
+        FaultTarget::GroupLeader => testbed.group_leader().await,
+    };
+    found.unwrap_or(testbed.nodes - 1)
 }
 
 /// Whether the fault pauses or stops the process, so that clients get no responses.
@@ -160,6 +184,7 @@ fn stops_process(fault: &InjectedFault) -> bool {
         // A node restarts itself after its disk was full.
         | InjectedFault::DiskFull(_) => true,
         InjectedFault::Partition(_)
+        | InjectedFault::Firewall(_)
         | InjectedFault::ClockJump(..)
         | InjectedFault::DegradedLink(..)
         | InjectedFault::DegradedLinks(_)

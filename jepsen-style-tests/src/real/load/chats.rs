@@ -102,7 +102,7 @@ impl Client {
     async fn send_one(self, model: &str, behavior: Behavior) -> RequestOutcome {
         let prompt =
             if behavior == Behavior::Long { "word ".repeat(LONG_PROMPT_WORDS) } else { PROMPT.to_owned() };
-        let consumer = if self.is_guest { "guest" } else { self.budget.name() };
+        let key = key_of(if self.is_guest { "guest" } else { self.budget.name() });
         let streams = matches!(behavior, Behavior::Stream | Behavior::Slow | Behavior::Disconnect(_));
         let max_tokens =
             if matches!(behavior, Behavior::Disconnect(_)) { DISCONNECT_MAX_TOKENS } else { MAX_TOKENS };
@@ -114,11 +114,10 @@ impl Client {
         }
         let speed = if behavior == Behavior::Slow { Speed::Slow } else { Speed::Fast };
         let Behavior::Disconnect(after_ms) = behavior else {
-            return send(self.node, consumer, body.to_string(), speed, TIMEOUT).await;
+            return send(self.node, &key, body.to_string(), speed, TIMEOUT).await;
         };
         // The client disconnects by timing out early. A missing response is then intended (`Left`), not `Lost`.
-        let outcome =
-            send(self.node, consumer, body.to_string(), speed, Duration::from_millis(after_ms)).await;
+        let outcome = send(self.node, &key, body.to_string(), speed, Duration::from_millis(after_ms)).await;
         if outcome == RequestOutcome::Lost { RequestOutcome::Left } else { outcome }
     }
 }
@@ -130,19 +129,30 @@ pub(in crate::real) async fn send_plain(
     model: &str,
     prompt: &str,
 ) -> RequestOutcome {
-    let messages = json!([{"role": "user", "content": prompt}]);
-    let body = json!({"model": model, "max_tokens": MAX_TOKENS, "messages": messages}).to_string();
-    send(node, budget.name(), body, Speed::Fast, TIMEOUT).await
+    send(node, &key_of(budget.name()), plain_body(model, prompt), Speed::Fast, TIMEOUT).await
 }
 
-/// Sends a chat request with a consumer's API key, and classifies the response.
-async fn send(node: usize, consumer: &str, body: String, speed: Speed, timeout: Duration) -> RequestOutcome {
-    let token = format!("key-of-{consumer}");
+/// Like `send_plain`, with any API key.
+pub(super) async fn send_with_key(node: usize, key: &str, model: &str) -> RequestOutcome {
+    send(node, key, plain_body(model, PROMPT), Speed::Fast, TIMEOUT).await
+}
+
+fn plain_body(model: &str, prompt: &str) -> String {
+    let messages = json!([{"role": "user", "content": prompt}]);
+    json!({"model": model, "max_tokens": MAX_TOKENS, "messages": messages}).to_string()
+}
+
+fn key_of(consumer: &str) -> String {
+    format!("key-of-{consumer}")
+}
+
+/// Sends a chat request with an API key, and classifies the response.
+async fn send(node: usize, key: &str, body: String, speed: Speed, timeout: Duration) -> RequestOutcome {
     let path = "/v1/chat/completions";
     let spec = RequestSpec {
         method: "POST",
         path,
-        token: &token,
+        token: key,
         content_type: "application/json",
         body,
         speed,

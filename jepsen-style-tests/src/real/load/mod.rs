@@ -1,4 +1,4 @@
-//! The workload of a run: clients (`chats`, `batches`), an operator (`operator`) and monitoring (`pollers`,
+//! The workload of a run: clients (`chats`, `batches`), an operator (`operator`, `leaked_keys`) and monitoring (`pollers`,
 //! `footprint`). Each task records what it observes until the run ends.
 //!
 //! The constants below are the limits of the test budgets, which `history::Budget` describes.
@@ -6,6 +6,7 @@
 pub(super) mod batches;
 pub(super) mod chats;
 pub(super) mod footprint;
+pub(super) mod leaked_keys;
 pub(super) mod operator;
 pub(super) mod pollers;
 

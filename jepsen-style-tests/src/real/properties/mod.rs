@@ -1,6 +1,7 @@
 //! The properties that real nodes must satisfy under any fault, one per file. Each checks a complete history.
 
 pub mod batches_are_booked;
+pub mod connected_majority;
 pub mod durable_settings;
 pub mod every_request_is_answered;
 pub mod groups_are_open;
@@ -9,6 +10,7 @@ pub mod ledger_accuracy;
 pub mod linearizability;
 pub mod no_secret_is_logged;
 pub mod nothing_overspent;
+pub mod printed_deadlines;
 pub mod readiness;
 pub mod revocation;
 pub mod room_means_served;
@@ -25,15 +27,17 @@ pub struct Property {
 }
 
 /// All properties.
-pub const PROPERTIES: [Property; 12] = [
+pub const PROPERTIES: [Property; 14] = [
     Property { name: "nothing is overspent", check: nothing_overspent::check },
     Property { name: "the ledger is true", check: ledger_accuracy::check },
     Property { name: "batches are booked once", check: batches_are_booked::check },
     Property { name: "acknowledged settings stay", check: durable_settings::check },
     Property { name: "current means current", check: linearizability::check },
     Property { name: "what is ended ends", check: revocation::check },
+    Property { name: "printed deadlines hold", check: printed_deadlines::check },
     Property { name: "every request is answered", check: every_request_is_answered::check },
     Property { name: "healed nodes serve", check: healed_nodes_serve::check },
+    Property { name: "a connected majority serves", check: connected_majority::check },
     Property { name: "ready means served", check: readiness::check },
     Property { name: "room means served", check: room_means_served::check },
     Property { name: "groups are open", check: groups_are_open::check },

@@ -1,7 +1,8 @@
 //! The property "ready means served": a node's health endpoints agree with what its clients see.
 //!
 //! - A node that answers no requests must stop returning 200 from `/readyz` within 5 s plus five round trips. A refusal
-//!   for an exhausted budget counts as an answer.
+//!   for an exhausted budget counts as an answer. Readiness says nothing about providers, so a node that is cut off
+//!   from the provider is exempt.
 //! - A node that is serving must not fail `/healthz`, which would get it restarted.
 //!
 //! Only requests under the scarce budget count. It is the test's strict budget whose limit is below demand.
@@ -42,7 +43,7 @@ fn check_readiness(history: &History, node: usize) -> Vec<String> {
     // The current period in which the node is ready and has answered nothing. `None` while the node is not ready.
     let mut current: Option<UnansweredPeriod> = None;
     for probe in history.probes.iter().filter(|probe| probe.node == node) {
-        if !probe.ready {
+        if !probe.ready || history.lacks_provider(node, (probe.at_ms, probe.at_ms)) {
             current = None;
             continue;
         }

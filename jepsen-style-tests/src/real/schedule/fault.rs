@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::Plan;
+use super::firewall::Firewall;
 use crate::real::regions;
 use crate::world::rng::Rng;
 
@@ -33,10 +34,12 @@ pub enum FaultKind {
     Upgrade,
     /// A node reboots with its wall clock a day ahead.
     Boot,
+    /// A firewall drops one direction, one port or one protocol.
+    Firewall,
 }
 
 /// Every kind with its command-line name.
-pub const KINDS: [(&str, FaultKind); 12] = [
+pub const KINDS: [(&str, FaultKind); 13] = [
     ("partition", FaultKind::Partition),
     ("kill", FaultKind::Kill),
     ("pause", FaultKind::Pause),
@@ -49,6 +52,7 @@ pub const KINDS: [(&str, FaultKind); 12] = [
     ("members", FaultKind::Members),
     ("upgrade", FaultKind::Upgrade),
     ("boot", FaultKind::Boot),
+    ("firewall", FaultKind::Firewall),
 ];
 
 /// The node that a fault affects.
@@ -56,6 +60,12 @@ pub const KINDS: [(&str, FaultKind); 12] = [
 pub enum FaultTarget {
     /// The node that is the leader when the fault starts.
     Leader,
+    /// A voter that is not the leader.
+    Follower,
+    /// A node that does not vote.
+    Learner,
+    /// The leader of the first region's group.
+    GroupLeader,
     /// The node with this index.
     Node(usize),
 }
@@ -106,6 +116,8 @@ pub enum PartitionKind {
 pub enum InjectedFault {
     /// A network partition.
     Partition(PartitionKind),
+    /// A firewall rule.
+    Firewall(Firewall),
     /// A node is killed, and restarted when the fault ends.
     Kill(FaultTarget),
     /// A node is suspended.
@@ -146,6 +158,7 @@ pub(super) fn draw(rng: &mut Rng, plan: &Plan, kind: FaultKind) -> InjectedFault
     let regional_groups = regions::group_count(plan.nodes, plan.distance_ms);
     let target = if rng.chance(1, 2) { FaultTarget::Leader } else { FaultTarget::Node(rng.index(nodes)) };
     match kind {
+        FaultKind::Firewall => InjectedFault::Firewall(Firewall::draw(rng, plan)),
         FaultKind::Kill => InjectedFault::Kill(target),
         FaultKind::Pause => InjectedFault::Pause(target),
         FaultKind::Restart => InjectedFault::Restart,
@@ -214,6 +227,7 @@ impl fmt::Display for InjectedFault {
             Self::Partition(PartitionKind::DropInbound(_)) => "inbound packets dropped",
             Self::Partition(PartitionKind::Bridge(_)) => "bridge between two halves",
             Self::Partition(PartitionKind::Ring) => "ring partition",
+            Self::Firewall(firewall) => return firewall.fmt(formatter),
             Self::Kill(_) => "killed",
             Self::Pause(_) => "paused",
             Self::Restart => "restarted in turn",

@@ -2,8 +2,10 @@
 //! several timelines produce overlapping faults. The final quiet period is long enough for every node to recover.
 
 mod fault;
+mod firewall;
 
 pub use fault::{DataFile, FaultKind, FaultTarget, InjectedFault, KINDS, LinkQuality, PartitionKind};
+pub use firewall::{Blocked, Direction, Firewall, Protocols};
 
 use crate::world::rng::Rng;
 
@@ -20,6 +22,9 @@ const MAX_QUIET_MS: u64 = 8_000;
 const MIN_LONG_FAULT_MS: u64 = 32_000;
 const MAX_LONG_FAULT_MS: u64 = 50_000;
 const LONG_RUN_S: u64 = 120;
+/// A firewall rule lasts one of these times. The first outlasts the recovery that is allowed, and the second also the
+/// deadline of a key that is revoked early in it.
+const FIREWALL_MS: [u64; 2] = [21_000, 45_000];
 /// The quiet period after the last fault.
 pub const FINAL_QUIET_MS: u64 = 25_000;
 
@@ -92,11 +97,12 @@ fn timeline(plan: &Plan, index: u64) -> Vec<ScheduledFault> {
         } else {
             rng.between(MIN_FAULT_MS, MAX_FAULT_MS)
         };
-        let until_ms = (from_ms + duration_ms).min(end_ms);
         if unused_kinds.is_empty() {
             unused_kinds.clone_from(&plan.kinds);
         }
         let kind = unused_kinds.remove(rng.index(unused_kinds.len()));
+        let duration_ms = if kind == FaultKind::Firewall { rng.pick(&FIREWALL_MS) } else { duration_ms };
+        let until_ms = (from_ms + duration_ms).min(end_ms);
         faults.push(ScheduledFault { from_ms, until_ms, fault: fault::draw(&mut rng, plan, kind) });
         from_ms = until_ms + rng.between(MIN_QUIET_MS, MAX_QUIET_MS);
     }
