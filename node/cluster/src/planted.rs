@@ -12,6 +12,8 @@ pub enum Planted {
     AcknowledgedEarly,
     /// A linearizable read skips the check with the leader.
     StaleRead,
+    /// The absences of nodes count ten times as fast, so that a test need not wait for the shortest removal time.
+    FastAbsences,
 }
 
 static NAMED: std::sync::LazyLock<String> =

@@ -22,6 +22,7 @@ use crate::clock::stamp;
 use crate::gossip::view::{ServingState, View};
 use crate::members::absence::{Absences, Attendance, Whereabouts, limit_ms};
 use crate::members::{Membership, Replication};
+use crate::planted::{Planted, planted};
 use crate::raft::forward::Forward;
 use crate::raft::membership::leader_status;
 use crate::raft::replica::Replica;
@@ -208,7 +209,10 @@ fn advance_absences(
         return None;
     };
     let members = reachability.attendance(state);
-    absences.observe(&members, elapsed);
+    let speed = if planted(Planted::FastAbsences) { 10 } else { 1 };
+    for _ in 0..speed {
+        absences.observe(&members, elapsed);
+    }
     absences.next_change(&members, state.nodes().absences_ms(), limit_ms)
 }
 

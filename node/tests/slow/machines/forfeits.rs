@@ -58,6 +58,8 @@ async fn absent_nodes_are_removed_and_return_with_their_usage() {
     serve(node(&cluster, frozen), 2).await;
     cluster.kill(killed);
     node(&cluster, frozen).process.signal(Signal::STOP);
+    // The next test waits for the real time.
+    cluster.variables.push(("TOLLGATE_PLANTED_FAULT".to_owned(), "FastAbsences".to_owned()));
     cluster.restart(0).await;
 
     let is_alone = async || (members(node(&cluster, 0), "name").await == ["node-0"]).then_some(());
