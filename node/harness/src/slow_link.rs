@@ -18,6 +18,7 @@ const MAX_DATAGRAM_BYTES: usize = 65_536;
 pub struct SlowLink {
     pub address: SocketAddr,
     connections: AbortHandle,
+    gossip: AbortHandle,
     _tasks: JoinSet<()>,
 }
 
@@ -28,19 +29,24 @@ impl SlowLink {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::reserve()));
         let listener = TcpListener::bind(address).await.unwrap();
         let mut tasks = JoinSet::new();
-        tasks.spawn(forward_gossip(UdpSocket::bind(address).await.unwrap(), node));
+        let gossip = tasks.spawn(forward_gossip(UdpSocket::bind(address).await.unwrap(), node));
         let connections = tasks.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((peer, _)) = listener.accept().await {
                 connections.spawn(forward_connection(peer, node, bytes_per_second));
             }
         });
-        Self { address, connections, _tasks: tasks }
+        Self { address, connections, gossip, _tasks: tasks }
     }
 
     /// Closes all connections and refuses new ones, as a firewall rule for TCP would. Gossip goes on.
     pub fn block_connections(&self) {
         self.connections.abort();
+    }
+
+    /// Drops all datagrams, as a firewall rule for UDP would. Connections go on.
+    pub fn block_gossip(&self) {
+        self.gossip.abort();
     }
 }
 
