@@ -160,7 +160,7 @@ async fn a_request_that_began_before_a_revocation_is_not_admitted_after_it() {
     let (node, _data) = found(&[]).await;
     let body = request().body;
     let (start, end) = body.split_at(body.len() - 1);
-    let mut held = Vec::new();
+    let mut unfinished = Vec::new();
     for key in ["sk-leaked", "sk-app"] {
         let mut stream = TcpStream::connect(node.client.address).await.unwrap();
         let head = format!(
@@ -169,12 +169,12 @@ async fn a_request_that_began_before_a_revocation_is_not_admitted_after_it() {
             body.len()
         );
         stream.write_all(&[head.as_bytes(), start].concat()).await.unwrap();
-        held.push(stream);
+        unfinished.push(stream);
     }
     assert_eq!(status(&node, "sk-leaked").await, 200);
 
     revoke(&node).await;
-    for (mut stream, expected) in held.into_iter().zip([b"HTTP/1.1 401", b"HTTP/1.1 200"]) {
+    for (mut stream, expected) in unfinished.into_iter().zip([b"HTTP/1.1 401", b"HTTP/1.1 200"]) {
         stream.write_all(end).await.unwrap();
         let mut response = [0; 12];
         stream.read_exact(&mut response).await.unwrap();
@@ -185,7 +185,9 @@ async fn a_request_that_began_before_a_revocation_is_not_admitted_after_it() {
 #[tokio::test]
 async fn a_new_cluster_works_without_udp_and_names_the_port() {
     let firewalls = [Firewall::start().await, Firewall::start().await, Firewall::start().await];
-    firewalls.iter().for_each(|firewall| firewall.link.block_gossip());
+    for firewall in &firewalls {
+        firewall.link.block_gossip();
+    }
     let (mut first, data) = found(&firewalls[0].arguments(&["--node", "one"])).await;
     let second = join(&mut first, data.path(), &firewalls[1].arguments(&["--node", "two"])).await;
     let third = join(&mut first, data.path(), &firewalls[2].arguments(&["--node", "three"])).await;
@@ -230,7 +232,7 @@ async fn a_node_whose_address_cannot_be_reached_says_so() {
 
     let expected = format!("the leader does not reach this node at {unused} over TCP");
     until("the warning", async || process.output().contains(&expected).then_some(())).await;
-    let readiness = Client::new(&admin).send(&TestRequest::get("/readyz")).await.expect(503).text();
-    assert!(readiness.contains(&expected), "{readiness}");
+    let readiness = Client::new(&admin).send(&TestRequest::get("/readyz")).await;
+    assert!(readiness.status == 503 && readiness.text().contains(&expected), "{}", readiness.text());
     wait_for_members(&founder, "duty", json!(["serving", "unreachable"])).await;
 }
