@@ -1,5 +1,5 @@
 //! A running node responds to every request, even if the response is an error. No connection breaks, and no client
-//! waits longer than 15 s.
+//! waits longer than 15 s, unless its node is cut off from the provider and waits for that.
 
 use crate::real::history::{History, RequestOutcome};
 
@@ -11,6 +11,7 @@ pub fn check(history: &History) -> Vec<String> {
     let lost = history.requests.iter().filter(|request| {
         request.end == RequestOutcome::Lost
             && !history.is_stopped(request.node, (request.from_ms, request.until_ms), RESTART_GRACE_MS)
+            && !history.lacks_provider(request.node, (request.from_ms, request.until_ms))
     });
     lost.map(|request| {
         let node = request.node;

@@ -1,5 +1,6 @@
 //! The provider's token count for a strict budget never exceeds the highest limit submitted so far. A bounded budget
-//! may exceed its limit by the per-node allowance for each run of a node. The per-minute budget holds in every minute.
+//! may exceed its limit by the per-node allowance for each run of a node, and once more if the node also leases from a
+//! regional group. The per-minute budget holds in every minute.
 //!
 //! Four of the test's budgets are checked: `scarce` (strict, with a limit that is raised regularly), `inner` (strict,
 //! with a fixed limit), `bounded`, and `brief` (strict, per minute).
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::real::history::{Budget, History, RequestOutcome, SpendSample};
 use crate::real::load::{BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE};
+use crate::real::regions;
 
 const MINUTE_MS: u64 = 60_000;
 /// A request may still be charged to the previous minute for this time, plus `BOUNDARY_ROUND_TRIPS` between regions.
@@ -18,7 +20,7 @@ const BOUNDARY_ROUND_TRIPS: u64 = 2;
 /// Lists the cases of overspending.
 pub fn check(history: &History) -> Vec<String> {
     let mut violations = check_scarce(history);
-    let bounded_max = BOUNDED_LIMIT + max_starts(history) * PER_NODE;
+    let bounded_max = BOUNDED_LIMIT + (max_starts(history) + group_members(history)) * PER_NODE;
     for (budget, limit) in [(Budget::Inner, INNER_LIMIT), (Budget::Bounded, bounded_max)] {
         let tokens = provider_tokens(history, budget);
         if tokens > limit {
@@ -64,6 +66,10 @@ fn max_starts(history: &History) -> u64 {
         history.faults.iter().filter(|fault| fault.stops).map(|fault| fault.nodes.len()).sum();
     // A fault can start a node twice: once with its damaged data, and again as a replacement.
     (history.nodes + 2 * restarts) as u64
+}
+
+fn group_members(history: &History) -> u64 {
+    regions::group_members(history.nodes, history.distance_ms).count() as u64
 }
 
 /// Checks the per-minute budget. It ignores requests near the boundary of a minute, which either minute may have paid.
