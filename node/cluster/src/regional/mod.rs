@@ -332,11 +332,15 @@ impl LocalGroup {
     /// the revision come from this node's own replica, so a node that receives no log entries gets no later permit.
     fn renew(&self, wallet: &NodeWallet) {
         let permit = self.setup.global.with_state(|state| {
-            let group = state.quota().groups().get(&self.id)?;
-            Some((state.resources().revision(), group.expires_at().plus(VALIDITY_MS)))
+            let expires_at = state.quota().groups().get(&self.id)?.expires_at();
+            Some(Renewal {
+                revision: state.resources().revision(),
+                until: clock::now().plus(expires_at.plus(VALIDITY_MS).since(stamp())),
+                permit_ms: expires_at.since(state.quota().now()),
+            })
         });
-        if let Some((revision, ends_at)) = permit {
-            wallet.renew(Renewal { revision, until: clock::now().plus(ends_at.since(stamp())) });
+        if let Some(permit) = permit {
+            wallet.renew(permit);
         }
     }
 

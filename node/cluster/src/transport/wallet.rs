@@ -5,11 +5,11 @@
 //! command, so it has the same version as the log.
 //!
 //! Releases up to 0.3.0 send the version 0, and ignore the one that they receive. The leader responds in the version of
-//! the batch. From version 1 on, a response's payload starts with a revision of the configuration, in eight bytes.
+//! the batch. From version 1 on, a response's payload starts with its [`Conditions`], as two big-endian numbers.
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use futures_util::{Stream, StreamExt, future, stream};
 use tollgate_ratelimit::quota_state::command::{Batch, Command};
 use tollgate_ratelimit::quota_state::outcome::{BatchResponse, LeaseNotification};
@@ -24,13 +24,23 @@ use super::progress::Progress;
 use super::refusal::Refusal;
 use super::{CallError, Method, Peers};
 
-/// Whether the responses to a wallet name the revision of the leader's configuration.
+/// Whether the responses to a wallet have [`Conditions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamVersion {
     /// They do not, because the wallet's release cannot decode that.
-    WithoutRevision = 0,
+    WithoutConditions = 0,
     /// They do.
-    WithRevision = 1,
+    WithConditions = 1,
+}
+
+/// What decides how long the receiver of a response may go on with the configuration that it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Conditions {
+    /// The revision of the configuration when the batch was applied, or a later one. A regional group has none, and
+    /// sends 0.
+    pub revision: u64,
+    /// The partition timeout, as far as the leader knows.
+    pub partition_ms: u64,
 }
 
 /// A message from a wallet to the leader.
@@ -49,9 +59,8 @@ pub enum LeaderMessage {
     Response {
         /// The leader's response.
         response: BatchResponse,
-        /// The revision of the configuration when the batch was applied, or a later one. `None` if the leader or the
-        /// wallet runs an older release.
-        revision: Option<u64>,
+        /// `None` if the leader or the wallet runs an older release.
+        conditions: Option<Conditions>,
     },
     /// A hint that a lease has changed, for example that quota may be available again.
     Notification(LeaseNotification),
@@ -140,17 +149,17 @@ fn decode_wallet_message(message: &[u8]) -> Result<WalletMessage, Refusal> {
 
 fn encode_leader_message(reply: &LeaderMessage) -> Result<Bytes, Refusal> {
     match reply {
-        LeaderMessage::Response { response, revision } => {
+        LeaderMessage::Response { response, conditions } => {
             let response = encode_response(response).map_err(Refusal::malformed)?;
-            let Some(revision) = revision else {
-                return Ok(encode_frame(RESPONSE_TAG, StreamVersion::WithoutRevision, &response));
+            let Some(Conditions { revision, partition_ms }) = conditions else {
+                return Ok(encode_frame(RESPONSE_TAG, StreamVersion::WithoutConditions, &response));
             };
-            let payload = [&revision.to_be_bytes()[..], &response].concat();
-            Ok(encode_frame(RESPONSE_TAG, StreamVersion::WithRevision, &payload))
+            let payload = [&revision.to_be_bytes()[..], &partition_ms.to_be_bytes(), &response].concat();
+            Ok(encode_frame(RESPONSE_TAG, StreamVersion::WithConditions, &payload))
         }
         LeaderMessage::Notification(notification) => {
             let payload = encode_notification(notification).map_err(Refusal::malformed)?;
-            Ok(encode_frame(NOTIFICATION_TAG, StreamVersion::WithoutRevision, &payload))
+            Ok(encode_frame(NOTIFICATION_TAG, StreamVersion::WithoutConditions, &payload))
         }
     }
 }
@@ -168,17 +177,17 @@ fn decode_leader_message(message: &[u8]) -> Result<LeaderMessage, Refusal> {
     }
 }
 
-fn decode_response_message(version: StreamVersion, payload: &[u8]) -> Result<LeaderMessage, Refusal> {
-    let (revision, response) = match version {
-        StreamVersion::WithoutRevision => (None, payload),
-        StreamVersion::WithRevision => {
-            let too_short =
-                || Refusal::malformed(format!("expected a revision, got {} bytes", payload.len()));
-            let (revision, response) = payload.split_first_chunk().ok_or_else(too_short)?;
-            (Some(u64::from_be_bytes(*revision)), response)
+fn decode_response_message(version: StreamVersion, mut payload: &[u8]) -> Result<LeaderMessage, Refusal> {
+    let conditions = match version {
+        StreamVersion::WithoutConditions => None,
+        StreamVersion::WithConditions => {
+            let revision = payload.try_get_u64().map_err(Refusal::malformed)?;
+            let partition_ms = payload.try_get_u64().map_err(Refusal::malformed)?;
+            Some(Conditions { revision, partition_ms })
         }
     };
-    Ok(LeaderMessage::Response { response: decode_response(response).map_err(Refusal::malformed)?, revision })
+    let response = decode_response(payload).map_err(Refusal::malformed)?;
+    Ok(LeaderMessage::Response { response, conditions })
 }
 
 /// Joins the type byte, the version as four big-endian bytes, and the payload.
@@ -192,8 +201,8 @@ fn decode_frame(message: &[u8]) -> Result<(u8, StreamVersion, &[u8]), Refusal> {
         Refusal::malformed(format!("expected a type and a version, got {} bytes", message.len()))
     })?;
     let version = match u32::from_be_bytes(*version) {
-        0 => StreamVersion::WithoutRevision,
-        1.. => StreamVersion::WithRevision,
+        0 => StreamVersion::WithoutConditions,
+        1.. => StreamVersion::WithConditions,
     };
     Ok((*kind, version, payload))
 }

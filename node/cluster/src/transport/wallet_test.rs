@@ -15,7 +15,7 @@ fn wallet_message(sequence: u64) -> WalletMessage {
     let batch = Batch { session: SessionId(7), sequence, ..Batch::default() };
     // Both versions are in use during an upgrade.
     let is_older = sequence.is_multiple_of(2);
-    let version = if is_older { StreamVersion::WithoutRevision } else { StreamVersion::WithRevision };
+    let version = if is_older { StreamVersion::WithoutConditions } else { StreamVersion::WithConditions };
     WalletMessage { version, batch }
 }
 
@@ -28,7 +28,11 @@ fn response_to(up: &WalletMessage) -> LeaderMessage {
         verdict: BatchVerdict::Applied,
         items: Vec::new(),
     };
-    LeaderMessage::Response { response, revision: (*version == StreamVersion::WithRevision).then_some(300) }
+    let conditions = Conditions { revision: 300, partition_ms: 60_000 };
+    LeaderMessage::Response {
+        response,
+        conditions: (*version == StreamVersion::WithConditions).then_some(conditions),
+    }
 }
 
 fn notification() -> LeaderMessage {
@@ -88,7 +92,7 @@ async fn non_leader_refuses_the_stream() {
 fn malformed_batches_are_rejected() {
     let batch = encode_wallet_message(&wallet_message(1)).unwrap();
     let command = |command: &Command| {
-        encode_frame(BATCH_TAG, StreamVersion::WithRevision, &encode_command(command).unwrap())
+        encode_frame(BATCH_TAG, StreamVersion::WithConditions, &encode_command(command).unwrap())
     };
     let two = Command::Batches(vec![Batch::default(), Batch::default()]);
     #[rustfmt::skip]

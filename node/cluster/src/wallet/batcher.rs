@@ -30,7 +30,7 @@ use crate::raft::types::Types;
 use crate::state::{Applied, Proposal};
 use crate::sync::lock;
 use crate::transport::refusal::Leader;
-use crate::transport::wallet::{LeaderMessage, StreamVersion, WalletMessage};
+use crate::transport::wallet::{Conditions, LeaderMessage, StreamVersion, WalletMessage};
 use crate::transport::{Handlers, Refusal};
 
 /// Maximum number of batches waiting for an entry. Each node has at most one batch in flight, so this limit only needs
@@ -340,11 +340,14 @@ impl Batcher {
         self.0.batches.fetch_add(count, Ordering::Relaxed);
 
         metrics::histogram!(metric_names::COMMIT).record(started.elapsed());
-        let revision = self.0.replica.with_state(|state| state.resources().revision());
+        let conditions = self.0.replica.with_state(|state| Conditions {
+            revision: state.resources().revision(),
+            partition_ms: state.quota().rules().unwrap_or_default().partition_ms,
+        });
         for (response, (reply_to, version)) in responses.into_iter().zip(reply_to) {
-            let revision = (version == StreamVersion::WithRevision).then_some(revision);
+            let conditions = (version == StreamVersion::WithConditions).then_some(conditions);
             // If the response is dropped, the wallet resends the batch.
-            let _full_or_gone = reply_to.try_send(LeaderMessage::Response { response, revision });
+            let _full_or_gone = reply_to.try_send(LeaderMessage::Response { response, conditions });
         }
     }
 

@@ -42,7 +42,7 @@ use super::metric_names;
 use super::recover::{recover, write_until_applied};
 use super::{Shared, WalletCounters, clock};
 use crate::sync::lock;
-use crate::transport::wallet::{LeaderMessage, StreamVersion, WalletMessage};
+use crate::transport::wallet::{Conditions, LeaderMessage, StreamVersion, WalletMessage};
 
 /// The poll interval, which bounds how late a deadline is noticed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -278,7 +278,7 @@ impl Driver {
             return;
         }
         let Link::Open(open) = &self.link else { return };
-        let message = WalletMessage { version: StreamVersion::WithRevision, batch: batch.clone() };
+        let message = WalletMessage { version: StreamVersion::WithConditions, batch: batch.clone() };
         if open.requests.try_send(message).is_ok() {
             self.send_count += 1;
             if self.send_count > 1 {
@@ -304,8 +304,8 @@ impl Driver {
     /// Handles a message from the leader, or a change of the link if `reply` is `None`.
     fn handle_message(&mut self, reply: Option<LeaderMessage>) {
         match reply {
-            Some(LeaderMessage::Response { response, revision }) if response.session == self.session => {
-                self.renew_freshness(&response, revision);
+            Some(LeaderMessage::Response { response, conditions }) if response.session == self.session => {
+                self.renew_freshness(&response, conditions);
                 self.handle_response(&response);
             }
             Some(LeaderMessage::Notification(notification)) if notification.session == self.session => {
@@ -325,14 +325,20 @@ impl Driver {
         }
     }
 
-    /// Passes on the revision that the global leader has named. It counts from when the batch was first sent, like the
-    /// validity of leases. An older leader names none, and its response then counts at once.
-    fn renew_freshness(&self, response: &BatchResponse, revision: Option<u64>) {
+    /// Passes on a response's conditions. The global leader's revision counts from when the batch was first sent, like
+    /// the validity of leases. An older leader names none, and its response then counts at once.
+    fn renew_freshness(&self, response: &BatchResponse, conditions: Option<Conditions>) {
         let is_awaited = self.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
-        if is_awaited && response.verdict == BatchVerdict::Applied && self.cluster.peers.group().is_none() {
-            let sent_at = NodeTime(self.shared.counters.pending_since.load(Ordering::Relaxed));
-            let renewal = Renewal { revision: revision.unwrap_or(0), until: sent_at.plus(VALIDITY_MS) };
-            self.shared.freshness.renew(renewal, clock::now());
+        if !is_awaited || response.verdict != BatchVerdict::Applied {
+            return;
+        }
+        let Shared { freshness, counters, .. } = &*self.shared;
+        if self.cluster.peers.group().is_none() {
+            let until = NodeTime(counters.pending_since.load(Ordering::Relaxed)).plus(VALIDITY_MS);
+            let revision = conditions.map_or(0, |conditions| conditions.revision);
+            freshness.renew(Renewal { revision, until, permit_ms: 0 }, clock::now());
+        } else if let Some(conditions) = conditions {
+            freshness.set_partition_timeout(conditions.partition_ms);
         }
     }
 

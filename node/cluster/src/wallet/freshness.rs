@@ -38,10 +38,12 @@ impl ServedRevision {
 }
 
 /// Permits admission until `until`, for a node that serves `revision` or a later one.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Renewal {
     pub(crate) revision: u64,
     pub(crate) until: NodeTime,
+    /// The time that a grant permit had left at the replica's last entry, or 0 for the leader's response.
+    pub(crate) permit_ms: u64,
 }
 
 /// Whether a node may admit requests under a strict budget with its configuration.
@@ -59,10 +61,19 @@ pub enum ConfigAge {
 #[derive(Debug)]
 pub(super) struct Freshness {
     served: ServedRevision,
-    /// The `until` of the newest renewal whose revision is served, in `NodeTime` milliseconds.
+    /// The deadline that follows from `renewals`, in `NodeTime` milliseconds.
     until_ms: AtomicU64,
-    /// The renewals whose revisions are not served yet, oldest first.
-    pending: Mutex<VecDeque<Pending>>,
+    renewals: Mutex<Renewals>,
+}
+
+#[derive(Debug, Default)]
+struct Renewals {
+    /// The newest one whose revision is served.
+    active: Renewal,
+    /// Those whose revisions are not served yet, oldest first.
+    pending: VecDeque<Pending>,
+    /// The partition timeout that the regional group has now, once it has said so.
+    partition_ms: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -74,18 +85,27 @@ struct Pending {
 
 impl Freshness {
     pub(super) fn new(served: ServedRevision) -> Self {
-        Self { served, until_ms: AtomicU64::new(0), pending: Mutex::default() }
+        Self { served, until_ms: AtomicU64::new(0), renewals: Mutex::default() }
     }
 
     /// Adds the newest renewal. It replaces the earlier ones even if it ends sooner, as a shortened permit does.
     pub(super) fn renew(&self, renewal: Renewal, now: NodeTime) {
-        let mut pending = lock(&self.pending);
+        let mut renewals = lock(&self.renewals);
+        let pending = &mut renewals.pending;
         let is_full = pending.len() >= MAX_PENDING;
         match pending.back_mut() {
             Some(last) if is_full || last.renewal.revision == renewal.revision => last.renewal = renewal,
             Some(_) | None => pending.push_back(Pending { renewal, since: now }),
         }
-        self.apply_served(&mut pending);
+        self.update(&mut renewals);
+    }
+
+    /// Cuts a permit down to the partition timeout. A node that receives no log entries
+    /// hears of a new timeout only from its group, and revocations print their deadlines by the new one.
+    pub(super) fn set_partition_timeout(&self, partition_ms: u64) {
+        let mut renewals = lock(&self.renewals);
+        renewals.partition_ms = Some(partition_ms);
+        self.update(&mut renewals);
     }
 
     /// Costs one atomic load while the configuration is current.
@@ -93,11 +113,11 @@ impl Freshness {
         if self.is_current(now) {
             return ConfigAge::Current;
         }
-        let mut pending = lock(&self.pending);
-        self.apply_served(&mut pending);
+        let mut renewals = lock(&self.renewals);
+        self.update(&mut renewals);
         if self.is_current(now) {
             ConfigAge::Current
-        } else if pending.front().is_some_and(|oldest| now.since(oldest.since) < CATCH_UP_MS) {
+        } else if renewals.pending.front().is_some_and(|oldest| now.since(oldest.since) < CATCH_UP_MS) {
             ConfigAge::CatchingUp
         } else {
             ConfigAge::Outdated
@@ -108,14 +128,15 @@ impl Freshness {
         now.0 < self.until_ms.load(Ordering::Acquire)
     }
 
-    fn apply_served(&self, pending: &mut VecDeque<Pending>) {
+    fn update(&self, renewals: &mut Renewals) {
         let served = self.served.get();
-        while let Some(oldest) = pending.front()
-            && oldest.renewal.revision <= served
-        {
-            self.until_ms.store(oldest.renewal.until.0, Ordering::Release);
-            pending.pop_front();
+        while let Some(oldest) = renewals.pending.pop_front_if(|oldest| oldest.renewal.revision <= served) {
+            renewals.active = oldest.renewal;
         }
+        let Renewal { until, permit_ms, .. } = renewals.active;
+        let shortened_ms =
+            renewals.partition_ms.map_or(0, |partition_ms| permit_ms.saturating_sub(partition_ms));
+        self.until_ms.store(until.0.saturating_sub(shortened_ms), Ordering::Release);
     }
 }
 
@@ -123,6 +144,22 @@ impl Freshness {
 mod tests {
     use super::ConfigAge::{CatchingUp, Current, Outdated};
     use super::*;
+
+    const fn response(revision: u64, until: NodeTime) -> Renewal {
+        Renewal { revision, until, permit_ms: 0 }
+    }
+
+    #[test]
+    fn a_permit_shrinks_with_the_partition_timeout_but_never_grows() {
+        for (partition_ms, ends_ms) in [(600_000, 630_000), (60_000, 90_000), (900_000, 630_000)] {
+            let freshness = Freshness::new(ServedRevision::default());
+            freshness
+                .renew(Renewal { revision: 0, until: NodeTime(630_000), permit_ms: 600_000 }, NodeTime(0));
+            freshness.set_partition_timeout(partition_ms);
+            let ages = [ends_ms - 1, ends_ms].map(|at_ms| freshness.age(NodeTime(at_ms)));
+            assert_eq!(ages, [Current, Outdated], "{partition_ms}");
+        }
+    }
 
     #[test]
     fn a_renewal_counts_once_its_revision_is_served() {
@@ -149,7 +186,7 @@ mod tests {
             let now = NodeTime(second * 1_000);
             served.set(revision);
             if let Some((revision, until_s)) = renewal {
-                freshness.renew(Renewal { revision, until: NodeTime(until_s * 1_000) }, now);
+                freshness.renew(response(revision, NodeTime(until_s * 1_000)), now);
             }
             assert_eq!(freshness.age(now), expected, "{why}");
         }
@@ -159,14 +196,14 @@ mod tests {
     fn a_node_that_always_lags_behind_a_busy_configuration_stays_current() {
         let served = ServedRevision::default();
         let freshness = Freshness::new(served.clone());
-        freshness.renew(Renewal { revision: 0, until: NodeTime(30_000) }, NodeTime(0));
+        freshness.renew(response(0, NodeTime(30_000)), NodeTime(0));
         // There are 50 revisions a second, and the node is 10 s behind.
         for revision in 1..10_000_u64 {
             let now = NodeTime(revision * 20);
             served.set(revision.saturating_sub(500));
-            freshness.renew(Renewal { revision, until: now.plus(30_000) }, now);
+            freshness.renew(response(revision, now.plus(30_000)), now);
             assert_eq!(freshness.age(now), Current, "revision {revision}");
-            assert!(lock(&freshness.pending).len() <= MAX_PENDING);
+            assert!(lock(&freshness.renewals).pending.len() <= MAX_PENDING);
         }
     }
 }

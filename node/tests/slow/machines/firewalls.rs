@@ -127,7 +127,7 @@ async fn a_node_without_log_entries_serves_while_nothing_changes() {
 
 #[tokio::test]
 async fn a_groups_leader_that_cannot_be_called_steps_down_and_keeps_the_deadline() {
-    let (mut founder, data) = found(&["--region", "eu", "--voters", "1", "--partition-timeout", "1m"]).await;
+    let (mut founder, data) = found(&["--region", "eu", "--voters", "1"]).await;
     let firewall = Firewall::start().await;
     // The region's oldest node starts the group, and leads it.
     let mut region = vec![join(&mut founder, data.path(), &firewall.arguments(&["--region", "us"])).await];
@@ -145,6 +145,11 @@ async fn a_groups_leader_that_cannot_be_called_steps_down_and_keeps_the_deadline
 
     firewall.link.block_connections();
     until("another leader", async || ids[2..].contains(&group_leader().await).then_some(())).await;
+    // The node behind the firewall misses this change too.
+    let _learner = join(&mut founder, data.path(), &["--region", "eu", "--partition-timeout", "1m"]).await;
+    let is_shorter =
+        async || (founder.admin_json("/v1/regions").await[1]["alone_s"].as_u64()? <= 60).then_some(());
+    until("the shorter timeout", is_shorter).await;
     let report = revoke(&founder).await;
     wait_until_served(&region[0], "sk-app").await;
     wait_for_deadline(&report).await;
