@@ -40,6 +40,7 @@ pub fn run(seed: u64, planted: Option<RaftFault>) -> Result<u64, Violation> {
         for voter in &majority {
             write_through_leader(&world, *voter).await?;
         }
+        check_no_other_leader(&world, recovered.1)?;
         sleep(STABLE_MS).await;
         if leader(&world) != Some(recovered) {
             let detail = format!("the term and the leader went from {recovered:?} to {:?}", leader(&world));
@@ -71,6 +72,17 @@ fn block_calls(world: &World, leader: u64) -> BTreeSet<u64> {
         }
     });
     majority.into_iter().collect()
+}
+
+/// A former leader that can call its successor must know that it no longer leads.
+fn check_no_other_leader(world: &World, leader: u64) -> Result<(), Violation> {
+    for (node, running) in world.all_running() {
+        let claims_to_lead = running.raft.metrics().borrow_watched().current_leader == Some(node);
+        if claims_to_lead && node != leader && world.can_call(node, leader) {
+            return Err(Violation::new(PROPERTY, format!("node {node} has not noticed that {leader} leads")));
+        }
+    }
+    Ok(())
 }
 
 /// Sends one write from `node` to the leader that it knows, as a wallet would.

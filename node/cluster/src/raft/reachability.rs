@@ -70,32 +70,42 @@ impl Reachability {
 
     /// Whether running voters cannot call this node, and those that can are no majority.
     pub fn is_uncallable(&self, voters: &BTreeSet<u64>) -> bool {
-        let responses = || voters.iter().filter_map(|voter| self.response(*voter));
-        let one_way = responses().filter(|response| response.one_way_responses >= ONE_WAY_RESPONSES).count();
-        let callers = 1 + responses().count() - one_way;
-        one_way > 0 && 2 * callers <= voters.len()
+        self.callers_if_incomplete(voters).is_some_and(|callers| 2 * callers <= voters.len())
     }
 
-    /// Whether another voter can call a majority of the voters, and be called by them.
-    pub fn can_lead(&self, candidate: u64, voters: &BTreeSet<u64>) -> bool {
-        let Some(own) = self.response(candidate) else { return false };
-        let is_connected = |voter: &&u64| {
-            let fails_to_call = |response: &Response| response.cannot_call.contains(&candidate);
-            !own.cannot_call.contains(voter) && !self.response(**voter).is_some_and(fails_to_call)
-        };
-        2 * voters.iter().filter(is_connected).count() > voters.len()
+    /// Whether running voters cannot call this node, and `candidate` is connected to a majority and to more voters.
+    pub fn is_better_leader(&self, candidate: u64, voters: &BTreeSet<u64>) -> bool {
+        let connected = self.connected_to(candidate, voters);
+        2 * connected > voters.len() && self.callers_if_incomplete(voters).is_some_and(|own| connected > own)
     }
 
-    /// On the leader, the best voter to take over: one that can lead if there is any, with the most up-to-date log.
+    /// On the leader, the best voter to take over: the best connected one, and then the one with the newest log.
     pub fn successor<C: RaftTypes>(&self, metrics: &RaftMetrics<C>) -> Option<u64> {
         let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
         let followers = metrics.replication.as_ref()?.iter();
         let others = followers.filter(|(node, _)| **node != self.local_id && voters.contains(node));
         // `matched` is the last entry that a follower is known to have.
         let best = others.max_by_key(|(node, matched)| {
-            (self.can_lead(**node, &voters), matched.as_ref().map(|log_id| log_id.index))
+            (self.connected_to(**node, &voters), matched.as_ref().map(|log_id| log_id.index))
         });
         best.map(|(node, _)| *node)
+    }
+
+    /// The number of voters that can call this node, including itself. `None` if all that respond can.
+    fn callers_if_incomplete(&self, voters: &BTreeSet<u64>) -> Option<usize> {
+        let responses = || voters.iter().filter_map(|voter| self.response(*voter));
+        let one_way = responses().filter(|response| response.one_way_responses >= ONE_WAY_RESPONSES).count();
+        (one_way > 0).then(|| 1 + responses().count() - one_way)
+    }
+
+    /// The number of voters that another voter can call and be called by, including itself. 0 if it does not respond.
+    fn connected_to(&self, candidate: u64, voters: &BTreeSet<u64>) -> usize {
+        let Some(own) = self.response(candidate) else { return 0 };
+        let is_connected = |voter: &&u64| {
+            let fails_to_call = |response: &Response| response.cannot_call.contains(&candidate);
+            !own.cannot_call.contains(voter) && !self.response(**voter).is_some_and(fails_to_call)
+        };
+        voters.iter().filter(is_connected).count()
     }
 
     fn response(&self, voter: u64) -> Option<&Response> {
@@ -120,27 +130,29 @@ mod tests {
     }
 
     #[test]
-    fn a_node_gives_way_only_if_no_majority_can_call_it() {
+    fn a_node_gives_way_only_to_a_better_connected_one() {
         type Row<'a> = (&'a [&'a str], u32, bool, &'a [u64], &'a str);
         #[rustfmt::skip]
-        let rows: [Row<'_>; 9] = [
-            // responses            pings  uncallable  can lead
-            (&["", ""],               9,   false,      &[2, 3],       "all is well"),
-            (&["1", "1"],             6,   true,       &[2, 3],       "its inbound port is closed"),
-            (&["1", "1"],             5,   false,      &[2, 3],       "it may just have started"),
-            (&["1", ""],              9,   false,      &[2, 3],       "one caller makes a majority"),
-            (&["13", ""],             9,   false,      &[3],          "a follower cannot call out"),
-            (&["-", "-"],             9,   false,      &[],           "the others are down"),
-            (&["13", "-"],            9,   true,       &[],           "nobody else could lead"),
-            (&["1", "1", "", ""],     9,   false,      &[2, 3, 4, 5], "three of five can call it"),
-            (&["15", "15", "15", "-"], 9,  true,       &[2, 3, 4],    "three of five can call each other"),
+        let rows: [Row<'_>; 10] = [
+            // responses            pings  uncallable  better leaders
+            (&["", ""],                9,  false,      &[],        "all is well"),
+            (&["1", "1"],              6,  true,       &[2, 3],    "its inbound port is closed"),
+            (&["1", "1"],              5,  false,      &[],        "it may just have started"),
+            (&["1", ""],               9,  false,      &[3],       "only an old connection still reaches it"),
+            (&["13", ""],              9,  false,      &[],        "a follower cannot call out"),
+            (&["-", "-"],              9,  false,      &[],        "the others are down"),
+            (&["-", ""],               9,  false,      &[],        "one may be down"),
+            (&["13", "-"],             9,  true,       &[],        "nobody else could lead"),
+            (&["1345", "", "", ""],    9,  false,      &[],        "one of five cannot call out"),
+            (&["15", "15", "15", "-"], 9,  true,       &[2, 3, 4], "three of five can call each other"),
         ];
         for (responses, times, is_uncallable, leaders, why) in rows {
             let reachability = after_pings(responses, times);
             let voters: BTreeSet<u64> = (1..).take(responses.len() + 1).collect();
             assert_eq!(reachability.is_uncallable(&voters), is_uncallable, "{why}");
-            let can_lead = voters.iter().copied().filter(|voter| reachability.can_lead(*voter, &voters));
-            assert_eq!(can_lead.collect::<Vec<_>>(), leaders, "{why}");
+            let better =
+                voters.iter().copied().filter(|voter| reachability.is_better_leader(*voter, &voters));
+            assert_eq!(better.collect::<Vec<_>>(), leaders, "{why}");
         }
     }
 

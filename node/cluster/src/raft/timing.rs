@@ -9,8 +9,8 @@
 //!  last heartbeat ── lease ──┬─ first voter ── slot ──┬─ second ── slot ──┬─ … then the first again
 //! ```
 //!
-//! A leader that its voters cannot call hands over to one that they can. Such a node also lets the others try first in
-//! an election. It still runs as the last resort, because it can at least serve its own clients.
+//! A leader hands over if more voters can call another voter. A node that no majority can call also lets the others try
+//! first in an election. It still runs as the last resort, because it can at least serve its own clients.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,8 +33,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 const LEASE: Duration = Duration::from_millis(LEASE_MS);
 /// The time allowed for the candidate and a voter to persist a vote.
 const VOTE_PERSIST_TIME: Duration = Duration::from_millis(150);
-/// The time between two attempts to hand over leadership. openraft gives one up after its election timeout.
-const HANDOVER_INTERVAL: Duration = Duration::from_millis(2 * LEASE_MS);
+/// The time that a successor has to take over, before the old leader runs for election itself.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(2 * LEASE_MS);
 
 /// What a node's pings have shown about the network.
 pub struct Links {
@@ -54,23 +54,31 @@ pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
 ) {
     let random_jitter = || C::AsyncRuntime::thread_rng().random_range(0..100);
     let mut election_at = None;
-    let mut handover_at = None;
+    // The term and the time of this node's last handover.
+    let mut handover = None;
     let mut jitter = random_jitter();
     let elapsed = |since: Option<_>| since.map(|at| C::now().saturating_duration_since(at));
     while let Ok(role) = raft.with_raft_state(move |state| Role::of(state, local_id)).await {
         let mut pause = HEARTBEAT_INTERVAL;
+        if !matches!(role, Role::Leader) && handover.take().is_some() {
+            raft.runtime_config().elect(false);
+        }
         match role {
             Role::Leader => {
                 _ = raft.trigger().heartbeat().await;
-                if elapsed(handover_at).is_none_or(|time| time >= HANDOVER_INTERVAL)
-                    && let Some(successor) = needed_successor(&raft, &links().reachability)
-                {
-                    tracing::warn!(
-                        successor,
-                        "most voters cannot call this node over TCP: handing over its leadership"
-                    );
-                    _ = raft.trigger().transfer_leader(successor).await;
-                    handover_at = Some(C::now());
+                let term = raft.metrics().borrow_watched().current_term;
+                let handover_at = handover.filter(|(in_term, _)| *in_term == term).map(|(_, at)| at);
+                match elapsed(handover_at) {
+                    None if hand_over_if_needed(&raft, &links().reachability).await => {
+                        handover = Some((term, C::now()));
+                    }
+                    // A node that cannot be called does not hear of its successor, and sends nothing during a
+                    // handover. openraft ends that state with an election, in which the node learns the new term.
+                    Some(time) if time >= HANDOVER_TIMEOUT => {
+                        raft.runtime_config().elect(true);
+                        _ = raft.trigger().tick().await;
+                    }
+                    None | Some(_) => {}
                 }
             }
             Role::Voter(mut voter) if abstention.missing_entries(&raft).is_none() => {
@@ -96,17 +104,18 @@ pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
     }
 }
 
-/// The voter that must take over from this leader, because the voters can call that one and not this one.
-fn needed_successor<C: RaftTypes, M: RaftStateMachine<C>>(
+/// Starts a handover if more voters can call another voter than can call this leader. Returns whether it did.
+async fn hand_over_if_needed<C: RaftTypes, M: RaftStateMachine<C>>(
     raft: &Raft<C, M>,
     reachability: &Reachability,
-) -> Option<u64> {
+) -> bool {
     let voters = voters(raft);
-    if !reachability.is_uncallable(&voters) {
-        return None;
-    }
-    let successor = reachability.successor(&raft.metrics().borrow_watched())?;
-    reachability.can_lead(successor, &voters).then_some(successor)
+    let successor = reachability.successor(&raft.metrics().borrow_watched());
+    let Some(successor) = successor.filter(|voter| reachability.is_better_leader(*voter, &voters)) else {
+        return false;
+    };
+    tracing::warn!(successor, "other voters cannot call this node over TCP: handing over its leadership");
+    raft.trigger().transfer_leader(successor).await.is_ok()
 }
 
 fn voters<C: RaftTypes, M: RaftStateMachine<C>>(raft: &Raft<C, M>) -> BTreeSet<u64> {

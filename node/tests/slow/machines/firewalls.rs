@@ -88,6 +88,9 @@ async fn a_leader_that_cannot_be_called_steps_down() {
     }
     let term = second.admin_json("/v1/status").await["cluster"]["term"].take();
     wait_for_members(&second, "duty", json!(["unreachable", "serving", "serving"])).await;
+    let has_noticed =
+        async || (first.admin_json("/v1/status").await["cluster"]["term"] == term).then_some(());
+    until("the old leader to notice the new term", has_noticed).await;
     let doctor = run(&second, "doctor", 1).await;
     let expected = format!("three, two cannot reach one at {} over TCP", firewall.advertise);
     assert!(doctor.contains(&expected) && doctor.matches("cannot reach").count() == 1, "{doctor}");
