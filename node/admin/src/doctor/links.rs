@@ -69,7 +69,7 @@ fn describe(links: &[BrokenLink], members: &BTreeMap<u64, &nodes::Member>) -> Ve
             Protocol::Udp => "UDP",
         };
         warnings.push(format!(
-            "{} cannot reach {name} at {address} over {protocol}. Open that port, or correct --advertise on {name}.",
+            "{} cannot reach {name} at {address} over {protocol}. Check the firewalls at both ends, and --advertise on {name}.",
             listed.join(", ")
         ));
     }

@@ -233,7 +233,7 @@ impl Consensus {
         let forward = self.forward.clone();
         let peers = self.peers.clone();
         let batcher = self.batcher.clone();
-        ClusterHandles { forward, peers, batcher, identity, claim, served }
+        ClusterHandles { forward, peers, replica: self.replica.clone(), batcher, identity, claim, served }
     }
 
     pub(crate) fn metrics(&self) -> Metrics {

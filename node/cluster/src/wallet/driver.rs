@@ -326,20 +326,30 @@ impl Driver {
     }
 
     /// Passes on a response's conditions. The global leader's revision counts from when the batch was first sent, like
-    /// the validity of leases. An older leader names none, and its response then counts at once.
+    /// the validity of leases.
     fn renew_freshness(&self, response: &BatchResponse, conditions: Option<Conditions>) {
         let is_awaited = self.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
         if !is_awaited || response.verdict != BatchVerdict::Applied {
             return;
         }
         let Shared { freshness, counters, .. } = &*self.shared;
-        if self.cluster.peers.group().is_none() {
-            let until = NodeTime(counters.pending_since.load(Ordering::Relaxed)).plus(VALIDITY_MS);
-            let revision = conditions.map_or(0, |conditions| conditions.revision);
-            freshness.renew(Renewal { revision, until, permit_ms: 0 }, clock::now());
-        } else if let Some(conditions) = conditions {
-            freshness.set_partition_timeout(conditions.partition_ms);
+        if self.cluster.peers.group().is_some() {
+            if let Some(conditions) = conditions {
+                freshness.set_partition_timeout(conditions.partition_ms);
+            }
+            return;
         }
+        let (revision, lag_ms) = match conditions {
+            Some(conditions) => (conditions.revision, 0),
+            // An older leader names no revision. This node's own counts instead, for the time of its last entry.
+            None => self
+                .cluster
+                .replica
+                .with_state(|state| (state.resources().revision(), response.at.since(state.quota().now()))),
+        };
+        let sent_at = NodeTime(counters.pending_since.load(Ordering::Relaxed));
+        let until = sent_at.plus(VALIDITY_MS.saturating_sub(lag_ms));
+        freshness.renew(Renewal { revision, until, permit_ms: 0 }, clock::now());
     }
 
     /// Passes the leader's response to the wallet, and wakes the requests that waited for it. If the leader has applied

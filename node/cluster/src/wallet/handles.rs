@@ -22,6 +22,7 @@ use super::recover::write_until_applied;
 use crate::claim::Claim;
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
+use crate::raft::replica::Replica;
 use crate::sync::lock;
 use crate::transport::refusal::Leader;
 use crate::transport::wallet::{self, WalletMessage};
@@ -39,6 +40,7 @@ const REGIONAL_CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct ClusterHandles {
     pub(crate) forward: Forward,
     pub(crate) peers: Peers,
+    pub(crate) replica: Replica,
     pub(crate) batcher: Batcher,
     pub(crate) identity: Arc<Mutex<NodeIdentity>>,
     pub(crate) claim: Claim,
