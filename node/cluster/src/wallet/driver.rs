@@ -25,9 +25,9 @@ use tokio::time::Instant;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::journal::{LastBatch, Opened, Record};
 use tollgate_ratelimit::quota_state::VALIDITY_MS;
-use tollgate_ratelimit::quota_state::command::{Batch, SessionId, Target as BatchTarget};
+use tollgate_ratelimit::quota_state::command::{Batch, SessionId};
 use tollgate_ratelimit::quota_state::outcome::{
-    BatchResponse, BatchVerdict, ItemResponse, NotificationReason, UnfinishedSession, Verdict,
+    BatchResponse, BatchVerdict, NotificationReason, UnfinishedSession,
 };
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::{Settings, Wallet};
@@ -40,6 +40,7 @@ use super::link::Link;
 use super::maintenance::maintain;
 use super::metric_names;
 use super::recover::{recover, write_until_applied};
+use super::responses::{record_verdicts, records_of_response};
 use super::{Shared, WalletCounters, clock};
 use crate::sync::lock;
 use crate::transport::wallet::{Conditions, LeaderMessage, StreamVersion, WalletMessage};
@@ -461,42 +462,4 @@ async fn joined<T>(task: &mut Option<JoinHandle<T>>) -> io::Result<T> {
     let output = running.await;
     *task = None;
     output.map_err(io::Error::other)
-}
-
-/// The journal records for the leases that a response has granted or closed, and for the end of its batch.
-fn records_of_response(batch: Batch, response: &BatchResponse) -> Vec<Record<'static>> {
-    let mut records = Vec::new();
-    for (item, item_response) in batch.items.into_iter().zip(&response.items) {
-        match (item.target, item_response) {
-            (BatchTarget::Current(bucket), ItemResponse::Lease(state)) => {
-                records.push(Record::Leased { bucket: Cow::Owned(bucket), lease: state.lease });
-            }
-            (BatchTarget::Lease(lease) | BatchTarget::Share { lease, .. }, ItemResponse::Closed) => {
-                records.push(Record::Ended { lease });
-            }
-            _ => {}
-        }
-    }
-    records.push(Record::Reported { sequence: response.sequence });
-    records
-}
-
-/// Updates the metrics for granted and denied leases.
-fn record_verdicts(responses: &[ItemResponse]) {
-    for response in responses {
-        let ItemResponse::Lease(state) = response else { continue };
-        let reason = match state.verdict {
-            Verdict::Granted | Verdict::Share { .. } | Verdict::Counted { .. } => {
-                counter!(metric_names::GRANTED).increment(1);
-                continue;
-            }
-            Verdict::Wait => "wait",
-            Verdict::Held => "held",
-            Verdict::Exhausted { .. } => "exhausted",
-            Verdict::TooLarge { .. } => "too_large",
-            Verdict::Unreachable => "cut_off",
-            Verdict::NotKept => "not_kept",
-        };
-        counter!(metric_names::DENIED, "reason" => reason).increment(1);
-    }
 }

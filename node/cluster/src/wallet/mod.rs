@@ -21,6 +21,7 @@ mod maintenance;
 pub(crate) mod metric_names;
 mod recover;
 mod reservation;
+mod responses;
 mod salvage;
 
 use std::collections::{BTreeMap, HashMap};
